@@ -1,4 +1,4 @@
-"""One broker for all commands of a module."""
+"""Fixtures for the command-line tests, which share one broker."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Commands in real processes that are forked from one that has imported the command line: most of their time was that.
+"""Runs commands in processes forked from a server that has already imported the CLI, to save start-up time.
 
-Both ends are here: `run`, as tests call it, and `main`, the process that forks. It has no threads. Each request comes
-with five descriptors: a file that says what is wanted, the command's three streams, and a leash, by which the command's
-id comes back, and then its exit code. A command that is started by itself (`Terminal`, `subprocess`) is one that
-imports what it needs; each test of signals, terminals and brokers has such.
+Tests call `run`, and `main` is the single-threaded fork server. Each request carries five file descriptors: a file with
+the arguments and environment, the command's three standard streams, and a socket that returns the command's process ID
+and then its exit code. Tests of signals, terminals and brokers start commands directly instead, which also exercises
+their imports.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ from typing import Any
 NUMBER = struct.Struct("<i")
 DESCRIPTORS = 5
 FIXED = ("PYTHON", "LD_", "LANG", "LC_")
-"""Variables that an interpreter looks at when it begins: who wants others gets one that begins."""
+"""Prefixes of variables that are read at interpreter start-up. Changing one requires a new interpreter."""
 ROOMS = ("blumfeld.cli", "blumfeld.client", "blumfeld.protocol.messages")
 
 
 def run(
     arguments: tuple[str, ...], data: bytes | None, environment: Mapping[str, str], timeout_s: float
 ) -> subprocess.CompletedProcess[bytes]:
-    """`blumfeld ARGUMENTS`, with `data` on its standard input. Raises `subprocess.TimeoutExpired`."""
+    """Run `blumfeld ARGUMENTS` with `data` on its standard input. Raises `subprocess.TimeoutExpired`."""
     if not hasattr(os, "fork") or _fixed(environment) != _fixed(os.environ):
         command = [sys.executable, "-m", "blumfeld", *arguments]
         streams: dict[str, Any] = {"stdin": subprocess.DEVNULL} if data is None else {"input": data}
@@ -73,7 +73,7 @@ def _fixed(environment: Mapping[str, str]) -> dict[str, str]:
 
 @cache
 def _forker(owner: int) -> socket.socket:
-    """The way to the process that forks for `owner`, which ends with it."""
+    """Start a fork server that exits with the process `owner`, and return its control socket."""
     ours, theirs = socket.socketpair()
     with theirs:
         command = [sys.executable, "-m", "tests.cli.forked"]
@@ -88,18 +88,18 @@ def _forker(owner: int) -> socket.socket:
     return ours
 
 
-# --- the process that forks --------------------------------------------------------------------------------------
+# --- Fork server ---
 
 
 def main() -> None:
-    """Import, then fork until nobody asks any more; what is forked goes on as `python -m blumfeld`."""
+    """Import the CLI, then fork for each request until the control socket closes. Each child runs `blumfeld`."""
     for room in ROOMS:
         for module in pkgutil.iter_modules(import_module(room).__path__, f"{room}."):
             import_module(module.name)
     gc.collect()
     gc.freeze()
     control = socket.socket(fileno=os.dup(0))
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # those who wait for commands need nobody who waits for them
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap the intermediate processes automatically
     while True:
         _, ancillary, _, _ = control.recvmsg(1, socket.CMSG_SPACE(DESCRIPTORS * NUMBER.size))
         if not ancillary:
@@ -116,7 +116,7 @@ def main() -> None:
 
 
 def _become(descriptors: list[int]) -> None:
-    """Returns in the command's process; the one that was forked first waits for it."""
+    """Fork again and return in the command's process. The intermediate process reports its exit code."""
     request, *streams, leash = descriptors
     pid = os.fork()
     if pid:

@@ -1,4 +1,4 @@
-"""Commands as a user calls them: without a terminal (`forked.py` says how), and in one."""
+"""Helpers that run `blumfeld` commands, with or without a terminal."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ def blumfeld(
 
 
 def _text(data: bytes) -> str:
-    return data.decode().replace("\r\n", "\n").replace("\r", "\n")  # as `subprocess` does
+    return data.decode().replace("\r\n", "\n").replace("\r", "\n")  # normalize line endings as `subprocess` does
 
 
 class Shell:
-    """Commands that must succeed, against one broker."""
+    """A runner for commands against one cluster. Calling it asserts that the command succeeds."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.servers = cluster.bootstrap_servers
@@ -53,7 +53,7 @@ class Shell:
         return json.loads(self(*arguments, "--json"))
 
     def fails(self, *arguments: str) -> str:
-        """What a command says that can't do what it is told."""
+        """Run a command, assert that it fails without a traceback, and return its standard error."""
         done = blumfeld(*arguments, bootstrap=self.servers)
         assert done.returncode in (1, 2), done.stdout
         assert "Traceback" not in done.stderr
@@ -61,12 +61,12 @@ class Shell:
 
 
 def commit(cluster: str, group: str, topic: str, offset: int) -> None:
-    """Commit an offset of partition 0 from outside the group."""
+    """Commit an offset of partition 0 without joining the group."""
     partition = OffsetCommitRequest.Topic.Partition(partition_index=0, committed_offset=offset, committed_metadata="")
     topics = [OffsetCommitRequest.Topic(name=topic, partitions=[partition])]
     deadline = time.monotonic() + PATIENCE_S
     with Raw(cluster) as raw:
-        raw.ask(FindCoordinatorRequest(key=group), 1)  # makes the offsets topic
+        raw.ask(FindCoordinatorRequest(key=group), 1)  # creates the offsets topic
         while True:
             answer = raw.ask(OffsetCommitRequest(group_id=group, member_id="", topics=topics), 8)
             if answer.topics[0].partitions[0].error_code == ErrorCode.NONE:
@@ -76,7 +76,7 @@ def commit(cluster: str, group: str, topic: str, offset: int) -> None:
 
 
 class Terminal:
-    """A process whose standard streams are a terminal, 100 columns wide, that it owns; those given are not."""
+    """A process on its own 100-column pseudo-terminal. Keyword arguments redirect individual streams."""
 
     def __init__(self, command: list[str], env: dict[str, str] | None = None, **streams: Any) -> None:
         import fcntl
@@ -106,24 +106,24 @@ class Terminal:
 
     @property
     def text(self) -> str:
-        """All that was shown so far, without colours and the like."""
+        """The output so far, without ANSI escape sequences."""
         return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", self._seen.decode(errors="replace")).replace("\r\n", "\n")
 
     def type(self, keys: str) -> None:
         os.write(self._master, keys.encode())
 
     def until(self, condition: Callable[[], bool]) -> None:
-        """Read what is shown until `condition` holds."""
+        """Read output until `condition` holds."""
         deadline = time.monotonic() + PATIENCE_S
         os.set_blocking(self._master, False)
         while not condition():
             assert time.monotonic() < deadline, self.text
-            with suppress(OSError):  # nothing there, or nobody writes any more
+            with suppress(OSError):  # no output is available, or the process has closed the terminal
                 self._seen += os.read(self._master, 1 << 16)
             time.sleep(0.01)
 
     def ends(self) -> int:
-        """The exit code, once it has ended and all that it wrote was read."""
+        """Wait for the process to exit, read its remaining output, and return the exit code."""
         self.until(lambda: self.process.poll() is not None)
         with suppress(OSError):
             while data := os.read(self._master, 1 << 16):

@@ -1,4 +1,4 @@
-"""`--command-config`: the cluster that a file names, and the files of Java and librdkafka clients."""
+"""Tests `--command-config` with Java and librdkafka client files, including their bootstrap servers."""
 
 from __future__ import annotations
 

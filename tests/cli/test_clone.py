@@ -1,4 +1,4 @@
-"""`blumfeld clone`: into a new cluster, into one that runs, and into a file."""
+"""Tests `blumfeld clone` into a new cluster, a running cluster and a seed file."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ SEED = {
 
 @pytest.fixture(scope="module")
 def source(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
-    """A cluster, as words that name it."""
+    """The command-line arguments that select the source cluster."""
     settings = tmp_path_factory.mktemp("clone") / "admin.properties"
     with Cluster(seed=SEED) as cluster:
         settings.write_text("".join(f"{name}={value}\n" for name, value in cluster._security().items()))
@@ -77,6 +77,6 @@ def test_a_new_cluster_begins_with_it(source: list[str], tmp_path: Path) -> None
         clients._files = dict(ready.clients)
         with Kafka(ready.bootstrap_servers, security=clients.security) as alice:
             assert {record.value for record in alice.consume("orders")} == {b"old", b"\xff", None}
-            assert alice.topics() == ["orders"]  # all that the ACLs let her see
+            assert alice.topics() == ["orders"]  # the ACLs hide the other topic from alice
     finally:
         assert process.stop() == 0

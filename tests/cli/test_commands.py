@@ -1,4 +1,4 @@
-"""The commands, as a user calls them, against a real broker: their text, and their `--json`."""
+"""Tests the text and `--json` output of the commands against a real broker."""
 
 from __future__ import annotations
 

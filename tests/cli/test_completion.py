@@ -1,4 +1,4 @@
-"""Shell completion: what the shells ask for, and what they are offered."""
+"""Tests shell completion."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.cli.shell import PATIENCE_S, Shell, blumfeld, commit
 
 
 def offered(shell: Shell | None, *words: str) -> set[str]:
-    """What bash is offered for the last word, however slow the machine is."""
+    """Return bash's completions for the last word, with a timeout long enough for a busy machine."""
     asked = {
         "KAFKA_BOOTSTRAP_SERVERS": shell.servers if shell else "127.0.0.1:1",
         "_BLUMFELD_COMPLETE": "bash_complete",

@@ -1,4 +1,4 @@
-"""`blumfeld consume`: what it gives back, and what it says where there is nothing."""
+"""Tests the output, filters and group mode of `blumfeld consume`."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_a_group_goes_on_where_it_was_and_shares(shell: Shell, kafka: Kafka) -> 
     assert "no such topic" in shell.fails("consume", unique_name("missing"), "-g", group)
 
 
-@pytest.mark.parametrize("by", [[signal.SIGINT], [signal.SIGTERM, signal.SIGTERM]])  # twice, as `timeout` does it
+@pytest.mark.parametrize("by", [[signal.SIGINT], [signal.SIGTERM, signal.SIGTERM]])  # `timeout` signals twice
 def test_a_member_that_is_interrupted_leaves_its_group(shell: Shell, kafka: Kafka, by: list[signal.Signals]) -> None:
     topic, group = kafka.topic(), unique_name("group")
     kafka.produce(topic, "old")
@@ -95,13 +95,13 @@ def test_a_member_that_is_interrupted_leaves_its_group(shell: Shell, kafka: Kafk
         assert member.stdout.readline() == b"new\n"
         for number in by:
             member.send_signal(number)
-            time.sleep(0.001)  # else both may be heard as one
+            time.sleep(0.001)  # otherwise the two signals may be coalesced
         member.communicate(timeout=PATIENCE_S)
     assert member.returncode == 0
     assert kafka.members(group) == []
 
 
-@pytest.mark.full  # it is given some seconds
+@pytest.mark.full  # waits for a grace period of several seconds
 def test_one_whose_output_nobody_reads_can_be_ended(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce(topic, *["x" * 1000] * 200)
@@ -109,7 +109,7 @@ def test_one_whose_output_nobody_reads_can_be_ended(shell: Shell, kafka: Kafka) 
     with subprocess.Popen(command, env=environment(shell.servers), stdout=subprocess.PIPE) as consumer:
         assert consumer.stdout is not None
         unread = bytearray(4)
-        while int.from_bytes(unread, sys.byteorder) < 60_000:  # a pipe takes 64 KiB
+        while int.from_bytes(unread, sys.byteorder) < 60_000:  # a pipe holds 64 KiB
             ioctl(consumer.stdout, FIONREAD, unread)
         consumer.terminate()
         consumer.wait(PATIENCE_S)

@@ -1,4 +1,4 @@
-"""`blumfeld doctor`, at brokers that clients reach, and at what keeps them away."""
+"""Tests `blumfeld doctor` against reachable brokers and common connection problems."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HOST = "127.0.0.1"
 
 
 def asked(*words: str, healthy: bool = False) -> dict[str, dict[str, Any]]:
-    """The last finding of each check."""
+    """Run `blumfeld doctor` and return the last finding of each check."""
     done = CliRunner().invoke(cli, ["doctor", *words, "--json"])
     assert done.exit_code == (0 if healthy else 1), done.output
     return {finding["check"]: finding for finding in json.loads(done.stdout)}
@@ -74,7 +74,7 @@ def test_brokers_that_are_not_where_clients_are_sent() -> None:
         assert "advertised.listeners of broker 1" in found["cure"]
 
         network = RealNetwork()
-        network.names = KnownNames({"kafka": HOST})  # where nobody knows "localhost"
+        network.names = KnownNames({"kafka": HOST})  # a resolver that does not know "localhost"
         findings: list[Finding] = []
         diagnosis = Diagnosis(replace(Env.real(), network=network), None, 3.0, findings.append)
         asyncio.run(diagnosis.examine([("kafka", port), ("unknown", port)]))

@@ -1,4 +1,4 @@
-"""`blumfeld dump-log`: what it shows of each file, and that damage of any kind is seen."""
+"""Tests the output of `blumfeld dump-log` for each file type, and its detection of corruption."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def items(*arguments: str | Path) -> list[dict[str, Any]]:
 
 @pytest.fixture
 def log(tmp_path: Path) -> Path:
-    """A partition's directory: several segments, keys, tombstones, codecs, a committed and an aborted transaction."""
+    """A partition directory with several segments, tombstones, codecs, and a committed and an aborted transaction."""
     history = History(disk=RealDisk(), directory=str(tmp_path / "topic-0"), index_interval_bytes=300)
     history.write((b"a", b"1"), (b"b", None), codec=1)
     history.put("c", "3", producer_id=7)
@@ -223,7 +223,7 @@ def test_a_compacted_directory_has_no_problems(tmp_path: Path) -> None:
     history = History(disk=RealDisk(), directory=str(tmp_path / "topic-0"), index_interval_bytes=300)
     for number in range(100):
         history.put(f"k{number % 7}", "v" * 30, producer_id=number % 3)
-    for value in ("first", "last"):  # of these the last batch stays, emptied
+    for value in ("first", "last"):  # compaction retains the last of these batches as an empty batch
         history.put("a", value, producer_id=11, transactional=True)
     history.end(11, commit=False)
     history.roll()
@@ -321,7 +321,7 @@ def test_a_data_file_that_is_gone_is_missed_unless_the_log_is_compacted(log: Pat
 
 
 def metadata_snapshot(directory: Path) -> Path:
-    """A snapshot of the metadata log, as a controller writes it."""
+    """Write a metadata snapshot in the controller's format and return its path."""
     name = "00000000000000000007-0000000002.checkpoint"
     topic = TopicRecord(name="orders", topic_id=bytes(16))
     parts = [

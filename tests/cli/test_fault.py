@@ -1,4 +1,4 @@
-"""`blumfeld fault`, at clusters that are found by what is known of them."""
+"""Tests `blumfeld fault`, locating the cluster by data directory, ready file or control URL."""
 
 from __future__ import annotations
 

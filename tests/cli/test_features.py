@@ -1,4 +1,4 @@
-"""`blumfeld features`: what a cluster has, what would change, and from where on there is no way back."""
+"""Tests listing, upgrading and downgrading features with `blumfeld features`."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_features_are_raised_when_told_twice(older: Shell) -> None:
 
 
 def test_a_start_says_that_the_cluster_has_another_min_insync_replicas(tmp_path: Path) -> None:
-    """What properties say counts at the first start alone, since eligible leader replicas are counted by it."""
+    """The property applies only at the first start, because eligible leader replicas depend on it."""
     for given, said in (({}, False), ({"min.insync.replicas": 2}, True)):
         with Cluster(data=tmp_path / "data", config=given) as cluster:
             assert ("min.insync.replicas is 1 in this cluster, not 2." in cluster.logs) is said

@@ -1,4 +1,4 @@
-"""`blumfeld groups GROUP --reset …` and `--delete`."""
+"""Tests `blumfeld groups GROUP --reset` and `--delete`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.raw import Raw
 
 @pytest.fixture
 def read(shell: Shell, kafka: Kafka) -> tuple[str, str]:
-    """A group that has read two of the five records of a topic's first partition, and the topic."""
+    """A group and a topic. The group has consumed two of the five records in partition 0."""
     topic, group = kafka.topic(partitions=2), unique_name("group")
     kafka.produce(topic, *[b"%d" % n for n in range(5)], partition=0)
     commit(shell.servers, group, topic, 2)

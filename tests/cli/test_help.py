@@ -1,4 +1,4 @@
-"""The help of every command, and the install hints in error messages."""
+"""Tests the help of every command, and the install hints in error messages."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Lines of standard input as people save them: one table of samples with the right values.
+"""Tests how `blumfeld produce` splits and decodes standard input.
 
-Each goes through the real command; that it does not matter how the bytes arrive is seen without one.
+Each sample goes through the real command. Tests of chunk boundaries use `InputLines` directly.
 """
 
 from __future__ import annotations

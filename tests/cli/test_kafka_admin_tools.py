@@ -1,4 +1,4 @@
-"""The stand-ins for Kafka's admin tools, called as init jobs and health checks call them."""
+"""Tests the stand-ins for Kafka's admin tools, called as init jobs and health checks call them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def call(line: str) -> Result:
 
 
 class Admin:
-    """Runs tools against one broker that has an authorizer."""
+    """A runner for the tools against a broker that has an authorizer."""
 
     def __init__(self, kafka: Kafka, controller: str) -> None:
         self.kafka = kafka

@@ -1,4 +1,4 @@
-"""The stand-ins for Kafka's commands, installed as in the image and called as health checks and notes call them."""
+"""Tests the stand-ins for Kafka's commands, installed as in the image and run from a shell."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from tests.interop.java_tools import JavaTools
 
 
 class Tools:
-    """Commands below a directory that stands for the image's root, against one broker."""
+    """A runner for the tools, which are installed under a directory that represents the image's root."""
 
     def __init__(self, root: Path, bootstrap: str) -> None:
         self.root = root
         self.bootstrap = bootstrap
 
     def call(self, line: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-        """`$B` in a line is the broker."""
+        """Run a shell command line in which `$B` is the broker's address."""
         return subprocess.run(
             ["sh", "-c", line],
             env={**os.environ, "PATH": f"{self.root}/usr/bin:{os.environ['PATH']}", "B": self.bootstrap},

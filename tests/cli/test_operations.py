@@ -1,4 +1,4 @@
-"""`reassign`, `decommission`, `elect-leaders`, `topics alter`, `brokers` and `doctor` against real clusters."""
+"""Tests `reassign`, `decommission`, `elect-leaders`, `topics alter`, `brokers` and `doctor` on real clusters."""
 
 from __future__ import annotations
 

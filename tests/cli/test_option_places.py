@@ -1,4 +1,4 @@
-"""Options count wherever they are accepted: before the command, before its subcommand, and after it."""
+"""Tests that options apply before the command, before its subcommand, and after the subcommand."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.cli.shell import Shell, blumfeld
 
 @pytest.fixture(scope="module")
 def other() -> Iterator[Cluster]:
-    """A second cluster: the one that the environment names, and that nobody means."""
+    """A second cluster, which the environment names but the commands must not use."""
     with Cluster() as cluster:
         yield cluster
 

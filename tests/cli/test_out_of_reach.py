@@ -1,4 +1,4 @@
-"""What a command says when it does not find a broker, or not the one that it needs."""
+"""Tests the error messages for unreachable brokers and for servers that are not brokers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.cli.shell import PATIENCE_S, Shell, blumfeld, in_terminal
 
 @contextmanager
 def listening(behave: Callable[[socket.socket], object]) -> Iterator[str]:
-    """The address of a server that is no broker: `behave` gets each connection after its first bytes."""
+    """Yield the address of a fake server that passes each connection to the callback after its first bytes."""
 
     def serve() -> None:
         with suppress(OSError):

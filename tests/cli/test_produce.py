@@ -1,4 +1,4 @@
-"""`blumfeld produce` names what it could not send, and stops there or goes on as told."""
+"""Tests that `blumfeld produce` reports rejected records and stops or skips as `--on-error` selects."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LINES = [*"abcde", LARGE, *"fghij"]
 
 @pytest.fixture
 def small(kafka: Kafka) -> str:
-    """A topic that refuses large records."""
+    """A topic that rejects records over 200 bytes."""
     return kafka.topic(config={"max.message.bytes": "200"})
 
 

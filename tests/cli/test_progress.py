@@ -1,4 +1,4 @@
-"""A bar: when it appears, what it shows, and that nothing of it stays."""
+"""Tests when the progress bar appears and which values it shows."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from blumfeld.env.clock import ManualClock
 
 
 class Screen:
-    """A terminal that remembers all that was drawn on it, and a clock."""
+    """A fake terminal that records its output, and a manual clock."""
 
     def __init__(self) -> None:
         self.clock = ManualClock()

@@ -1,4 +1,4 @@
-"""Changes of the voters one after the other, as a script makes them: a quorum that is not ready is asked again."""
+"""Tests that `blumfeld quorum` retries voter changes while the quorum is not ready."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NOT_YET = [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_LEADER_OR_FOLLOWER]
 
 
 class Quorum(ClusterClient):
-    """A cluster that answers changes so, one by one."""
+    """A fake cluster that responds to voter changes with the given error codes, in order."""
 
     def __init__(self, voters: list[int], answers: list[ErrorCode]) -> None:
         super().__init__(Env.in_memory(), "127.0.0.1:9092", timeout_s=30)
@@ -56,7 +56,7 @@ class Quorum(ClusterClient):
     ("voters", "node", "joins", "last"),
     [
         ([1, 2], 9, True, ErrorCode.NONE),
-        ([1, 2], 9, True, ErrorCode.DUPLICATE_VOTER),  # the answer that it was done did not come
+        ([1, 2], 9, True, ErrorCode.DUPLICATE_VOTER),  # an earlier attempt succeeded, but its response was lost
         ([1, 2], 1, False, ErrorCode.NONE),
         ([1, 2], 1, False, ErrorCode.VOTER_NOT_FOUND),
     ],
@@ -70,7 +70,7 @@ async def test_it_is_asked_until_it_is_done(voters: list[int], node: int, joins:
 @pytest.mark.parametrize(
     ("voters", "node", "joins", "refusal"),
     [
-        ([1, 9], 9, True, ErrorCode.DUPLICATE_VOTER),  # the one that votes has another directory
+        ([1, 9], 9, True, ErrorCode.DUPLICATE_VOTER),  # the existing voter has a different directory ID
         ([1], 1, False, ErrorCode.VOTER_NOT_FOUND),
         ([1, 2], 1, False, ErrorCode.UNSUPPORTED_VERSION),
     ],

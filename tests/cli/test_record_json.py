@@ -1,4 +1,4 @@
-"""Records as JSON: bytes are told from text, headers may repeat, and what was exported is imported as it was."""
+"""Tests the JSON form of records: binary data, repeated headers, and export followed by import."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_a_header_may_be_there_twice(shell: Shell, kafka: Kafka) -> None:
 
 
 def test_a_header_whose_name_is_no_text_breaks_nothing(shell: Shell, kafka: Kafka) -> None:
-    """librdkafka sends any bytes."""
+    """librdkafka allows arbitrary bytes in header names."""
     topic = kafka.topic()
     data = bytearray(build_batch([Record(0, 1, None, b"v", (Header("name", b"1"),))]))
     at = data.index(b"name")

@@ -1,4 +1,4 @@
-"""`blumfeld run`: commands that find a broker, and end as if there had been none around them."""
+"""Tests that `blumfeld run` provides a broker to a command and passes on its signals and exit code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What commands show on a terminal: tables, bars, hints; and Ctrl-C."""
+"""Tests tables, progress bars, hints and Ctrl-C on a terminal."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CTRL_C, CTRL_D = "\x03", "\x04"
 
 
 def shown(shell: Shell, *arguments: str) -> list[str]:
-    """The lines of a command that succeeds."""
+    """Run a command on a terminal, assert that it succeeds, and return its output lines."""
     with in_terminal(*arguments, bootstrap=shell.servers) as terminal:
         assert terminal.ends() == 0, terminal.text
         return [line.rstrip() for line in terminal.text.splitlines()]

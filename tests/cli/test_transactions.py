@@ -1,4 +1,4 @@
-"""`blumfeld transactions`, and `blumfeld consume --read-committed` beside it."""
+"""Tests `blumfeld transactions` and `blumfeld consume --read-committed`."""
 
 from __future__ import annotations
 
