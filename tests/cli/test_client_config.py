@@ -42,7 +42,7 @@ def write(directory: Path, *lines: str, name: str = "client.properties") -> str:
         (["topics", "delete", "{topic}"], True, "other", True),
     ],
 )
-def test_the_command_line_wins_over_the_environment_and_an_address_over_a_file(
+def test_precedence_of_bootstrap_option_config_file_and_environment(
     arguments: list[str],
     file_in_environment: bool,
     deleted_on: str,

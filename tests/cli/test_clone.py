@@ -42,7 +42,7 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
         yield [cluster.bootstrap_servers, "--command-config", str(settings)]
 
 
-def test_a_seed_file_has_what_was_there(source: list[str], tmp_path: Path) -> None:
+def test_saved_seed_file_contains_topics_records_and_acls(source: list[str], tmp_path: Path) -> None:
     file = tmp_path / "seed.json"
     done = CliRunner().invoke(cli, ["clone", *source, "--records", "1", "--save", str(file)])
     assert done.exit_code == 0, done.output
@@ -54,7 +54,7 @@ def test_a_seed_file_has_what_was_there(source: list[str], tmp_path: Path) -> No
     assert sorted(seed.acls) == sorted(given.acls)
 
 
-def test_a_cluster_that_runs_gets_what_is_missing(source: list[str], kafka: Kafka) -> None:
+def test_clone_into_running_cluster_copies_only_missing_topics(source: list[str], kafka: Kafka) -> None:
     kafka.topic("empty")
     words = ["clone", *source, "--records", "9", "--to", kafka.bootstrap_servers]
     done = CliRunner().invoke(cli, words)
@@ -66,7 +66,7 @@ def test_a_cluster_that_runs_gets_what_is_missing(source: list[str], kafka: Kafk
     assert "no such topic" in CliRunner().invoke(cli, [*words, "--topic", "ordres"]).output
 
 
-def test_a_new_cluster_begins_with_it(source: list[str], tmp_path: Path) -> None:
+def test_clone_starts_a_new_cluster_with_records_and_acls(source: list[str], tmp_path: Path) -> None:
     data = tmp_path / "data"
     words = ["clone", *source, "--records", "9", "--user", "alice:other", "--data", str(data), "--port", "0"]
     process = BrokerProcess(words, ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log"))

@@ -45,13 +45,13 @@ def test_lines_are_produced_and_consumed(shell: Shell) -> None:
 
 
 @pytest.mark.parametrize("acks", ["0", "1", "all"])
-def test_values_are_produced_once_however_they_are_acknowledged(shell: Shell, acks: str) -> None:
+def test_values_are_produced_once_with_every_acks_setting(shell: Shell, acks: str) -> None:
     name = unique_name("cli")
     shell("produce", name, "a", "b", "--acks", acks)
     assert shell("consume", name, "--from-start") == "a\nb\n"
 
 
-def test_headers_keys_formats_and_json(shell: Shell) -> None:
+def test_keys_and_headers_appear_in_text_format_and_json_output(shell: Shell) -> None:
     name = unique_name("cli")
     shell("produce", name, "hello", "-k", "k", "-H", "trace=x", "--codec", "zstd")
     assert shell("consume", name, "--from-start", "--headers") == "trace=x\tk\thello\n"
@@ -60,14 +60,14 @@ def test_headers_keys_formats_and_json(shell: Shell) -> None:
     assert (record["key"], record["value"], record["headers"]) == ("k", "hello", {"trace": "x"})
 
 
-def test_consuming_from_an_offset_and_a_count(shell: Shell) -> None:
+def test_consume_honors_offset_and_count(shell: Shell) -> None:
     name = unique_name("cli")
     shell("produce", name, *[str(n) for n in range(10)])
     assert shell("consume", name, "--offset", "7") == "7\n8\n9\n"
     assert shell("consume", name, "--from-start", "-n", "2") == "0\n1\n"
 
 
-def test_following_prints_records_as_they_come(shell: Shell, kafka: Kafka) -> None:
+def test_consume_follow_prints_new_records(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with subprocess.Popen(
         [sys.executable, "-m", "blumfeld", "consume", topic, "-b", shell.servers, "--from-start", "--follow"],
@@ -83,7 +83,7 @@ def test_following_prints_records_as_they_come(shell: Shell, kafka: Kafka) -> No
         assert following.wait(PATIENCE_S) == 0
 
 
-def test_a_follower_goes_on_when_the_broker_was_gone_for_a_while(tmp_path: Path) -> None:
+def test_consume_follow_resumes_after_broker_restart(tmp_path: Path) -> None:
     with Cluster(data=tmp_path / "data") as cluster:
         topic = cluster.kafka.topic()
         with subprocess.Popen(
@@ -103,7 +103,7 @@ def test_a_follower_goes_on_when_the_broker_was_gone_for_a_while(tmp_path: Path)
             assert following.wait(PATIENCE_S) == 0
 
 
-def test_lines_are_produced_as_they_come_whatever_their_bytes(shell: Shell, kafka: Kafka) -> None:
+def test_produce_streams_lines_with_arbitrary_bytes(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with subprocess.Popen(
         [sys.executable, "-m", "blumfeld", "produce", topic, "-b", shell.servers],
@@ -122,7 +122,7 @@ def test_lines_are_produced_as_they_come_whatever_their_bytes(shell: Shell, kafk
     assert [record.value for record in kafka.consume(topic)] == [b"\xff\xfe", b"two", b"", b"last"]
 
 
-def test_many_lines_of_a_file_go_in_batches_that_a_broker_takes(shell: Shell, kafka: Kafka, tmp_path: Path) -> None:
+def test_large_input_is_split_into_batches_within_the_size_limit(shell: Shell, kafka: Kafka, tmp_path: Path) -> None:
     topic = kafka.topic()
     (tmp_path / "lines").write_bytes(b"x" * 3000 + b"\n" + b"y\n" * 20_000 + (b"z" * 10_000 + b"\n") * 200)
     with open(tmp_path / "lines", "rb") as lines:
@@ -138,7 +138,7 @@ def test_many_lines_of_a_file_go_in_batches_that_a_broker_takes(shell: Shell, ka
     assert kafka.offsets(topic) == {0: 20_201}
 
 
-def test_groups_and_their_lag(shell: Shell, kafka: Kafka) -> None:
+def test_groups_lists_groups_and_shows_lag(shell: Shell, kafka: Kafka) -> None:
     topic, group = kafka.topic(), unique_name("group")
     kafka.produce(topic, b"1", b"2", b"3", partition=0)
     commit(shell.servers, group, topic, 1)
@@ -150,7 +150,7 @@ def test_groups_and_their_lag(shell: Shell, kafka: Kafka) -> None:
     assert shell.json("groups", group) == [{"topic": topic, "partition": 0, "committed": 1, "end": 3, "lag": 2}]
 
 
-def test_a_share_group_with_what_it_delivers(shell: Shell, kafka: Kafka) -> None:
+def test_groups_shows_lag_and_in_flight_records_of_a_share_group(shell: Shell, kafka: Kafka) -> None:
     topic, group = kafka.topic(), unique_name("sharers")
     set_group_config(shell.servers, group, share_auto_offset_reset="earliest")
     kafka.produce(topic, b"one", b"two", b"three", partition=0)
@@ -179,7 +179,7 @@ def test_config_lists_every_property_and_shows_sources(shell: Shell) -> None:
     assert shown == {"name": "log.segment.bytes", "value": "2000000", "source": "--set"}
 
 
-def test_a_cluster_that_is_not_there_is_said_with_what_to_do() -> None:
+def test_unreachable_cluster_error_suggests_a_fix() -> None:
     done = blumfeld("topics", "--bootstrap", "127.0.0.1:1")
     assert done.returncode == 1
     assert done.stderr == (
@@ -189,7 +189,7 @@ def test_a_cluster_that_is_not_there_is_said_with_what_to_do() -> None:
     assert "expected host:port" in blumfeld("topics", "-b", "nonsense:port").stderr
 
 
-def test_several_topics_are_deleted_and_those_that_are_not_there_named(shell: Shell, kafka: Kafka) -> None:
+def test_deleting_several_topics_reports_the_missing_ones(shell: Shell, kafka: Kafka) -> None:
     first, second = kafka.topic(), kafka.topic()
     done = blumfeld("topics", "delete", first, "no-such-topic", second, first, bootstrap=shell.servers)
     assert (done.returncode, done.stdout) == (1, f"Deleted topic {first}\nDeleted topic {second}\n")
@@ -198,7 +198,7 @@ def test_several_topics_are_deleted_and_those_that_are_not_there_named(shell: Sh
 
 
 @pytest.mark.parametrize("command", ["describe", "consume", "topics delete"])
-def test_an_unknown_topic_is_said_with_those_of_a_similar_name(shell: Shell, kafka: Kafka, command: str) -> None:
+def test_unknown_topic_error_suggests_similar_names(shell: Shell, kafka: Kafka, command: str) -> None:
     topic = kafka.topic()
     said = shell.fails(*command.split(), f"{topic}x")
     assert said.startswith(f"Error: topic {topic}x: UNKNOWN_TOPIC_OR_PARTITION: ")
@@ -206,7 +206,7 @@ def test_an_unknown_topic_is_said_with_those_of_a_similar_name(shell: Shell, kaf
     assert "Use `blumfeld topics` to list" in shell.fails(*command.split(), "1.2.3")
 
 
-def test_an_unknown_group_is_said_with_those_of_a_similar_name(shell: Shell, kafka: Kafka) -> None:
+def test_unknown_group_error_suggests_similar_names(shell: Shell, kafka: Kafka) -> None:
     group = unique_name("group")
     commit(shell.servers, group, kafka.topic(), 0)
     assert f"Did you mean {group}" in shell.fails("groups", f"{group}x")
@@ -248,11 +248,11 @@ def test_an_unknown_group_is_said_with_those_of_a_similar_name(shell: Shell, kaf
         (("config", "--set", "num.partitions=none"), "num.partitions: 'none' (--set) is not allowed"),
     ],
 )
-def test_what_can_not_be_done_is_said_in_a_line(shell: Shell, arguments: tuple[str, ...], said: str) -> None:
+def test_invalid_command_line_gets_a_specific_error(shell: Shell, arguments: tuple[str, ...], said: str) -> None:
     assert said in shell.fails(*arguments)
 
 
-def test_a_password_that_nobody_can_be_asked_for_is_said() -> None:
+def test_missing_password_without_a_terminal_is_an_error() -> None:
     said = CliRunner(env={"BLUMFELD_PASSWORD": None}).invoke(cli, ["up", "--user", "alice"], input="").stderr
     assert "--user alice needs a password. Use --user alice:PASSWORD, or set $BLUMFELD_PASSWORD" in said
 
@@ -285,7 +285,7 @@ def test_up_serves_until_interrupted(tmp_path: Path) -> None:
         assert found["bootstrap_servers"] in up.stdout.read()
 
 
-def test_a_busy_port_names_who_holds_it() -> None:
+def test_busy_port_error_names_the_process_that_uses_it() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         done = blumfeld("up", "--port", str(port))
@@ -295,7 +295,7 @@ def test_a_busy_port_names_who_holds_it() -> None:
     assert "choose another port with --port or `listeners`" in done.stderr
 
 
-def test_a_port_that_a_broker_of_a_cluster_holds_is_held_by_blumfeld(kafka_broker: Cluster) -> None:
+def test_busy_port_error_recognizes_a_blumfeld_broker(kafka_broker: Cluster) -> None:
     done = blumfeld("up", "--port", kafka_broker.bootstrap_servers.rpartition(":")[2])
     assert f"is in use by blumfeld (pid {kafka_broker.brokers[1].pid})" in done.stderr
 
@@ -311,14 +311,14 @@ def test_a_port_that_a_broker_of_a_cluster_holds_is_held_by_blumfeld(kafka_broke
         (("--brokers", "three"), "'three' is not a valid integer."),
     ],
 )
-def test_a_wrong_call_says_what_is_allowed(arguments: tuple[str, ...], message: str) -> None:
+def test_invalid_up_options_report_the_allowed_values(arguments: tuple[str, ...], message: str) -> None:
     done = blumfeld("up", "--port", "0", *arguments)
     assert done.returncode != 0
     assert message in done.stderr
     assert "Traceback" not in done.stderr
 
 
-def test_the_same_directory_is_the_same_cluster_again(tmp_path: Path) -> None:
+def test_restart_on_the_same_directory_keeps_address_and_records(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with Cluster(data=data) as first:
         topic = first.kafka.topic()

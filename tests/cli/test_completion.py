@@ -30,7 +30,7 @@ def offered(shell: Shell | None, *words: str) -> set[str]:
     return {line.partition(",")[2] for line in done.stdout.splitlines() if line}
 
 
-def test_commands_and_options() -> None:
+def test_commands_and_options_are_completed() -> None:
     assert {"topics", "describe", "dump-log"} <= offered(None, "")
     assert offered(None, "co") == {"consume", "config", "console", "completion"}
     assert "--from-start" in offered(None, "consume", "--fr")
@@ -39,36 +39,36 @@ def test_commands_and_options() -> None:
 
 
 @pytest.mark.parametrize("command", ["describe", "produce", "consume", "topics delete"])
-def test_topics(shell: Shell, kafka: Kafka, command: str) -> None:
+def test_topic_names_are_completed(shell: Shell, kafka: Kafka, command: str) -> None:
     topic = kafka.topic()
     assert topic in offered(shell, *command.split(), topic[:-1])
     assert offered(shell, *command.split(), "no-such-topic-") == set()
 
 
-def test_groups_of_the_cluster_that_is_named(shell: Shell, kafka: Kafka) -> None:
+def test_group_names_are_completed_from_the_bootstrap_option(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     commit(shell.servers, f"group-of-{topic}", topic, 0)
     assert offered(None, "groups", "--bootstrap", shell.servers, "group-of-") >= {f"group-of-{topic}"}
 
 
-def test_properties() -> None:
+def test_property_names_are_completed() -> None:
     assert offered(None, "config", "log.segment.b") == {"log.segment.bytes"}
     for command in ("config", "format", "health", "up"):
         assert offered(None, command, "--set", "log.segment.b") == {"log.segment.bytes"}
 
 
-def test_a_cluster_that_is_not_there_has_nothing_to_offer_and_says_nothing() -> None:
+def test_unreachable_cluster_yields_no_completions_and_no_error() -> None:
     assert offered(None, "describe", "") == set()
 
 
 @pytest.mark.parametrize("shell_name", ["bash", "zsh", "fish"])
-def test_every_shell_gets_its_script(shell_name: str) -> None:
+def test_completion_script_is_printed_for_each_shell(shell_name: str) -> None:
     done = blumfeld("completion", shell_name)
     assert done.returncode == 0
     assert f"_BLUMFELD_COMPLETE={shell_name}_complete" in done.stdout
 
 
-def test_bash_takes_the_script() -> None:
+def test_bash_loads_the_completion_script() -> None:
     bash = shutil.which("bash")
     if bash is None:
         pytest.skip("no bash")
@@ -77,5 +77,5 @@ def test_bash_takes_the_script() -> None:
     assert done.stdout.rstrip().endswith("blumfeld")
 
 
-def test_another_shell_is_refused() -> None:
+def test_unsupported_shell_is_rejected() -> None:
     assert "'tcsh' is not one of 'bash', 'zsh', 'fish'" in blumfeld("completion", "tcsh").stderr

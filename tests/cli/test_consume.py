@@ -26,13 +26,13 @@ def output(servers: str, *arguments: str) -> bytes:
 
 
 @pytest.mark.parametrize("value", [b"", b"\xff\x00\r\n\x1b", "Grüße\n".encode(), bytes(range(256)) * 1000])
-def test_raw_gives_back_exactly_what_was_produced(shell: Shell, kafka: Kafka, value: bytes) -> None:
+def test_raw_outputs_exactly_the_produced_bytes(shell: Shell, kafka: Kafka, value: bytes) -> None:
     topic = kafka.topic()
     kafka.produce(topic, value, key=b"k", headers={"h": b"x"})
     assert output(shell.servers, topic, "--from-start", "--raw") == value
 
 
-def test_raw_records_with_what_was_asked_for_between_them(shell: Shell, kafka: Kafka) -> None:
+def test_delimiter_option_separates_records(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce(topic, b"\xff", None, b"b\r")
     assert output(shell.servers, topic, "--from-beginning", "--raw") == b"\xffb\r"
@@ -41,7 +41,7 @@ def test_raw_records_with_what_was_asked_for_between_them(shell: Shell, kafka: K
     assert "cannot be combined with --json" in shell.fails("consume", topic, "--raw", "--json")
 
 
-def test_on_a_terminal_it_says_what_it_waits_for(shell: Shell, kafka: Kafka) -> None:
+def test_hints_are_shown_on_a_terminal_when_there_are_no_records(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("consume", topic, bootstrap=shell.servers) as terminal:
         terminal.until(lambda: "Use --from-start to print existing records" in terminal.text)
@@ -50,7 +50,7 @@ def test_on_a_terminal_it_says_what_it_waits_for(shell: Shell, kafka: Kafka) -> 
         assert terminal.text == f"No records found in {topic}. Use --follow to wait for new records.\n"
 
 
-def test_only_what_is_looked_for(shell: Shell, kafka: Kafka) -> None:
+def test_where_option_filters_records(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce(topic, '{"dish": "tea"}', '{"dish": "Coffee"}', "no coffee", '{"dish": "coffee"}')
     assert shell("consume", topic, "--from-start", "--where", "coffee -no").count("\n") == 2
@@ -59,7 +59,7 @@ def test_only_what_is_looked_for(shell: Shell, kafka: Kafka) -> None:
 
 
 @pytest.mark.java
-def test_a_batch_that_apache_kafka_cuts_off_at_the_limit_of_a_fetch_comes_whole(tmp_path: Path) -> None:
+def test_batch_truncated_by_apache_kafka_fetch_limit_is_read_completely(tmp_path: Path) -> None:
     with ApacheKafka(tmp_path, require_java()) as apache, Kafka(apache.bootstrap_servers, timeout_s=60) as kafka:
         topic = kafka.topic()
         for number in range(6):
@@ -69,7 +69,7 @@ def test_a_batch_that_apache_kafka_cuts_off_at_the_limit_of_a_fetch_comes_whole(
         assert [value[:1] for value in values] == [b"0", b"1", b"2", b"3", b"4", b"5"]
 
 
-def test_a_group_goes_on_where_it_was_and_shares(shell: Shell, kafka: Kafka) -> None:
+def test_group_option_commits_and_resumes_from_committed_offsets(shell: Shell, kafka: Kafka) -> None:
     topic, group = kafka.topic(partitions=2), unique_name("group")
     kafka.produce(topic, *"abc", partition=0)
     assert shell("consume", topic, "--group", group, "--from-start", "-n", "2") == "a\nb\n"
@@ -84,7 +84,7 @@ def test_a_group_goes_on_where_it_was_and_shares(shell: Shell, kafka: Kafka) -> 
 
 
 @pytest.mark.parametrize("by", [[signal.SIGINT], [signal.SIGTERM, signal.SIGTERM]])  # `timeout` signals twice
-def test_a_member_that_is_interrupted_leaves_its_group(shell: Shell, kafka: Kafka, by: list[signal.Signals]) -> None:
+def test_interrupted_consumer_leaves_its_group(shell: Shell, kafka: Kafka, by: list[signal.Signals]) -> None:
     topic, group = kafka.topic(), unique_name("group")
     kafka.produce(topic, "old")
     command = [sys.executable, "-m", "blumfeld", "consume", topic, "--group", group]
@@ -102,7 +102,7 @@ def test_a_member_that_is_interrupted_leaves_its_group(shell: Shell, kafka: Kafk
 
 
 @pytest.mark.full  # waits for a grace period of several seconds
-def test_one_whose_output_nobody_reads_can_be_ended(shell: Shell, kafka: Kafka) -> None:
+def test_consumer_blocked_on_a_full_pipe_exits_on_sigterm(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce(topic, *["x" * 1000] * 200)
     command = [sys.executable, "-m", "blumfeld", "consume", topic, "--from-start"]

@@ -29,7 +29,7 @@ def asked(*words: str, healthy: bool = False) -> dict[str, dict[str, Any]]:
     return {finding["check"]: finding for finding in json.loads(done.stdout)}
 
 
-def test_a_broker_that_clients_reach_is_well(kafka_broker: Cluster) -> None:
+def test_reachable_broker_passes_all_checks(kafka_broker: Cluster) -> None:
     port = kafka_broker.broker.port
     found = asked(f"PLAINTEXT://localhost:{port}", healthy=True)
     assert list(found) == ["name", "port", "protocol", "versions", "cluster", "broker"]
@@ -40,7 +40,7 @@ def test_a_broker_that_clients_reach_is_well(kafka_broker: Cluster) -> None:
     assert "blumfeld-doctor" not in "".join(kafka_broker.logs)
 
 
-def test_what_a_listener_wants_is_said(tmp_path: Path) -> None:
+def test_required_security_settings_are_reported(tmp_path: Path) -> None:
     with Cluster(user="alice:secret", tls=True) as cluster:
         server = cluster.bootstrap_servers
         found = asked(server)
@@ -61,7 +61,7 @@ def test_what_a_listener_wants_is_said(tmp_path: Path) -> None:
         assert "set security.protocol=SASL_SSL" in found["login"]["cure"]
 
 
-def test_brokers_that_are_not_where_clients_are_sent() -> None:
+def test_unreachable_advertised_address_is_reported() -> None:
     port = free_port(HOST)
     lost = free_port(HOST, {port})
     listeners = {
@@ -82,7 +82,7 @@ def test_brokers_that_are_not_where_clients_are_sent() -> None:
         assert "the name localhost does not resolve" in findings[-2].found
 
 
-def test_what_is_no_broker() -> None:
+def test_closed_port_and_non_kafka_server_are_reported() -> None:
     assert "connection refused" in asked(f"{HOST}:{free_port(HOST)}")["port"]["found"]
     with listening(lambda connection: connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")) as server:
         found = asked(server)["protocol"]

@@ -58,7 +58,7 @@ def data_file(log: Path) -> Path:
     return log / "00000000000000000000.log"
 
 
-def test_batches_in_a_line_each(log: Path) -> None:
+def test_each_batch_is_printed_on_one_line(log: Path) -> None:
     lines = shown(data_file(log))
     assert lines[0] == f"== {data_file(log)}"
     assert lines[1] == (
@@ -69,7 +69,7 @@ def test_batches_in_a_line_each(log: Path) -> None:
     assert lines[4].endswith("producer 11/0 from -1  transactional  control")
 
 
-def test_records_with_their_values(log: Path) -> None:
+def test_records_option_prints_keys_values_and_markers(log: Path) -> None:
     lines = shown(data_file(log), "--records")
     assert lines[2:4] == [
         "  0  2023-11-14T22:13:20.000+00:00  key 'a'  value '1'",
@@ -83,7 +83,7 @@ def test_records_with_their_values(log: Path) -> None:
     ("how", "key", "value"),
     [("text", "'k'", "'{\"a\": 1}'"), ("json", "6b", '{"a": 1}'), ("hex", "6b", "7b2261223a20317d")],
 )
-def test_values_as_text_json_or_hex(tmp_path: Path, how: str, key: str, value: str) -> None:
+def test_values_are_printed_as_text_json_or_hex(tmp_path: Path, how: str, key: str, value: str) -> None:
     path = tmp_path / "00000000000000000000.log"
     path.write_bytes(build_batch([Record(0, 0, b"k", b'{"a": 1}', (Header("h", b"\xff"),))]))
     line = shown(path, "--records", "--values", how)[2]
@@ -91,14 +91,14 @@ def test_values_as_text_json_or_hex(tmp_path: Path, how: str, key: str, value: s
     assert "header h=" in line
 
 
-def test_json_has_everything(log: Path) -> None:
+def test_json_output_contains_batch_and_record_fields(log: Path) -> None:
     batch, first, second = items(data_file(log), "--records")[:3]
     assert (batch["kind"], batch["codec"], batch["valid"], batch["base_offset"]) == ("batch", "gzip", True, 0)
     assert (first["key"], first["value"], second["value"]) == ("a", "1", None)
     assert first["file"] == str(data_file(log))
 
 
-def test_indexes_snapshots_and_checkpoints(log: Path) -> None:
+def test_indexes_snapshots_and_epoch_checkpoint_are_printed(log: Path) -> None:
     entries = items(log / "00000000000000000000.index")
     positions = {item["position"]: item["last_offset"] for item in items(data_file(log))}
     assert entries
@@ -112,7 +112,7 @@ def test_indexes_snapshots_and_checkpoints(log: Path) -> None:
     assert shown(log / "leader-epoch-checkpoint")[1:] == ["epoch 1  start offset 0"]
 
 
-def test_small_files_of_a_log_directory(tmp_path: Path) -> None:
+def test_checkpoint_and_metadata_files_are_printed(tmp_path: Path) -> None:
     (tmp_path / checkpoint.RECOVERY_POINTS).write_bytes(checkpoint.encode_offsets({("orders", 2): 17}))
     (tmp_path / checkpoint.CLEAN_SHUTDOWN).write_bytes(checkpoint.encode_clean_shutdown(5))
     (tmp_path / checkpoint.META_PROPERTIES).write_bytes(checkpoint.encode_properties({"node.id": "1"}))
@@ -145,7 +145,7 @@ def test_small_files_of_a_log_directory(tmp_path: Path) -> None:
         ("nothing", b"", "is not a log segment"),
     ],
 )
-def test_what_is_no_log_is_refused_and_told_what_it_is(tmp_path: Path, name: str, content: bytes, said: str) -> None:
+def test_non_log_file_is_rejected_with_its_detected_type(tmp_path: Path, name: str, content: bytes, said: str) -> None:
     (tmp_path / name).write_bytes(content)
     result = dump_log(tmp_path / name)
     assert result.exit_code == 1
@@ -153,7 +153,7 @@ def test_what_is_no_log_is_refused_and_told_what_it_is(tmp_path: Path, name: str
     assert dump_log(tmp_path / name, "--verify").exit_code == 1
 
 
-def test_what_cannot_be_read_is_named() -> None:
+def test_unreadable_file_is_named_in_the_error() -> None:
     reader, writer = os.pipe()
     try:
         result = dump_log(f"/dev/fd/{reader}")
@@ -163,21 +163,21 @@ def test_what_cannot_be_read_is_named() -> None:
     assert (result.exit_code, result.output) == (1, f"Error: /dev/fd/{reader}: Illegal seek\n")
 
 
-def test_a_directory_without_logs_names_those_below_it(log: Path) -> None:
+def test_directory_without_logs_suggests_its_subdirectories(log: Path) -> None:
     (log.parent / "notes.txt").write_text("nothing")
     result = dump_log(log.parent)
     assert result.exit_code == 1
     assert result.output == f"Error: No log files found in {log.parent}. Its subdirectories include topic-0\n"
 
 
-def test_a_copy_of_a_data_file_may_have_any_name(log: Path, tmp_path: Path) -> None:
+def test_copied_segment_may_have_any_name(log: Path, tmp_path: Path) -> None:
     copy = tmp_path / "backup.log"
     copy.write_bytes(data_file(log).read_bytes())
     assert shown(copy, "--records")[1:] == shown(data_file(log), "--records")[1:]
     assert shown(copy, "--verify") == ["No problems found."]
 
 
-def test_metadata_and_offsets_are_told_by_their_records(tmp_path: Path) -> None:
+def test_metadata_and_offset_records_are_decoded(tmp_path: Path) -> None:
     metadata = tmp_path / "__cluster_metadata-0" / "00000000000000000000.log"
     metadata.parent.mkdir()
     topic = TopicRecord(name="orders", topic_id=bytes(16))
@@ -194,13 +194,13 @@ def test_metadata_and_offsets_are_told_by_their_records(tmp_path: Path) -> None:
     assert lines[3].endswith("→ tombstone")
 
 
-def test_a_sound_directory_has_no_problems(log: Path) -> None:
+def test_verify_accepts_an_intact_directory(log: Path) -> None:
     assert shown(log, "--verify") == ["No problems found."]
     assert shown(log.parent, "--verify") == ["No problems found."]
     assert shown(data_file(log), "--verify") == ["No problems found."]
 
 
-def test_what_a_log_no_longer_needs_is_no_problem(log: Path) -> None:
+def test_verify_ignores_cleaned_and_deleted_files(log: Path) -> None:
     half = data_file(log).read_bytes()[:-9]
     for suffix in (".cleaned", ".deleted"):
         (log / f"{0:020}.log{suffix}").write_bytes(half)
@@ -208,7 +208,7 @@ def test_what_a_log_no_longer_needs_is_no_problem(log: Path) -> None:
     assert shown(log, "--verify") == ["No problems found."]
 
 
-def test_epochs_that_ended_below_the_logs_start_need_not_be_listed(tmp_path: Path) -> None:
+def test_verify_does_not_require_epochs_below_the_log_start_offset(tmp_path: Path) -> None:
     history = History(disk=RealDisk(), directory=str(tmp_path / "topic-0"))
     for epoch in (1, 2, 3):
         history.log.assign_epoch(epoch, history.log.log_end_offset)
@@ -219,7 +219,7 @@ def test_epochs_that_ended_below_the_logs_start_need_not_be_listed(tmp_path: Pat
     assert shown(tmp_path / "topic-0", "--verify") == ["No problems found."]
 
 
-def test_a_compacted_directory_has_no_problems(tmp_path: Path) -> None:
+def test_verify_accepts_a_compacted_log(tmp_path: Path) -> None:
     history = History(disk=RealDisk(), directory=str(tmp_path / "topic-0"), index_interval_bytes=300)
     for number in range(100):
         history.put(f"k{number % 7}", "v" * 30, producer_id=number % 3)
@@ -257,7 +257,9 @@ def overwrite(path: Path, position: int, data: bytes) -> None:
         ("leader-epoch-checkpoint", 4, b"7", "is not listed"),
     ],
 )
-def test_damage_is_found(log: Path, name: str, position: int, data: bytes, what: str) -> None:
+def test_verify_detects_corrupt_segments_and_indexes(
+    log: Path, name: str, position: int, data: bytes, what: str
+) -> None:
     overwrite(log / name, position, data)
     result = dump_log(log, "--verify")
     assert result.exit_code == 1
@@ -267,7 +269,7 @@ def test_damage_is_found(log: Path, name: str, position: int, data: bytes, what:
     assert any(problem["path"] == str(log / name) and what in problem["what"] for problem in problems)
 
 
-def test_a_damaged_snapshot_and_one_that_lies(log: Path) -> None:
+def test_verify_detects_corrupt_and_inconsistent_producer_snapshots(log: Path) -> None:
     snapshots = sorted(log.glob("*.snapshot"))
     overwrite(snapshots[0], 20, b"\xff")
     assert "the CRC does not match" in dump_log(log, "--verify").output
@@ -281,7 +283,7 @@ def test_a_damaged_snapshot_and_one_that_lies(log: Path) -> None:
     assert "producer 7 wrote sequence" in dump_log(log, "--verify").output
 
 
-def test_segments_that_overlap_are_seen(log: Path) -> None:
+def test_verify_detects_overlapping_segments(log: Path) -> None:
     second = sorted(log.glob("*.log"))[1]
     second.rename(log / "00000000000000000003.log")
     assert "the segment starts below offset" in dump_log(log, "--verify").output
@@ -295,7 +297,7 @@ def test_segments_that_overlap_are_seen(log: Path) -> None:
         (checkpoint.CLEANER_OFFSETS, "was compacted"),
     ],
 )
-def test_checkpoints_that_claim_more_than_there_is(log: Path, name: str, what: str) -> None:
+def test_verify_detects_checkpoints_beyond_the_log_end(log: Path, name: str, what: str) -> None:
     end = items(max(log.glob("*.log")))[-1]["last_offset"] + 1
     path = log.parent / name
     path.write_bytes(checkpoint.encode_offsets({("topic", 0): end, ("gone", 1): 99}))
@@ -306,7 +308,7 @@ def test_checkpoints_that_claim_more_than_there_is(log: Path, name: str, what: s
     assert f"{path}: topic-0 {what} up to {end + 1}, but ends at {end}" in result.output
 
 
-def test_a_data_file_that_is_gone_is_missed_unless_the_log_is_compacted(log: Path) -> None:
+def test_verify_detects_a_missing_segment_unless_the_log_is_compacted(log: Path) -> None:
     _, second, third = sorted(log.glob("*.log"))[:3]
     second.unlink()
     result = dump_log(log.parent, "--verify")
@@ -345,7 +347,7 @@ def metadata_snapshot(directory: Path) -> Path:
     return path
 
 
-def test_a_metadata_snapshot_is_shown_and_verified(tmp_path: Path) -> None:
+def test_metadata_snapshot_is_printed_and_verified(tmp_path: Path) -> None:
     path = metadata_snapshot(tmp_path)
     lines = shown(path, "--records")
     assert "SNAPSHOT_HEADER" in lines[2]
@@ -384,7 +386,9 @@ def test_a_metadata_snapshot_is_shown_and_verified(tmp_path: Path) -> None:
         ("quorum-state", b'{"leaderEpoch":3,"data_version":1}', b'{"leaderEpoch":3,"da', "is not valid JSON"),
     ],
 )
-def test_damage_to_a_small_file_is_found(tmp_path: Path, name: str, good: bytes, damaged: bytes, what: str) -> None:
+def test_verify_detects_corrupt_checkpoint_and_metadata_files(
+    tmp_path: Path, name: str, good: bytes, damaged: bytes, what: str
+) -> None:
     path = tmp_path / name
     path.write_bytes(good)
     assert shown(path, "--verify") == ["No problems found."]
@@ -396,7 +400,7 @@ def test_damage_to_a_small_file_is_found(tmp_path: Path, name: str, good: bytes,
         assert what in result.output
 
 
-def test_damage_is_shown_where_it_is(log: Path) -> None:
+def test_dump_reports_the_position_of_corruption(log: Path) -> None:
     overwrite(data_file(log), 16, b"\x01")
     assert shown(data_file(log))[1] == "DAMAGED at byte 0: invalid batch header (length 98, magic 1)"
     result = dump_log(log / "leader-epoch-checkpoint")

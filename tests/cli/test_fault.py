@@ -31,7 +31,7 @@ def here(cluster: Cluster) -> list[str]:
     return ["--data", os.path.dirname(str(cluster._plan.nodes[0].directory))]
 
 
-def test_a_fault_comes_is_listed_and_goes(cluster: Cluster, here: list[str]) -> None:
+def test_faults_are_added_listed_and_removed(cluster: Cluster, here: list[str]) -> None:
     added = json.loads(done("add", "produce", "--error", "NOT_LEADER_OR_FOLLOWER", "--times", "2", "--json", *here))
     assert [(fault["broker"], fault["api"], fault["times"]) for fault in added] == [(1, "PRODUCE", 2)]
     url = str(cluster.control().url)
@@ -46,7 +46,7 @@ def test_a_fault_comes_is_listed_and_goes(cluster: Cluster, here: list[str]) -> 
     assert cluster.faults() == []
 
 
-def test_what_goes_wrong_is_said_with_the_cure(here: list[str], tmp_path: Path) -> None:
+def test_errors_suggest_a_fix(here: list[str], tmp_path: Path) -> None:
     assert "did you mean PRODUCE" in done("add", "produse", "--error", "6", *here, fails=True)
     assert "a fault needs an effect" in done("add", "produce", *here, fails=True)
     assert "`blumfeld fault list`" in done("remove", "none", *here, fails=True)

@@ -23,7 +23,7 @@ def older(tmp_path: Path) -> Iterator[Shell]:
         yield Shell(cluster)
 
 
-def test_features_are_raised_when_told_twice(older: Shell) -> None:
+def test_feature_changes_are_previewed_and_applied_with_execute(older: Shell) -> None:
     listed = {row["feature"]: row["level"] for row in older.json("features")}
     assert (listed["metadata.version"], listed["group.version"], listed["share.version"]) == (25, 1, 0)
     shown = older("features", "--release", "4.3")
@@ -42,7 +42,7 @@ def test_features_are_raised_when_told_twice(older: Shell) -> None:
     assert "not a known Apache Kafka release" in older.fails("features", "--release", "nine")
 
 
-def test_a_start_says_that_the_cluster_has_another_min_insync_replicas(tmp_path: Path) -> None:
+def test_startup_warns_if_min_insync_replicas_differs_from_the_cluster(tmp_path: Path) -> None:
     """The property applies only at the first start, because eligible leader replicas depend on it."""
     for given, said in (({}, False), ({"min.insync.replicas": 2}, True)):
         with Cluster(data=tmp_path / "data", config=given) as cluster:

@@ -36,7 +36,7 @@ def read(shell: Shell, kafka: Kafka) -> tuple[str, str]:
         (("--to-datetime", "2100-01-31"), 5),
     ],
 )
-def test_a_reset_is_shown_and_then_done(
+def test_reset_is_previewed_and_applied_with_execute(
     shell: Shell, kafka: Kafka, read: tuple[str, str], where: tuple[str, ...], offset: int
 ) -> None:
     group, topic = read
@@ -47,7 +47,9 @@ def test_a_reset_is_shown_and_then_done(
     assert kafka.committed(group) == {(topic, 0): offset}
 
 
-def test_only_some_partitions_and_a_group_that_is_yet_to_be(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
+def test_reset_works_for_selected_partitions_and_for_a_new_group(
+    shell: Shell, kafka: Kafka, read: tuple[str, str]
+) -> None:
     group, topic = read
     moved = {"topic": topic, "partition": 1, "committed": "-", "new_offset": 0, "lag": 0}
     assert shell.json("groups", group, "--reset", "--to-latest", "--topic", f"{topic}:1", "--execute") == [moved]
@@ -66,7 +68,7 @@ def test_offsets_and_groups_are_deleted(shell: Shell, kafka: Kafka, read: tuple[
     assert f"Group {group} does not exist" in shell.fails("groups", group, "--delete")
 
 
-def test_a_share_group_begins_elsewhere(shell: Shell, kafka: Kafka) -> None:
+def test_share_group_offsets_are_reset_and_deleted(shell: Shell, kafka: Kafka) -> None:
     topic, group = kafka.topic(), unique_name("group")
     kafka.produce(topic, "one", "two")
     with Raw(shell.servers) as raw:
@@ -88,7 +90,7 @@ def test_a_share_group_begins_elsewhere(shell: Shell, kafka: Kafka) -> None:
     assert shell("groups", group, "--delete") == f"Deleted group {group}\n"
 
 
-def test_nobody_moves_a_group_with_members(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
+def test_active_group_cannot_be_reset_or_deleted(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
     from confluent_kafka import Consumer
 
     group, topic = read
@@ -104,7 +106,7 @@ def test_nobody_moves_a_group_with_members(shell: Shell, kafka: Kafka, read: tup
     assert kafka.committed(group) == {(topic, 0): 2}
 
 
-def test_what_does_not_fit_together_is_said(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
+def test_invalid_option_combinations_are_rejected(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
     group, topic = read
     for options, said in (
         (("--reset",), "--reset requires exactly one target: one of --to-earliest, --to-latest"),
@@ -128,7 +130,7 @@ def test_what_does_not_fit_together_is_said(shell: Shell, kafka: Kafka, read: tu
     assert kafka.committed(group) == {(topic, 0): 2}
 
 
-def test_times_are_written_as_for_apache_kafka() -> None:
+def test_timestamps_and_durations_use_apache_kafka_syntax() -> None:
     assert moment("1970-01-01T00:00:01.500") == moment("1970-01-01T01:00:01.500+01:00") == 1500
     assert [duration(text) for text in ("PT1H30M", "P1DT1S", "90m", "PT0.5S")] == [
         5_400_000,

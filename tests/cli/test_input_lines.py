@@ -54,7 +54,7 @@ def produce(shell: Shell, topic: str, data: bytes, *options: str) -> subprocess.
 
 
 @pytest.mark.parametrize(("data", "values"), SAMPLES.values(), ids=SAMPLES)
-def test_what_is_produced_is_what_was_meant(shell: Shell, kafka: Kafka, data: bytes, values: list[bytes]) -> None:
+def test_input_is_split_into_the_expected_values(shell: Shell, kafka: Kafka, data: bytes, values: list[bytes]) -> None:
     topic = kafka.topic()
     done = produce(shell, topic, data)
     assert done.returncode == 0, done.stderr
@@ -62,7 +62,7 @@ def test_what_is_produced_is_what_was_meant(shell: Shell, kafka: Kafka, data: by
 
 
 @pytest.mark.parametrize(("data", "said"), REFUSED.values(), ids=REFUSED)
-def test_what_may_be_meant_otherwise_is_refused_with_the_options_that_say_it(
+def test_ambiguous_input_is_rejected_with_the_options_that_resolve_it(
     shell: Shell, kafka: Kafka, data: bytes, said: str
 ) -> None:
     topic = kafka.topic()
@@ -85,7 +85,7 @@ def test_what_may_be_meant_otherwise_is_refused_with_the_options_that_say_it(
         (b"", ["--raw"], [b""]),
     ],
 )
-def test_options_say_what_is_meant(
+def test_encoding_delimiter_and_raw_options_are_applied(
     shell: Shell, kafka: Kafka, data: bytes, options: list[str], values: list[bytes]
 ) -> None:
     topic = kafka.topic()
@@ -95,7 +95,7 @@ def test_options_say_what_is_meant(
 
 
 @pytest.mark.parametrize("encoding", ["cp1252", "gbk", "shift_jis", "koi8-r"])
-def test_text_in_a_code_page_of_old_is_sent_as_it_is_and_said(shell: Shell, kafka: Kafka, encoding: str) -> None:
+def test_legacy_encoding_is_sent_unchanged_with_a_warning(shell: Shell, kafka: Kafka, encoding: str) -> None:
     topic = kafka.topic()
     text = {"cp1252": "Grüße", "koi8-r": "Привет"}.get(encoding, "上海")
     done = produce(shell, topic, f"{text}\n{text}\n".encode(encoding))
@@ -112,24 +112,24 @@ def cut(lines: InputLines, *pieces: bytes) -> list[Line]:
 
 
 @pytest.mark.parametrize(("data", "values"), SAMPLES.values(), ids=SAMPLES)
-def test_it_does_not_matter_in_which_pieces_bytes_come(data: bytes, values: list[bytes]) -> None:
+def test_result_does_not_depend_on_chunk_boundaries(data: bytes, values: list[bytes]) -> None:
     for size in (1, 2, 3, 7, 64 << 10):
         if len(data) < 1000 * size:
             assert cut(InputLines(), *(data[at : at + size] for at in range(0, len(data), size))) == values
 
 
-def test_a_line_is_there_as_soon_as_it_ends() -> None:
+def test_line_is_returned_as_soon_as_it_ends() -> None:
     lines = InputLines()
     assert lines.feed(b"one\ntw") == [b"one"]
     assert lines.feed(b"o\r") == []
     assert lines.feed(b"\n") == [b"two"]
 
 
-def test_a_delimiter_of_several_bytes_may_come_in_pieces() -> None:
+def test_multi_byte_delimiter_may_span_chunks() -> None:
     assert cut(InputLines(delimiter=b"<>"), b"one<", b">two<", b"three<>") == [b"one", b"two<three"]
 
 
-def test_a_line_beyond_the_limit_is_passed_over_and_its_bytes_are_not_kept() -> None:
+def test_overlong_line_is_reported_and_discarded() -> None:
     lines = InputLines(largest_bytes=10)
     assert cut(lines, b"one\n" + b"x" * 8, b"x" * 8, b"x" * 8, b"x\ntwo\n", b"y" * 11) == [
         b"one",
@@ -139,11 +139,11 @@ def test_a_line_beyond_the_limit_is_passed_over_and_its_bytes_are_not_kept() -> 
     ]
 
 
-def test_a_line_that_is_not_in_its_encoding_is_none() -> None:
+def test_line_with_invalid_encoding_is_reported() -> None:
     assert cut(InputLines("ascii"), b"one\n\xff\ntwo") == [b"one", Unusable("the line is not valid ascii"), b"two"]
 
 
-def test_bytes_on_purpose_are_never_unclear() -> None:
+def test_bytes_encoding_accepts_ambiguous_input() -> None:
     for data, _ in REFUSED.values():
         with pytest.raises(Unclear):
             cut(InputLines(), data)

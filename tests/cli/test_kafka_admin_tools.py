@@ -139,7 +139,7 @@ def test_the_cluster_resource_may_be_named(admin: Admin) -> None:
     admin(f"kafka-acls --remove --force {entry}")
 
 
-def test_the_producer_does_not_lose_the_address_in_a_pipe() -> None:
+def test_console_producer_rejects_a_piped_config_without_an_address() -> None:
     result = call(f"kafka-console-producer --topic t --producer.config {os.devnull}")
     assert result.exit_code == 2
     assert "pipe" in result.errors
@@ -309,7 +309,7 @@ def test_storage_is_formatted_once(tmp_path: Path) -> None:
 
 @pytest.mark.java
 @pytest.mark.full
-def test_the_originals_print_the_same(admin: Admin) -> None:
+def test_output_matches_apache_kafka_tools(admin: Admin) -> None:
     topic, name = admin.kafka.topic(), unique_name("same")
     admin.kafka.produce(topic, b"a", b"b")
     commit(admin.servers, name, topic, 1)

@@ -50,7 +50,7 @@ def tools(tmp_path_factory: pytest.TempPathFactory, kafka_broker: Cluster) -> To
     return Tools(root, kafka_broker.bootstrap_servers)
 
 
-def test_topics_are_made_once_listed_described_and_deleted(tools: Tools) -> None:
+def test_kafka_topics_creates_lists_describes_and_deletes(tools: Tools) -> None:
     name = unique_name("made.by")
     create = f"kafka-topics --create --if-not-exists --bootstrap-server $B --topic {name}"
     assert tools(f"{create} --partitions 2 --replication-factor 1 --config retention.ms=7200000") == (
@@ -70,7 +70,7 @@ def test_topics_are_made_once_listed_described_and_deleted(tools: Tools) -> None
     assert lost.stdout == "Error while executing the command: gone.properties: No such file or directory\n"
 
 
-def test_health_checks_tell_a_broker_that_serves_from_a_port_where_nobody_is(tools: Tools) -> None:
+def test_health_check_tools_succeed_only_for_a_running_broker(tools: Tools) -> None:
     assert "(id: 1 rack: null isFenced: false) -> (\n\tProduce(0): " in tools(
         "./opt/bitnami/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server $B"
     )
@@ -83,7 +83,7 @@ def test_health_checks_tell_a_broker_that_serves_from_a_port_where_nobody_is(too
     assert (late.returncode, nobody in late.stdout or "not ready" in late.stdout) == (1, True)
 
 
-def test_the_console_tools_give_back_what_they_were_given(tools: Tools) -> None:
+def test_console_producer_and_consumer_round_trip(tools: Tools) -> None:
     name = unique_name("console")
     keyed = "--property parse.key=true --property key.separator=:"
     tools(f"kafka-console-producer --bootstrap-server $B --topic {name} {keyed}", stdin="k:ä b\nk:c\n")
@@ -94,13 +94,13 @@ def test_the_console_tools_give_back_what_they_were_given(tools: Tools) -> None:
     assert "Processed a total of 2 messages" in ended.stderr
 
 
-def test_what_a_stand_in_does_not_know_it_refuses(tools: Tools) -> None:
+def test_unsupported_option_is_rejected(tools: Tools) -> None:
     refused = tools.call("kafka-console-consumer --bootstrap-server $B --topic t --group g")
     assert refused.returncode == 2
     assert "unrecognized arguments: --group g" in refused.stderr
 
 
-def test_a_container_runs_options_commands_of_ours_and_any_other(tools: Tools) -> None:
+def test_entrypoint_runs_up_options_blumfeld_commands_and_other_programs(tools: Tools) -> None:
     start = "./usr/local/bin/container-entrypoint"
     name = unique_name("entry")
     assert tools(f"{start} topics create {name} --bootstrap $B") == f"Created topic {name}\n"
@@ -113,7 +113,7 @@ def test_a_container_runs_options_commands_of_ours_and_any_other(tools: Tools) -
 
 
 @pytest.mark.java
-def test_the_originals_print_the_same(tools: Tools) -> None:
+def test_output_matches_apache_kafka_tools(tools: Tools) -> None:
     name = unique_name("same")
     tools(f"kafka-topics --create --bootstrap-server $B --topic {name} --partitions 3 --config segment.bytes=2097152")
     originals = JavaTools()

@@ -177,7 +177,7 @@ def test_broker_configs_are_altered(three: Shell) -> None:
     assert "Did you mean message.max.bytes?" in misspelled.stderr
 
 
-def test_mistakes_are_explained(three: Shell) -> None:
+def test_invalid_commands_get_specific_errors(three: Shell) -> None:
     three("topics", "create", "wrong", "-r", "3")
     for command, expected in {
         "reassign -t wrong -r 4": "needs 4 replica(s), but only 3",
@@ -263,7 +263,7 @@ def test_static_voters_become_dynamic() -> None:
         assert "No other running broker" in shell.fails("decommission", "1")
 
 
-def test_consume_stops_at_a_corrupt_batch_and_names_the_way_past_it(tmp_path: Path) -> None:
+def test_consume_stops_at_a_corrupt_batch_and_suggests_how_to_skip_it(tmp_path: Path) -> None:
     with Cluster(data=tmp_path) as cluster:
         shell = Shell(cluster)
         for values in (["first"], ["damaged", "too"], ["last"]):

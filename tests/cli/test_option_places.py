@@ -32,9 +32,7 @@ def other() -> Iterator[Cluster]:
         "-b {other} topics delete -b {meant} {topic}",
     ],
 )
-def test_a_topic_is_deleted_where_the_nearest_option_says(
-    kafka_broker: Cluster, other: Cluster, kafka: Kafka, words: str
-) -> None:
+def test_innermost_bootstrap_option_wins(kafka_broker: Cluster, other: Cluster, kafka: Kafka, words: str) -> None:
     topic = kafka.topic()
     other.kafka.topic(topic)
     meant = kafka_broker.bootstrap_servers
@@ -46,7 +44,7 @@ def test_a_topic_is_deleted_where_the_nearest_option_says(
 
 
 @pytest.mark.parametrize("command", ["topics", "topics list", "describe {topic}", "groups", "consume {topic} -n 1"])
-def test_every_client_command_takes_the_cluster_and_json_before_it(
+def test_bootstrap_and_json_options_work_before_the_command(
     kafka_broker: Cluster, other: Cluster, kafka: Kafka, command: str
 ) -> None:
     topic = kafka.topic()
@@ -59,7 +57,7 @@ def test_every_client_command_takes_the_cluster_and_json_before_it(
         assert topic in json.dumps(found)
 
 
-def test_json_before_a_subcommand(shell: Shell) -> None:
+def test_json_option_works_before_a_subcommand(shell: Shell) -> None:
     name = unique_name("cli")
     made = json.loads(shell("topics", "--json", "create", name, "-p", "2"))
     assert made == [{"topic": name, "partitions": 2, "replicas": 1}]
@@ -69,7 +67,7 @@ def test_json_before_a_subcommand(shell: Shell) -> None:
     assert internal == json.loads(shell("topics", "list", "--internal", "--json"))
 
 
-def test_an_option_that_a_command_has_no_use_for_is_said() -> None:
+def test_inapplicable_global_option_is_reported() -> None:
     refused = blumfeld("--bootstrap", "127.0.0.1:1", "config")
     assert refused.returncode == 2
     assert "--bootstrap does not apply to `config`" in refused.stderr

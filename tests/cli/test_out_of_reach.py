@@ -37,21 +37,21 @@ def listening(behave: Callable[[socket.socket], object]) -> Iterator[str]:
         thread.join()
 
 
-def test_what_is_no_broker_is_told_as_such() -> None:
+def test_non_kafka_server_is_reported() -> None:
     with listening(lambda connection: connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")) as address:
         said = blumfeld("topics", "-b", address).stderr
     assert said.startswith(f"Error: the server is not a Kafka broker: {address}")
     assert f"Tried {address}. Start a broker there" in said
 
 
-def test_a_connection_that_is_ended_at_once_may_want_tls() -> None:
+def test_immediately_closed_connection_suggests_tls_or_sasl() -> None:
     with listening(lambda connection: None) as address:
         said = blumfeld("topics", "-b", address).stderr
     assert "the listener may require TLS or SASL" in said
     assert f"`blumfeld doctor {address}` to see which settings" in said
 
 
-def test_a_broker_that_advertises_what_can_not_be_reached(tmp_path: Path) -> None:
+def test_unreachable_advertised_address_is_reported(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
@@ -79,7 +79,7 @@ def test_a_broker_that_advertises_what_can_not_be_reached(tmp_path: Path) -> Non
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="terminals are pseudo-terminals here")
-def test_a_topic_that_is_made_by_a_slip_is_noticed(shell: Shell, kafka: Kafka) -> None:
+def test_producing_to_a_misspelled_topic_suggests_the_existing_one(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", f"{topic}x", "value", bootstrap=shell.servers) as terminal:
         assert terminal.ends() == 0

@@ -23,7 +23,7 @@ def values(kafka: Kafka, topic: str) -> str:
     return "".join((record.value or b"").decode() for record in kafka.consume(topic))
 
 
-def test_it_stops_at_a_line_that_is_refused_and_names_it(shell: Shell, kafka: Kafka, small: str) -> None:
+def test_produce_stops_at_a_rejected_line_and_reports_its_number(shell: Shell, kafka: Kafka, small: str) -> None:
     done = blumfeld("produce", small, stdin="\n".join(LINES), bootstrap=shell.servers)
     assert done.returncode == 1
     assert re.match(r"Error: line 6 was not sent: .*MESSAGE_TOO_LARGE", done.stderr)
@@ -31,20 +31,20 @@ def test_it_stops_at_a_line_that_is_refused_and_names_it(shell: Shell, kafka: Ka
     assert values(kafka, small) == "abcde"
 
 
-def test_it_goes_on_behind_a_line_that_is_refused_if_told_so(shell: Shell, kafka: Kafka, small: str) -> None:
+def test_on_error_skip_continues_after_rejected_lines(shell: Shell, kafka: Kafka, small: str) -> None:
     done = blumfeld("produce", small, "--on-error", "skip", stdin="\n".join([*LINES, LARGE]), bootstrap=shell.servers)
     assert done.returncode == 1
     assert re.findall(r"(?:line|value) \d+", done.stderr) == ["line 6", "line 12"]
     assert values(kafka, small) == "abcdefghij"
 
 
-def test_values_are_counted_as_lines_are(shell: Shell, kafka: Kafka, small: str) -> None:
+def test_rejected_value_argument_is_reported_by_position(shell: Shell, kafka: Kafka, small: str) -> None:
     done = blumfeld("produce", small, "a", LARGE, "b", bootstrap=shell.servers)
     assert "Error: value 2 was not sent" in done.stderr
     assert values(kafka, small) == "a"
 
 
-def test_lines_of_other_partitions_behind_it_are_told(shell: Shell, kafka: Kafka) -> None:
+def test_later_records_already_sent_to_other_partitions_are_reported(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic(partitions=8, config={"max.message.bytes": "200"})
     lines = [f"{key}:{'x' if key != 3 else LARGE}" for key in range(20)]
     done = blumfeld("produce", topic, "--key-separator", ":", stdin="\n".join(lines), bootstrap=shell.servers)
@@ -56,7 +56,7 @@ def test_lines_of_other_partitions_behind_it_are_told(shell: Shell, kafka: Kafka
 
 
 @pytest.mark.parametrize(("on_error", "sent"), [("stop", "a"), ("skip", "ab")])
-def test_a_line_that_is_no_json_is_named(shell: Shell, kafka: Kafka, on_error: str, sent: str) -> None:
+def test_invalid_json_record_is_reported_by_line_number(shell: Shell, kafka: Kafka, on_error: str, sent: str) -> None:
     topic = kafka.topic()
     lines = '{"value": "a"}\n\n{"id": 1}\n\ufeff{"value": "b"}\r\n'
     done = blumfeld("produce", topic, "--json", "--on-error", on_error, stdin=lines, bootstrap=shell.servers)
@@ -65,7 +65,7 @@ def test_a_line_that_is_no_json_is_named(shell: Shell, kafka: Kafka, on_error: s
     assert values(kafka, topic) == sent
 
 
-def test_a_separator_may_be_written_as_people_write_a_tab(shell: Shell, kafka: Kafka) -> None:
+def test_key_separator_accepts_an_escaped_tab(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     shell("produce", topic, "--key-separator", r"\t", stdin="k\tv\n")
     assert [(record.key, record.value) for record in kafka.consume(topic)] == [(b"k", b"v")]
@@ -81,5 +81,5 @@ def test_a_separator_may_be_written_as_people_write_a_tab(shell: Shell, kafka: K
         (["--encoding", "base64"], "'base64' is not a known text encoding"),
     ],
 )
-def test_options_that_contradict_each_other_are_refused(shell: Shell, options: list[str], said: str) -> None:
+def test_conflicting_or_invalid_options_are_rejected(shell: Shell, options: list[str], said: str) -> None:
     assert said in shell.fails("produce", "never-made", *options)

@@ -34,7 +34,7 @@ def screen() -> Screen:
     return Screen()
 
 
-def test_work_that_ends_at_once_has_none(screen: Screen) -> None:
+def test_no_bar_for_short_operations(screen: Screen) -> None:
     with screen.bar(10, "records") as bar:
         bar.advance(9)
         screen.clock.advance(AFTER_S - 0.01)
@@ -43,7 +43,7 @@ def test_work_that_ends_at_once_has_none(screen: Screen) -> None:
     assert bar.done == 10
 
 
-def test_it_appears_after_a_moment_with_all_that_was_done(screen: Screen) -> None:
+def test_bar_appears_after_a_delay_with_the_progress_so_far(screen: Screen) -> None:
     with screen.bar(1000, "records") as bar:
         bar.advance(300)
         screen.clock.advance(AFTER_S)
@@ -52,7 +52,7 @@ def test_it_appears_after_a_moment_with_all_that_was_done(screen: Screen) -> Non
     assert "350/1000 records" in screen.drawn
 
 
-def test_it_moves_now_and_then_only(screen: Screen) -> None:
+def test_bar_updates_are_rate_limited(screen: Screen) -> None:
     with screen.bar(1000, "records") as bar:
         screen.clock.advance(AFTER_S)
         bar.advance(350)
@@ -68,21 +68,21 @@ def test_it_moves_now_and_then_only(screen: Screen) -> None:
     ("total", "unit", "shown"),
     [(4_000_000, BYTES, "1.0/4.0 MB"), (None, BYTES, "1.0/? MB"), (None, "records", "1,000,000 records")],
 )
-def test_bytes_and_unknown_totals(screen: Screen, total: int | None, unit: str, shown: str) -> None:
+def test_bar_formats_bytes_and_unknown_totals(screen: Screen, total: int | None, unit: str, shown: str) -> None:
     with screen.bar(total, unit) as bar:
         screen.clock.advance(AFTER_S)
         bar.advance(1_000_000)
     assert shown in screen.drawn
 
 
-def test_one_that_is_not_wanted_never_appears(screen: Screen) -> None:
+def test_disabled_bar_never_appears(screen: Screen) -> None:
     with screen.bar(10, "records", wanted=False) as bar:
         screen.clock.advance(10)
         bar.advance()
     assert screen.drawn == ""
 
 
-def test_without_a_terminal_nothing_of_it_is_imported() -> None:
+def test_rich_is_not_imported_without_a_terminal() -> None:
     code = (
         "import sys, time\nfrom blumfeld.cli.progress import Bar\n"
         "with Bar('w', 9, 'records', clock=iter(range(9)).__next__) as bar: bar.advance()\n"

@@ -61,7 +61,9 @@ class Quorum(ClusterClient):
         ([1, 2], 1, False, ErrorCode.VOTER_NOT_FOUND),
     ],
 )
-async def test_it_is_asked_until_it_is_done(voters: list[int], node: int, joins: bool, last: ErrorCode) -> None:
+async def test_voter_change_is_retried_until_it_succeeds(
+    voters: list[int], node: int, joins: bool, last: ErrorCode
+) -> None:
     cluster = Quorum(voters, [*NOT_YET, last])
     await cluster.change(node, joins=joins)
     assert cluster.answers == []
@@ -75,6 +77,6 @@ async def test_it_is_asked_until_it_is_done(voters: list[int], node: int, joins:
         ([1, 2], 1, False, ErrorCode.UNSUPPORTED_VERSION),
     ],
 )
-async def test_a_refusal_is_told(voters: list[int], node: int, joins: bool, refusal: ErrorCode) -> None:
+async def test_non_retriable_error_is_raised(voters: list[int], node: int, joins: bool, refusal: ErrorCode) -> None:
     with pytest.raises(RequestFailed, match=refusal.name):
         await Quorum(voters, [refusal]).change(node, joins=joins)

@@ -34,7 +34,7 @@ def seen(kafka: Kafka, topic: str) -> list[tuple[object, ...]]:
     return sorted((r.partition, r.offset, r.timestamp, r.key, r.value, tuple(r.headers)) for r in found)
 
 
-def test_what_was_exported_is_imported_as_it_was(shell: Shell, kafka: Kafka) -> None:
+def test_exported_records_are_imported_unchanged(shell: Shell, kafka: Kafka) -> None:
     topic, copy, narrow = kafka.topic(partitions=2), kafka.topic(partitions=2), kafka.topic()
     kafka.produce_messages(topic, RECORDS)
     exported = shell("consume", topic, "--from-start", "--json")
@@ -45,7 +45,7 @@ def test_what_was_exported_is_imported_as_it_was(shell: Shell, kafka: Kafka) -> 
     assert sorted(row[2:5] for row in seen(kafka, narrow)) == sorted(row[2:5] for row in seen(kafka, topic))
 
 
-def test_bytes_are_told_from_text_that_looks_like_them(shell: Shell, kafka: Kafka) -> None:
+def test_binary_values_are_distinguished_from_similar_text(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce(topic, b"\xff", b"\\xff", key=b"\x80")
     as_bytes, as_text = [json.loads(line) for line in shell("consume", topic, "--from-start", "--json").splitlines()]
@@ -54,7 +54,7 @@ def test_bytes_are_told_from_text_that_looks_like_them(shell: Shell, kafka: Kafk
     assert as_bytes["key_base64"] == "gA=="
 
 
-def test_a_header_may_be_there_twice(shell: Shell, kafka: Kafka) -> None:
+def test_repeated_header_names_are_preserved(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce_messages(topic, [Message(b"v", None, (("h", b"1"), ("h", b"2")))])
     assert shell("consume", topic, "--from-start", "--headers") == "h=1 h=2\tv\n"
@@ -63,7 +63,7 @@ def test_a_header_may_be_there_twice(shell: Shell, kafka: Kafka) -> None:
     assert record["header_list"] == [{"name": "h", "value": "1"}, {"name": "h", "value": "2"}]
 
 
-def test_a_header_whose_name_is_no_text_breaks_nothing(shell: Shell, kafka: Kafka) -> None:
+def test_header_name_with_invalid_utf_8_is_printed(shell: Shell, kafka: Kafka) -> None:
     """librdkafka allows arbitrary bytes in header names."""
     topic = kafka.topic()
     data = bytearray(build_batch([Record(0, 1, None, b"v", (Header("name", b"1"),))]))
@@ -86,7 +86,7 @@ def test_a_header_whose_name_is_no_text_breaks_nothing(shell: Shell, kafka: Kafk
     assert json.loads(shell("consume", topic, "--from-start", "--json"))["headers"] == {"\ufffd\ufffd!!": "1"}
 
 
-def test_json_can_be_read_whatever_the_terminal_can_show(shell: Shell, kafka: Kafka) -> None:
+def test_json_output_is_valid_in_any_terminal_encoding(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce(topic, "Grüße 上海".encode())
     command = [sys.executable, "-m", "blumfeld", "consume", topic, "--from-start"]
@@ -97,7 +97,7 @@ def test_json_can_be_read_whatever_the_terminal_can_show(shell: Shell, kafka: Ka
     assert as_text.stdout.decode("latin-1") == "Grüße \\u4e0a\\u6d77\n"
 
 
-def test_what_is_ordinary_has_the_keys_of_ever() -> None:
+def test_plain_text_record_has_only_the_standard_keys() -> None:
     record = Consumed("t", 0, 1, 2, b"k", b"v", (("h", b"x"),))
     assert to_fields(record) == {
         "topic": "t",
@@ -110,7 +110,7 @@ def test_what_is_ordinary_has_the_keys_of_ever() -> None:
     }
 
 
-def test_a_line_written_by_hand_needs_only_a_value() -> None:
+def test_json_line_needs_only_a_value() -> None:
     assert from_line('{"value": "Grüße"}'.encode()) == Message("Grüße".encode())
     assert from_line(b'{"value_base64": "/w=="}') == Message(b"\xff")
     assert from_line(b'{"value": null, "key": "k"}') == Message(None, b"k")
@@ -144,7 +144,7 @@ def test_a_line_written_by_hand_needs_only_a_value() -> None:
         (b'{"value": "\\ud800"}', "lone surrogate"),
     ],
 )
-def test_a_line_that_is_no_record_is_told_why(line: bytes, said: str) -> None:
+def test_invalid_json_line_is_rejected_with_the_reason(line: bytes, said: str) -> None:
     with pytest.raises(NotARecord) as refused:
         from_line(line)
     assert said in str(refused.value)

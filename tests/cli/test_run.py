@@ -30,7 +30,7 @@ sys.exit(7)
 """
 
 
-def test_a_command_finds_a_broker_that_goes_with_it() -> None:
+def test_command_gets_a_broker_that_stops_when_it_exits() -> None:
     done = blumfeld("run", "--", sys.executable, "-c", SERVICE, "--port", "--", "x", stdin="two coffees")
     assert done.returncode == 7, done.stderr
     servers, value, control, words = json.loads(done.stdout)
@@ -41,7 +41,7 @@ def test_a_command_finds_a_broker_that_goes_with_it() -> None:
         socket.create_connection((host, int(port)), PATIENCE_S)
 
 
-def test_clients_get_in_to_several_brokers_by_the_files_that_are_named() -> None:
+def test_command_gets_client_config_files_for_a_secured_cluster() -> None:
     inside = f"{sys.executable} -m blumfeld topics create orders --json && cat $BLUMFELD_CLIENT_LIBRDKAFKA"
     done = blumfeld("run", "--brokers", "2", "--user", "alice:secret", "sh", "-c", inside)
     assert done.returncode == 0, done.stderr
@@ -52,7 +52,7 @@ def test_clients_get_in_to_several_brokers_by_the_files_that_are_named() -> None
 @pytest.mark.parametrize(
     ("on_signal", "code"), [("'echo cleaned; exit 5'", 5), ("-", 128 + signal.SIGTERM)], ids=["handled", "not"]
 )
-def test_signals_are_for_the_command(on_signal: str, code: int) -> None:
+def test_signals_are_forwarded_to_the_command(on_signal: str, code: int) -> None:
     script = f"trap {on_signal} TERM; echo begun; while :; do sleep 0.05; done"
     words = [sys.executable, "-m", "blumfeld", "run", "--", "sh", "-c", script]
     with subprocess.Popen(words, stdout=subprocess.PIPE, env=environment()) as process:
@@ -63,7 +63,7 @@ def test_signals_are_for_the_command(on_signal: str, code: int) -> None:
         assert process.stdout.read() == (b"cleaned\n" if code == 5 else b"")
 
 
-def test_a_signal_that_comes_while_the_command_is_started_reaches_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_signal_during_command_startup_is_forwarded(monkeypatch: pytest.MonkeyPatch) -> None:
     class Slow(subprocess.Popen[bytes]):
         def __init__(self, *arguments: Any, **named: Any) -> None:
             super().__init__(*arguments, **named)
@@ -90,7 +90,7 @@ def test_a_signal_that_comes_while_the_command_is_started_reaches_it(monkeypatch
         (["--user", "alice", "true"], 1, "alice:PASSWORD, or set $BLUMFELD_PASSWORD"),
     ],
 )
-def test_what_goes_wrong_is_said(words: list[str], code: int, text: str) -> None:
+def test_failures_have_a_message_and_an_exit_code(words: list[str], code: int, text: str) -> None:
     done = blumfeld("run", *words)
     assert done.returncode == code, done.stderr
     assert text in done.stderr

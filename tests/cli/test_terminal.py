@@ -32,7 +32,7 @@ def has(kafka: Kafka, topic: str, count: int) -> bool:
     return kafka.offsets(topic)[0] == count
 
 
-def test_topics_are_a_table_with_a_rule_and_numbers_to_the_right(shell: Shell, kafka: Kafka) -> None:
+def test_topics_table_has_a_header_rule_and_right_aligned_numbers(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic(partitions=3)
     lines = shown(shell, "topics")
     assert re.fullmatch(r"topic +partitions +replication factor", lines[0])
@@ -62,7 +62,7 @@ def test_a_property_is_explained(shell: Shell) -> None:
     assert lines[0].split() == ["name", "type", "default", "description"]
 
 
-def test_where_there_are_no_rows_that_is_said(
+def test_empty_table_prints_a_message_only_on_a_terminal(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     show([], ("a", "b"), as_json=False, nothing="no such things")
@@ -72,7 +72,7 @@ def test_where_there_are_no_rows_that_is_said(
     assert capsys.readouterr().out == "no such things\n"
 
 
-def test_records_are_typed_line_by_line(shell: Shell, kafka: Kafka) -> None:
+def test_typed_lines_are_produced_immediately(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", topic, bootstrap=shell.servers) as terminal:
         terminal.until(lambda: "Ctrl-D to finish" in terminal.text)
@@ -84,7 +84,7 @@ def test_records_are_typed_line_by_line(shell: Shell, kafka: Kafka) -> None:
     assert [record.value for record in kafka.consume(topic)] == [b"one", b"two"]
 
 
-def test_ctrl_c_ends_what_waits_for_lines_and_says_what_was_done(shell: Shell, kafka: Kafka) -> None:
+def test_ctrl_c_stops_produce_and_reports_the_record_count(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", topic, bootstrap=shell.servers) as terminal:
         terminal.until(lambda: "Ctrl-D to finish" in terminal.text)
@@ -96,7 +96,7 @@ def test_ctrl_c_ends_what_waits_for_lines_and_says_what_was_done(shell: Shell, k
         assert re.search(r"Produced [12] records? to", terminal.text), "the second may not have been acknowledged yet"
 
 
-def test_a_long_produce_has_a_bar_that_goes_when_it_ends(shell: Shell, kafka: Kafka) -> None:
+def test_long_produce_shows_a_progress_bar_and_then_a_summary(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", topic, bootstrap=shell.servers, stdin=subprocess.PIPE) as terminal:
         pipe = terminal.process.stdin
@@ -113,9 +113,7 @@ def test_a_long_produce_has_a_bar_that_goes_when_it_ends(shell: Shell, kafka: Ka
         assert re.search(r"Produced \d+ records to", terminal.text.splitlines()[-1])
 
 
-def test_consuming_into_a_file_writes_the_records_there_and_nothing_of_a_bar(
-    shell: Shell, kafka: Kafka, tmp_path: Path
-) -> None:
+def test_redirected_consume_output_contains_no_progress_bar(shell: Shell, kafka: Kafka, tmp_path: Path) -> None:
     topic = kafka.topic()
     kafka.produce(topic, *(str(n).encode() for n in range(100)))
     with (
@@ -126,7 +124,7 @@ def test_consuming_into_a_file_writes_the_records_there_and_nothing_of_a_bar(
     assert (tmp_path / "records").read_text() == "".join(f"{n}\n" for n in range(100))
 
 
-def test_ctrl_c_stops_the_broker_of_make_run_and_make_says_that_all_is_well(tmp_path: Path) -> None:
+def test_ctrl_c_stops_make_run_without_an_error(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"
     make = ["make", "-C", str(ROOT), "-o", "venv", "run", f"BIN={tmp_path}", f"ARGS=--port 0 --ready-file {ready}"]
     (tmp_path / "blumfeld").write_text(f'#!/bin/sh\nexec {sys.executable} -m blumfeld "$@"\n')
@@ -141,7 +139,7 @@ def test_ctrl_c_stops_the_broker_of_make_run_and_make_says_that_all_is_well(tmp_
         assert "Error" not in terminal.text
 
 
-def test_a_broker_without_a_terminal_has_nothing_to_take(tmp_path: Path) -> None:
+def test_own_foreground_has_no_effect_without_a_terminal(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-m", "blumfeld", "up", "--port", "0", "--own-foreground"],
         stdin=subprocess.DEVNULL,

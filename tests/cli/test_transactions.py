@@ -7,7 +7,7 @@ from tests.cli.shell import Shell, in_terminal
 from tests.cli.test_completion import offered
 
 
-def test_a_transaction_that_holds_up_a_group_is_found_and_aborted(shell: Shell, kafka: Kafka) -> None:
+def test_transaction_that_blocks_a_group_is_listed_and_aborted(shell: Shell, kafka: Kafka) -> None:
     topic, group, name = kafka.topic(), unique_name("group"), unique_name("orders")
     transaction = kafka.transaction(name)
     transaction.produce(topic, "before")
@@ -39,7 +39,7 @@ def test_a_transaction_that_holds_up_a_group_is_found_and_aborted(shell: Shell, 
     assert shell.json("transactions", name)["partitions"] == []
 
 
-def test_a_transaction_that_is_not_there_is_said_with_those_of_a_similar_name(shell: Shell, kafka: Kafka) -> None:
+def test_unknown_transaction_error_suggests_similar_names(shell: Shell, kafka: Kafka) -> None:
     with kafka.transaction(unique_name("transaction")) as transaction:
         name = transaction.transactional_id
     assert f"Did you mean {name}" in shell.fails("transactions", f"{name}x")
