@@ -122,7 +122,7 @@ def test_librdkafka_credentials_and_ca_are_applied(mechanism: str, secured: Guar
     ca = f"ssl.ca.location={secured.certificates.ca}"
     assert attempt(PASSWORD, ca)
     assert not attempt("wrong", ca)
-    assert not attempt(PASSWORD), "the broker's CA is not trusted"
+    assert not attempt(PASSWORD), "an untrusted broker certificate must be rejected"
     assert attempt(PASSWORD, "enable.ssl.certificate.verification=false")
 
 

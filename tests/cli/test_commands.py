@@ -114,7 +114,7 @@ def test_produce_streams_lines_with_arbitrary_bytes(shell: Shell, kafka: Kafka) 
         assert producing.stderr is not None
         producing.stdin.write(b"\xff\xfe\n")
         producing.stdin.flush()
-        kafka.wait_until(lambda: kafka.offsets(topic)[0] == 1, "the first line is there")
+        kafka.wait_until(lambda: kafka.offsets(topic)[0] == 1, "the first line is produced")
         producing.stdin.write(b"two\r\n\nlast")
         producing.stdin.close()
         assert producing.stderr.read() == f"Produced 4 records to {topic}\n".encode()

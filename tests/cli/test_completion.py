@@ -71,7 +71,7 @@ def test_completion_script_is_printed_for_each_shell(shell_name: str) -> None:
 def test_bash_loads_the_completion_script() -> None:
     bash = shutil.which("bash")
     if bash is None:
-        pytest.skip("no bash")
+        pytest.skip("needs bash")
     script = f'eval "$({sys.executable} -m blumfeld completion bash)"; complete -p blumfeld'
     done = subprocess.run([bash, "-c", script], capture_output=True, text=True, check=True)
     assert done.stdout.rstrip().endswith("blumfeld")

@@ -90,7 +90,7 @@ def test_interrupted_consumer_leaves_its_group(shell: Shell, kafka: Kafka, by: l
     command = [sys.executable, "-m", "blumfeld", "consume", topic, "--group", group]
     with subprocess.Popen(command, env=environment(shell.servers), stdout=subprocess.PIPE) as member:
         assert member.stdout is not None
-        kafka.wait_until(lambda: kafka.committed(group) == {(topic, 0): 1}, "it begins at the end, and says so", 60)
+        kafka.wait_until(lambda: kafka.committed(group) == {(topic, 0): 1}, "the member commits the log end offset", 60)
         kafka.produce(topic, "new")
         assert member.stdout.readline() == b"new\n"
         for number in by:

@@ -276,7 +276,7 @@ def test_verify_detects_corrupt_and_inconsistent_producer_snapshots(log: Path) -
     snapshots[0].write_bytes(snapshots[-1].read_bytes())
     assert "producer 7 has last offset" in dump_log(log, "--verify").output
     snapshots[0].write_bytes(encode([]))
-    assert dump_log(log, "--verify").exit_code == 0, "whom a snapshot has forgotten, it may have"
+    assert dump_log(log, "--verify").exit_code == 0, "a snapshot may omit expired producers"
     liar = decode(snapshots[-1].read_bytes())[0]
     liar.batches[-1].last_sequence += 1
     snapshots[-1].write_bytes(encode([liar]))
@@ -369,7 +369,7 @@ def test_metadata_snapshot_is_printed_and_verified(tmp_path: Path) -> None:
             assert result.exit_code == 1, what
             assert what in result.output
     path.rename(f"{path}.part")
-    assert shown(tmp_path, "--verify") == ["No problems found."], "it was never finished"
+    assert shown(tmp_path, "--verify") == ["No problems found."], "an unfinished snapshot must be ignored"
 
 
 @pytest.mark.parametrize(

@@ -97,7 +97,7 @@ def test_active_group_cannot_be_reset_or_deleted(shell: Shell, kafka: Kafka, rea
     member = Consumer({"bootstrap.servers": shell.servers, "group.id": group, "enable.auto.commit": False})
     member.subscribe([topic])
     try:
-        kafka.wait_until(lambda: member.poll(0.1) is not None, "it reads", 30)
+        kafka.wait_until(lambda: member.poll(0.1) is not None, "the member consumes a record", 30)
         for options in (("--reset", "--to-latest"), ("--reset", "--to-latest", "--execute")):
             assert f"group {group} has 1 member and must be inactive" in shell.fails("groups", group, *options)
         assert f"group {group} has members" in shell.fails("groups", group, "--delete")

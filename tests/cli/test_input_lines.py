@@ -20,29 +20,32 @@ VALUES = ["Grüße;1".encode(), "上海;2".encode(), b"", b"last"]
 
 SAMPLES: dict[str, tuple[bytes, list[bytes]]] = {
     "lines": (b"one\ntwo\n", [b"one", b"two"]),
-    "no new line at the end": (b"one\ntwo", [b"one", b"two"]),
+    "no trailing newline": (b"one\ntwo", [b"one", b"two"]),
     "an empty line": (b"one\n\ntwo\n", [b"one", b"", b"two"]),
     "nothing": (b"", []),
     "spaces are part of a value": (b" one \n\t\n", [b" one ", b"\t"]),
     "Windows": (TEXT.encode(), VALUES),
-    "Notepad, UTF-8 with a mark": (codecs.BOM_UTF8 + TEXT.encode(), VALUES),
+    "Notepad, UTF-8 with BOM": (codecs.BOM_UTF8 + TEXT.encode(), VALUES),
     "PowerShell and Excel, UTF-16": (codecs.BOM_UTF16_LE + TEXT.encode("utf-16-le"), VALUES),
-    "UTF-16, the big end first": (codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"), VALUES),
+    "UTF-16 big-endian": (codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"), VALUES),
     "UTF-32": (codecs.BOM_UTF32_LE + TEXT.encode("utf-32-le"), VALUES),
-    "only a mark": (codecs.BOM_UTF8, []),
-    "a code page stays as it is": ("Grüße\n".encode("cp1252"), [b"Gr\xfc\xdfe"]),
-    "bytes stay as they are": (b"\xfe\n\x00\x01\xff\n\x80", [b"\xfe", b"\x00\x01\xff", b"\x80"]),
-    "bytes behind what is a mark elsewhere": (b"\xff\xfe\x00\xd8\x01\x02\n!", [b"\xff\xfe\x00\xd8\x01\x02", b"!"]),
+    "only a BOM": (codecs.BOM_UTF8, []),
+    "legacy encoding is unchanged": ("Grüße\n".encode("cp1252"), [b"Gr\xfc\xdfe"]),
+    "binary data is unchanged": (b"\xfe\n\x00\x01\xff\n\x80", [b"\xfe", b"\x00\x01\xff", b"\x80"]),
+    "binary data that starts like a BOM": (b"\xff\xfe\x00\xd8\x01\x02\n!", [b"\xff\xfe\x00\xd8\x01\x02", b"!"]),
     "a very long line": (b"x" * 900_000 + b"\nshort\n", [b"x" * 900_000, b"short"]),
 }
 REFUSED: dict[str, tuple[bytes, str]] = {
-    "UTF-16 without a mark": (
+    "UTF-16 without BOM": (
         TEXT.encode("utf-16-le"),
         "--encoding utf-16-le to convert it, or --encoding bytes to send",
     ),
-    "the same, the big end first": ("one".encode("utf-16-be"), "--encoding utf-16-be to convert it"),
-    "a mark, and what may be Chinese or bytes": (codecs.BOM_UTF16_LE + "上海".encode("utf-16-le"), "--encoding utf-16"),
-    "an old Macintosh": (
+    "UTF-16 big-endian without BOM": ("one".encode("utf-16-be"), "--encoding utf-16-be to convert it"),
+    "BOM followed by Chinese text or binary data": (
+        codecs.BOM_UTF16_LE + "上海".encode("utf-16-le"),
+        "--encoding utf-16",
+    ),
+    "CR line endings": (
         b"one\rtwo\r",
         "--delimiter '\\r' to split records at each one, or --raw to send everything as one record",
     ),

@@ -78,7 +78,7 @@ def test_unreachable_advertised_address_is_reported(tmp_path: Path) -> None:
     assert "advertised.listeners to an address that is reachable from here" in said
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="terminals are pseudo-terminals here")
+@pytest.mark.skipif(sys.platform == "win32", reason="needs pseudo-terminals")
 def test_producing_to_a_misspelled_topic_suggests_the_existing_one(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", f"{topic}x", "value", bootstrap=shell.servers) as terminal:

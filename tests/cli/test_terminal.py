@@ -15,7 +15,7 @@ from blumfeld.cli.session import show
 from blumfeld.testing import Kafka
 from tests.cli.shell import PATIENCE_S, Shell, Terminal, commit, environment, in_terminal
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="terminals are pseudo-terminals here")
+pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs pseudo-terminals")
 
 ROOT = Path(__file__).parents[2]
 CTRL_C, CTRL_D = "\x03", "\x04"
