@@ -1,4 +1,4 @@
-"""`blumfeld users` and `blumfeld quotas`."""
+"""Tests `blumfeld users` and `blumfeld quotas`."""
 
 from __future__ import annotations
 
