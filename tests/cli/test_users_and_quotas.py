@@ -6,7 +6,7 @@ from blumfeld.testing import unique_name
 from tests.cli.shell import Shell
 
 
-def test_users_are_made_changed_and_removed(shell: Shell) -> None:
+def test_users_are_created_updated_and_removed(shell: Shell) -> None:
     name = unique_name("user")
     assert shell("users", "set", name, "--password", "secret") == f"Set the password of {name}\n"
     assert (
