@@ -49,7 +49,7 @@ def test_mutated_sasl_and_tls_handshakes_do_not_bypass_authentication(
         pytest.skip("the memory of a process is read from /proc")
     tally = fuzz_door(DOOR_FRAMES, SEED, tmp_path)
     assert tally.reached * 2 >= tally.sent == DOOR_FRAMES
-    assert tally.outcomes.keys() & {"let in", "answered"}
+    assert tally.outcomes.keys() & {"authenticated", "answered"}
 
 
 @pytest.mark.parametrize("served", [CASES, cases(controller_table())], ids=["broker", "controller"])

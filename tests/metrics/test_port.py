@@ -94,6 +94,6 @@ def test_controller_only_node_serves_metrics_and_port_conflict_is_reported(tmp_p
             check=False,
         )
         assert done.returncode == 1
-        assert "choose another by --metrics-port" in done.stderr
+        assert "choose another port with --metrics-port" in done.stderr
     finally:
         process.stop()

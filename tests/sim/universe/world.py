@@ -97,7 +97,7 @@ PROPERTIES = {
     },
 }
 OFFSETS = "__consumer_offsets"
-DEFECT = "closing connection from %s: request failed"
+DEFECT = "Closing connection from %s: unexpected error while handling a request"
 MOST_EVENTS = 500_000
 """The event limit of one seed. A typical seed has 55,000 events."""
 SMALL = {
