@@ -1,4 +1,5 @@
-# A broker image: slim, not root, configured by KAFKA_* variables as the images of Apache Kafka are (docs/guides/containers.md).
+# The Blumfeld broker image. It runs as a non-root user and reads the same KAFKA_* variables as Apache Kafka's images.
+# See docs/guides/containers.md.
 FROM python:3.13-slim AS build
 WORKDIR /src
 COPY pyproject.toml README.md LICENSE ./
@@ -7,8 +8,9 @@ RUN pip install --no-cache-dir --prefix=/install '.[oauth,patterns,tls]'
 
 FROM python:3.13-slim
 COPY --from=build /install /usr/local
-# The base image has no compiled standard library, and a user who may not write there would compile it at every start.
-# Then the entry point and the stand-ins for Kafka's commands; then the directories in which other images have data.
+# Precompile the standard library: the base image has no bytecode, and a non-root user cannot cache it.
+# blumfeld.cli.container installs the entry point and the replacements for Kafka's command-line tools.
+# The data directories of other Kafka images are created so that named volumes mounted there are writable.
 # Testcontainers edits the scripts in /etc/confluent/docker and writes to the working directory.
 RUN python -m compileall -q -x '/(idlelib|lib2to3|pip|pydoc_data|tests?|tkinter|turtledemo)/' /usr/local/lib \
     && python -m blumfeld.cli.container \
@@ -17,7 +19,8 @@ RUN python -m compileall -q -x '/(idlelib|lib2to3|pip|pydoc_data|tests?|tkinter|
     && chown -R blumfeld:blumfeld /etc/confluent/docker
 USER blumfeld
 WORKDIR /home/blumfeld
-# Defaults below any file, variable and option. Data go to the first of these that has some or is mounted, else to the last.
+# Properties files, KAFKA_* variables and command-line options override these defaults.
+# The broker uses the first BLUMFELD_MOUNTED_DATA directory that has data or is mounted, and otherwise the last.
 ENV BLUMFELD_DEFAULT_LISTENERS=PLAINTEXT://0.0.0.0:9092 \
     BLUMFELD_MOUNTED_CONFIG=/mnt/shared/config/server.properties \
     BLUMFELD_MOUNTED_DATA=/var/lib/kafka/data:/bitnami/kafka/data:/kafka:/var/lib/blumfeld \

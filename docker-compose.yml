@@ -1,5 +1,6 @@
-# Three brokers that replicate, reachable from the host (localhost:19092, 29092, 39092) and from other containers of the
-# same network (broker-1:9092, …). Data stay in named volumes. The first service builds the image for all.
+# A three-broker cluster that stores its data in named volumes. broker-1 builds the image for all three services.
+# From the host, connect to localhost:19092, localhost:29092 or localhost:39092.
+# From a container on the same network, connect to broker-1:9092, broker-2:9092 or broker-3:9092.
 x-broker: &broker
   image: blumfeld:latest
   pull_policy: never
