@@ -1,7 +1,11 @@
 """Run real broker processes in tests, with or without pytest.
 
-Start a cluster with `with Cluster(brokers=3) as cluster:`. `cluster.kafka` then creates topics and produces and
-consumes records, and `cluster.brokers[2].kill()` kills a broker.
+    import blumfeld
+
+    with blumfeld.testing.Cluster(brokers=3) as cluster:
+        topic = cluster.kafka.topic("orders", partitions=3)
+        cluster.kafka.produce(topic, "a value", key="a key")
+        cluster.brokers[2].kill()
 
 The brokers are separate processes, so the API works from any thread and under any event loop.
 """

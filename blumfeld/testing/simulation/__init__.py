@@ -1,8 +1,14 @@
 """Deterministic simulation of services, brokers, the network, disks and time in a single thread.
 
-Decorate a coroutine test with `@simulated(brokers=3, seeds=20)`. Its `world` argument creates topics, starts services
-and injects faults, and sleeping advances simulated time instantly. A seed reproduces a run exactly. `Universe` and
-`SimulatedCluster` are the lower-level API.
+    @simulated(brokers=3, seeds=20)
+    async def test_my_service(world):
+        await world.topic("orders")
+        world.start("kitchen", serve, world.bootstrap_servers)
+        world.inject_faults(every_s=60)
+        await asyncio.sleep(600)
+
+Sleeping advances simulated time instantly, and a seed reproduces a run exactly. `Universe` and `SimulatedCluster` are
+the lower-level API.
 """
 
 from blumfeld.testing.simulation.cluster import SimulatedCluster, SimulatedNode
