@@ -1,7 +1,7 @@
-"""What a broker serves: every API in key order, with the versions announced and accepted.
+"""The table of the APIs and version ranges that a broker serves, in API key order.
 
-The row is the whole announcement: `ApiVersions` lists exactly these. The handler of a row is the function named as the
-API, in the module of that name: PRODUCE → `blumfeld.broker.api.produce.produce`; it is imported when first asked for.
+ApiVersions advertises exactly this table. Each handler is imported on first use from the module and function named
+after its API, such as `blumfeld.broker.api.produce.produce`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def _api(key: ApiKey, first_version: int, last_version: int) -> Api:
 
 
 _ROWS = (
-    _api(ApiKey.PRODUCE, 0, 13),  # 0–2 are answered with UNSUPPORTED_VERSION (KAFKA-18659)
+    _api(ApiKey.PRODUCE, 0, 13),  # 0–2 are advertised but rejected (KAFKA-18659)
     _api(ApiKey.FETCH, 4, 18),
     _api(ApiKey.LIST_OFFSETS, 1, 11),
     _api(ApiKey.METADATA, 0, 13),

@@ -1,17 +1,13 @@
-"""From a frame to a started request: gate (key, version), decode, call the handler.
+"""Dispatch a request frame: check its API key and version, decode it and call its handler.
 
-Owns nothing but the table it was given. The same dispatcher class serves broker and controller listeners: what is
-served, and on whose behalf, are its arguments.
+Broker and controller listeners use the same class with different API tables.
 
-A handler is `handler(subject, context, request)` and returns the response (encoded already, where many are given the
-same), `None` where no reply is sent (Produce with acks=0), or an awaitable of either. Plain values make no future
-and no task.
+A handler is called as `handler(subject, context, request)`. It returns a response (possibly already encoded), `None` if
+no response is sent (Produce with acks=0), or an awaitable of either. A synchronous result creates no future or task. A
+large request is decoded in a worker thread and blocks later requests on its connection until it completes.
 
-A long request is decoded in a thread, and nothing else of its connection starts until it is answered.
-
-Errors: `ProtocolError` for everything after which the peer can't be understood (unknown key, version that is not
-served, undecodable body); the connection closes then, as Apache Kafka's does. ApiVersions alone answers an unknown
-version, with a version-0 body (KIP-511).
+An unknown API key, an unsupported version or an undecodable body raises `ProtocolError`, which closes the connection as
+in Apache Kafka. The exception is an unknown ApiVersions version, which gets a version 0 response (KIP-511).
 """
 
 from __future__ import annotations
@@ -64,16 +60,16 @@ QUESTIONS = frozenset(
         ApiKey.SYNC_GROUP,
     )
 )
-"""Requests that change nothing which outlives their connection's interest."""
+"""The APIs whose requests can be dropped if the client disconnects, because they have no lasting effect."""
 
 
 def _nobody_to_mute(seconds: float) -> None:
-    """Of a peer without a connection."""
+    """Do nothing. This is the `mute` callback of a peer without a connection."""
 
 
 @dataclass(slots=True)
 class Introduction:
-    """What a client says of itself when it comes: by the header of ApiVersions, and in it (KIP-511)."""
+    """The client ID and software that a client reported in its ApiVersions request (KIP-511)."""
 
     client_id: str = ""
     software: str = ""
@@ -82,7 +78,7 @@ class Introduction:
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """Who is at the other end of a connection, and what it dialled."""
+    """The client at the other end of a connection, and the local address that it connected to."""
 
     connection_id: int
     listener: str
@@ -91,15 +87,15 @@ class Peer:
     local_port: int
     principal: Principal = ANONYMOUS
     mute: Callable[[float], None] = field(default=_nobody_to_mute, repr=False, compare=False)
-    """For so many seconds none of its next requests is started."""
+    """A callback that delays the connection's next requests by the given number of seconds."""
     port: int = field(default=0, compare=False)
-    """From which it comes."""
+    """The client's source port."""
     introduction: Introduction = field(default_factory=Introduction, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
 class Api:
-    """One row of a table: which versions are served and, loaded at first use, by what."""
+    """An API table entry: the supported version range and a function that loads the handler."""
 
     key: ApiKey
     first_version: int
@@ -108,11 +104,11 @@ class Api:
 
 
 class Started:
-    """A request whose reply cannot leave at once: the reply, or what will become it."""
+    """A response that cannot be sent yet, because it is still being produced or is queued behind earlier ones."""
 
     __slots__ = ("_correlation_id", "_future", "_parts", "_version", "lets_others_start")
     is_timed: ClassVar[bool] = False
-    """Whether it wants to hear when it is `sent`."""
+    """Whether `sent` must be called once the response has been sent."""
 
     def __init__(self, version: int, correlation_id: int, *, lets_others_start: bool) -> None:
         self._version = version
@@ -123,7 +119,7 @@ class Started:
 
     @classmethod
     def before_its_turn(cls, reply: list[Buffer]) -> Started:
-        """A produce request that was answered while earlier ones still wait."""
+        """Wrap an encoded response that must wait for the responses to earlier requests."""
         started = cls(0, 0, lets_others_start=True)
         started._parts = reply
         return started
@@ -140,7 +136,7 @@ class Started:
         self._future.add_done_callback(lambda _: callback())
 
     def take(self) -> list[Buffer]:
-        """The encoded reply. Raises what the handler raised."""
+        """Return the encoded response, or raise the handler's exception."""
         if self._parts is None:
             assert self._future is not None
             try:
@@ -151,7 +147,7 @@ class Started:
         return self._parts
 
     def abandon(self) -> None:
-        """The connection is gone: whoever still works on the reply may stop."""
+        """Cancel the handler, because the connection has closed."""
         if self._future is not None and not self._future.done():
             self._future.add_done_callback(_retrieve)
             self._future.cancel()
@@ -159,16 +155,16 @@ class Started:
             _retrieve(self._future)
 
     def let_go(self) -> None:
-        """The connection is gone, but what was asked for is to be done."""
+        """Let the handler finish after the connection has closed, and discard its result."""
         if self._future is not None:
             self._future.add_done_callback(_retrieve)
 
     def sent(self) -> None:
-        """The reply has left."""
+        """Record that the response has been sent."""
 
 
 class Pause(Started):
-    """Stands where a reply would, so that what comes behind it waits. Nobody is owed anything by it."""
+    """A placeholder in the response queue that delays later requests and sends nothing."""
 
     __slots__ = ()
 
@@ -210,22 +206,22 @@ class Dispatcher:
         self._routes.clear()
 
     def may_overtake(self, frame: bytearray) -> bool:
-        """May this request start while produce requests before it wait for replication?"""
+        """Return whether a request may start while earlier Produce requests wait for replication."""
         return bool(_KEY_AND_VERSION.unpack_from(frame)[0] == ApiKey.PRODUCE)
 
     def is_about_records(self, frame: bytearray) -> bool:
-        """Whether a request brings records or asks for them."""
+        """Return whether a frame is a Produce or Fetch request."""
         return _KEY_AND_VERSION.unpack_from(frame)[0] in (ApiKey.PRODUCE, ApiKey.FETCH)
 
     def only_asks(self, frame: bytearray) -> bool:
-        """Whether a request has no purpose but its answer."""
+        """Return whether a request can be dropped if its client has disconnected."""
         return _KEY_AND_VERSION.unpack_from(frame)[0] in QUESTIONS
 
     def start(self, peer: Peer, frame: bytearray, waited_s: float = 0.0) -> list[Buffer] | Started | None:
-        """Decode one request and call its handler. The encoded reply where it is known; None: there will be none.
+        """Decode a request and call its handler.
 
-        `waited_s`: how long its connection has stood in line, for who measures that
-        (`broker/middleware/request_metrics.py`).
+        Return the encoded response, a `PendingResponse`, or None if no response is sent. `waited_s` is the time that
+        the connection spent in the scheduler's queue, for request metrics.
         """
         key, version = _KEY_AND_VERSION.unpack_from(frame)
         route = self._routes.get(key) or self._compose(key)
@@ -274,13 +270,13 @@ class Dispatcher:
     async def _decode_and_handle(
         self, request_type: type[Request], handler: Handler, context: Context, body: memoryview
     ) -> Answer | None:
-        """The answer to a long request. What it tells us to do is done, whether its client stays or not."""
+        """Decode a large request in a worker thread, call its handler and return the response."""
         request = await self._decoding.do(lambda: request_type.decode(body, context.api_version))
         answer = handler(self._subject, context, request)
         return await answer if isinstance(answer, Awaitable) else answer
 
     def _unsupported_api_versions(self, peer: Peer, frame: bytearray, handler: Handler) -> list[Buffer]:
-        """A client newer than we are: the handler sees that its version is above ours and says so (KIP-511)."""
+        """Respond to an unsupported ApiVersions version with a version 0 response (KIP-511)."""
         correlation_id = int.from_bytes(frame[4:8], "big", signed=True)
         context = Context.without_header(peer, ApiKey.API_VERSIONS, _KEY_AND_VERSION.unpack_from(frame)[1])
         request = request_class(ApiKey.API_VERSIONS)()

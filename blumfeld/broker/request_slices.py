@@ -1,4 +1,4 @@
-"""Requests about many partitions, in parts between which others are served."""
+"""Split requests with many partitions into parts, so that other requests can run in between."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ T = TypeVar("T")
 
 
 def are_many(topics: Sequence[object], field: str) -> bool:
-    """Whether these topics have more partitions than are worked on at once; `field` has a topic's."""
+    """Return whether the topics have more partitions than fit in one part. `field` names their partition list."""
     return sum(len(getattr(topic, field)) for topic in topics) > budgets.REQUEST_PARTITIONS
 
 
 def in_parts(topics: Sequence[T], field: str) -> Iterator[list[T]]:
-    """The same topics in order, at most `PARTITIONS_AT_ONCE` partitions together; one with more comes several times."""
+    """Yield the topics in order, in parts of at most `PARTITIONS_PER_PART` partitions. Large topics are split."""
     together: list[T] = []
     room = budgets.REQUEST_PARTITIONS
     for topic in topics:

@@ -1,7 +1,7 @@
-"""Many sockets that are looked at together, apart from the event loop's own.
+"""An epoll set for polling many sockets separately from the event loop's own selector.
 
-Owns an epoll set and reads what is in its sockets. Knows not whose they are: whoever adds one sees to it that nobody
-else reads from it meanwhile. Where the platform has no epoll there is none.
+A caller that adds a socket must ensure that no other code reads from it while it is in the set. The set is available
+only on Linux.
 """
 
 from __future__ import annotations
@@ -15,11 +15,12 @@ from contextlib import suppress
 
 if sys.platform == "linux":
     read_into = os.readv
-    """(descriptor, buffers) → how many bytes came; 0 at the end. BlockingIOError where there are none yet."""
+    """Read a descriptor into buffers. Returns the byte count (0 at EOF) or raises BlockingIOError if there is no data.
+    """
 
 
 class DescriptorSet:
-    """Descriptors of sockets that do not block."""
+    """An epoll set of non-blocking socket descriptors."""
 
     __slots__ = ("_epoll", "_loop", "_waits")
 
@@ -30,38 +31,38 @@ class DescriptorSet:
         self._waits = False
 
     def wait(self, callback: Callable[[], None]) -> None:
-        """Have `callback` called in every turn of the loop in which one of them can be read, until `rest`."""
+        """Call `callback` in every event loop iteration in which a socket is readable, until `unwatch` is called."""
         if not self._waits:
             self._waits = True
             self._loop.add_reader(self._epoll.fileno(), callback)
 
     def rest(self) -> None:
-        """Wait no longer."""
+        """Stop calling the callback passed to `watch`."""
         if self._waits:
             self._waits = False
             self._loop.remove_reader(self._epoll.fileno())
 
     def add(self, descriptor: int) -> None:
-        """Look at this one, too, and close it when it is removed. OSError where the system does not."""
+        """Add a descriptor to the set, which takes ownership of it. Raise OSError if registration fails."""
         assert sys.platform == "linux"
         self._epoll.register(descriptor, select.EPOLLIN)
 
     def remove(self, descriptor: int) -> None:
-        """Look at it no longer."""
-        with suppress(OSError):  # it could not be added
+        """Remove a descriptor from the set and close it."""
+        with suppress(OSError):  # registration may have failed
             self._epoll.unregister(descriptor)
         os.close(descriptor)
 
     def ready(self, at_most: int) -> list[int]:
-        """Some that have something to read, or have ended. Those that were passed over come first the next time."""
+        """Return up to `limit` descriptors that are readable or at EOF. Any others come first in the next call."""
         return [descriptor for descriptor, _ in self._epoll.poll(0, at_most)]
 
     def close(self) -> None:
-        """Look at none."""
+        """Stop watching and close the epoll set."""
         self.rest()
         self._epoll.close()
 
 
 def descriptor_set(loop: asyncio.AbstractEventLoop) -> DescriptorSet | None:
-    """None where the platform has no such thing."""
+    """Create a `DescriptorSet`, or return None if the platform has no epoll."""
     return DescriptorSet(loop) if sys.platform == "linux" else None

@@ -1,9 +1,7 @@
-"""What a node with the broker role has beside its share of the metadata quorum: replicas, coordinators, clients.
+"""The broker role of a node: replicas, coordinators, client listeners and registration with the controller.
 
-Owns the serving broker's composition, its listeners for clients and its life in the eyes of the controller.
-
-Start: clients' listeners bound → registered, caught up → replicas begin → unfenced → clients are answered. `Node` keeps
-what is to be undone, in order.
+The startup order is: bind the listeners, register, catch up with the metadata log, start the replicas, get unfenced,
+and then serve clients. Each step adds its shutdown action to a list that `Node` runs in reverse order.
 """
 
 from __future__ import annotations
@@ -57,13 +55,13 @@ LOADED_POLL_S = 0.002
 LAST_POLL_S = 0.05
 CONTROLLED_SHUTDOWN_S = 5.0
 UNANSWERED_S = 1.0
-"""A controller that does not answer a leaving broker for so long moves no leaderships away either."""
+"""The time after which a stopping broker gives up controlled shutdown if the controller does not respond."""
 
 Undo = list[Callable[[], Awaitable[object]]]
 
 
 def _nearest(config: Config) -> Nearest | None:
-    """Whom consumers read from, as configured; None: leaders."""
+    """Return the configured replica selector, or None if consumers always fetch from the leader."""
     if config.optional_str("replica.selector.class") != RACK_AWARE:
         return None
     from blumfeld.cluster.replica.replica_selector import nearest_in_rack
@@ -72,15 +70,15 @@ def _nearest(config: Config) -> Nearest | None:
 
 
 class BrokerRole:
-    """The broker half of a node.
+    """The components of a node that has the broker role.
 
     Args:
-        member: the node.
-        listeners: of its configuration.
-        host: where other nodes find those that are on every interface.
-        logs: its logs, open.
-        access: how it is let in by other brokers.
-        authorizer: who may do what; None: everybody everything.
+        member: The node's shared context.
+        listeners: The configured listeners.
+        host: The host name to register for listeners that are bound to all interfaces.
+        logs: The node's opened log manager.
+        access: The TLS and SASL settings for connections to other brokers.
+        authorizer: The authorizer, or None to allow every operation.
     """
 
     def __init__(
@@ -98,7 +96,7 @@ class BrokerRole:
         self._listeners = listeners
         self._inter_broker = inter_broker
         self.inside = inter_broker, access
-        """The listener by which brokers reach each other, and how they are let in there."""
+        """The name of the inter-broker listener, and the security settings for connecting to it."""
         self._host = host
         self._logs = logs
         self._authorizer = authorizer
@@ -171,7 +169,7 @@ class BrokerRole:
         return self._logs.cordoned_directory_ids() if knows else None
 
     def _open_transactions(self) -> TransactionCoordinator:
-        """The transaction coordinator: made, and its modules imported, when there is something for it to do."""
+        """Return the transaction coordinator, importing and creating it on first use."""
         if self._transactions is None:
             from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
 
@@ -192,7 +190,7 @@ class BrokerRole:
             await self._transactions.stop()
 
     def _registered(self) -> list[RegisteredEndpoint]:
-        """The listeners as the metadata have them: as advertised, else as they are bound."""
+        """Return the endpoints to register: each listener's advertised address, or else its bound address."""
         known = told((self._listeners.advertised.get(end.name, end) for end in self._open.bound), self._host)
         return [RegisteredEndpoint(end.name, end.host, end.port, end.security_protocol_id) for end in known]
 
@@ -208,7 +206,7 @@ class BrokerRole:
 
     @property
     def waits_for(self) -> str | None:
-        """What keeps this broker from being registered, where a controller is active."""
+        """A description of why the broker is still waiting to be registered, or None if it is not waiting."""
         if self._lifecycle.broker_epoch >= 0 or not self._serving:
             return None
         controller, why = self.broker.controller, self._lifecycle.refusal or self.broker.controller.trouble
@@ -216,17 +214,17 @@ class BrokerRole:
 
     @property
     def last_epoch(self) -> int:
-        """The broker epoch by which the controller knows this broker, or did before this start."""
+        """The current broker epoch or, before registration, the epoch of the last clean shutdown."""
         epoch = self._lifecycle.broker_epoch
         return epoch if epoch >= 0 else self._logs.clean_shutdown_broker_epoch
 
     @property
     def port(self) -> int:
-        """The port that the first listener for clients is bound to."""
+        """The bound port of the first client listener."""
         return self._serving[0].port
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Metadata moved: replicas, coordinators and handlers follow. A publisher of the loader."""
+        """Apply a metadata update to the replicas, coordinators and handlers. The metadata loader calls this."""
         self._pace.do(self._applying(delta, image))
 
     def _applying(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[None]:
@@ -264,10 +262,11 @@ class BrokerRole:
         if delta.cluster is not None and self._somebody_leaves(delta.cluster.changed_brokers, image):
             self._lifecycle.hurry()
         if new_controller:
-            self._lifecycle.hurry()  # whose connection carries our heartbeats, is who notices when we are gone
+            # Connect to the new controller now: it detects a crash when the heartbeat connection closes.
+            self._lifecycle.hurry()
 
     def _hold_to_quotas(self, image: MetadataImage) -> None:
-        """Have something between requests and handlers where clients have quotas, and nothing where they have none."""
+        """Apply the quotas in `image`. The quota middleware is installed only while quotas exist."""
         quotas = image.security.quotas
         self.admission.follow(quotas, self.broker.config)
         if self._throttling is None:
@@ -290,7 +289,7 @@ class BrokerRole:
             listener.dispatcher.set_middleware(layer, middleware)
 
     def clock_moved(self) -> None:
-        """A test held the clock, let it go, or set it forward: look again at what is due."""
+        """Re-evaluate the coordinators' timers after a test has frozen, resumed or advanced the clock."""
         self._groups.clock_moved()
         if self._transactions is not None:
             self._transactions.runtime.clock_moved()
@@ -302,12 +301,17 @@ class BrokerRole:
         return self._serving
 
     def _somebody_leaves(self, changed: Iterable[int], image: MetadataImage) -> bool:
-        """Whether one of these brokers waits until all others have applied that it leads nothing any more."""
+        """Return whether another changed broker is in controlled shutdown.
+
+        Such a broker waits until all brokers have applied its leadership changes.
+        """
         brokers, own_id = image.cluster.brokers, self.broker.node_id
         return any(i in brokers and brokers[i].in_controlled_shutdown for i in changed if i != own_id)
 
     async def start(self, undo: Undo) -> None:
-        """Register and serve. What is to be undone is added to `undo`, at once where the start may still fail."""
+        """Register the broker and start serving. Shutdown actions are appended to `undo` before each step that can
+        fail.
+        """
         await self.admission.look_up(self.broker.config, self.broker.env.network)
         undo.append(self._open.stop)
         await self._open.start()
@@ -323,12 +327,12 @@ class BrokerRole:
         await self._lifecycle.unfenced()
         own = next(end for end in self._registered() if end.name == self._inter_broker)
         await check_brokers_meet(self.broker.image.cluster, self.broker.node_id, own, self.broker.env.network.names)
-        # Not before: metadata without this broker makes librdkafka forget it, and not always find it again.
+        # Serve only now: librdkafka drops a broker that is missing from a metadata response and may not rediscover it.
         self._open.serve()
         undo.append(self._leave)
 
     async def _open_listener(self, endpoint: Endpoint, config: Config) -> Listener:
-        """Bind a listener that holds its requests. Raises StartError and ConfigError."""
+        """Bind a listener that queues its requests until serving starts. Raises StartError and ConfigError."""
         env = self.broker.env
         dispatcher = self._new_dispatcher(endpoint.name, config)
         on_closed = partial(self._shares.connection_closed, endpoint.name)
@@ -343,7 +347,7 @@ class BrokerRole:
             on_closed,
         )
         listener.hold()
-        if listener.encryption is not None:  # metadata that are here already may have other certificates
+        if listener.encryption is not None:  # dynamic configs may already specify other certificates
             listener.encryption.configure(current_config(self.broker))
         for layer, middleware in self._middleware.items():  # after binding, because quotas may have changed meanwhile
             dispatcher.set_middleware(layer, middleware)
@@ -368,8 +372,10 @@ class BrokerRole:
         return dispatcher
 
     async def loaded(self) -> None:
-        """Ready means that groups can be joined: the coordinators of what this broker leads have loaded."""
-        while self._is_loading():  # noqa: ASYNC110  once a start, for a few milliseconds
+        """Wait until the coordinators have loaded their partitions, so that clients can join groups once the node is
+        ready.
+        """
+        while self._is_loading():  # noqa: ASYNC110  polls for a few milliseconds, once per start
             await asyncio.sleep(LOADED_POLL_S)
 
     def _is_loading(self) -> bool:
@@ -378,12 +384,14 @@ class BrokerRole:
         return self._groups.runtime.is_loading or is_loading or self._shares.is_loading
 
     def directory_failed(self) -> None:
-        """Nothing is fetched into it any more, and the controller hears at once that others have to lead."""
+        """Stop replicating into a failed log directory, and notify the controller so that it elects other leaders."""
         self.data_plane.replicas.directory_failed()
         self._lifecycle.hurry()
 
     async def _leave(self) -> None:
-        """Have leaderships moved away, as long as there is anybody to move them to."""
+        """Perform a controlled shutdown. Stop waiting if no other broker can take over or the controller does not
+        respond.
+        """
         leaving = asyncio.ensure_future(self._lifecycle.controlled_shutdown(CONTROLLED_SHUTDOWN_S))
         while not leaving.done() and not self._is_last() and self._lifecycle.unanswered_s < UNANSWERED_S:
             await asyncio.wait([leaving], timeout=LAST_POLL_S)
@@ -391,7 +399,7 @@ class BrokerRole:
         await asyncio.wait([leaving])
 
     def _is_last(self) -> bool:
-        """No other broker is left that could lead: a cluster that stops as a whole need not wait for itself."""
+        """Return whether all other brokers are fenced or shutting down, so that none can take over leadership."""
         others = self.broker.image.cluster.brokers.values()
         return all(
             broker.fenced or broker.in_controlled_shutdown for broker in others if broker.id != self.broker.node_id

@@ -1,19 +1,20 @@
-"""Fetch (key 1), versions 4–18: record batches as they lie in the log, for consumers and followers.
+"""Fetch (key 1), versions 4–18: return record batches from the log to consumers and followers.
 
-KIP-98 isolation (4), KIP-227 sessions (7), KIP-320 epochs (9), KIP-392 reading from followers (11), KIP-595
-divergence (12), KIP-516 topic ids (13), KIP-903 broker epochs of followers (15), KIP-951 leader hints (16). The
-metadata log is fetched from controllers, not here.
+Supported features, with their first versions: KIP-98 isolation levels (4), KIP-227 sessions (7), KIP-320 leader epochs
+(9), KIP-392 follower fetching (11), KIP-595 divergence detection (12), KIP-516 topic IDs (13), KIP-903 broker epochs
+(15) and KIP-951 leader hints (16). The metadata log is fetched from controllers, not through this handler.
 
-A fetch with enough to tell is answered by plain return. Otherwise one waiter goes into the purgatory: under its
-session, which its partitions wake, or under each of its partitions. Records that are not in memory are read in a
-thread. A fetch that has many partitions, or that takes longer than one time slice to read, continues in a task that
-yields to the event loop between slices.
+A fetch with enough data returns synchronously. Otherwise it waits in the purgatory, keyed by its session or by each of
+its partitions. Records that are not in the page cache are read in a worker thread. A fetch that has many partitions, or
+that takes longer than one time slice to read, continues in a task that yields to the event loop between slices.
 
-Differences to Apache Kafka: of a session only partitions that moved are looked at (see
-`broker/fetch/fetch_session_cache.py`); a fetch that is overtaken by the next one of its session is answered at once,
-with the same error; a large answer is not filled up to its last bytes. A follower whose progress moves the high
-watermark hears so in that answer, there in the next one. Where consumers read from followers, these hear of a new high
-watermark at once; there they do with the next records, or after replica.fetch.wait.max.ms.
+Differences from Apache Kafka:
+- In a session, only the partitions that changed are read (see `broker/fetch/fetch_session_cache.py`).
+- A fetch superseded by the next one of its session fails immediately, with the same error as in Kafka.
+- A large response is not filled to its last bytes.
+- A follower whose fetch advances the high watermark learns of it in the same response instead of the next one.
+- With follower fetching enabled, followers learn of a new high watermark immediately instead of with the next records
+  or after `replica.fetch.wait.max.ms`.
 """
 
 from __future__ import annotations
@@ -51,8 +52,10 @@ HINTS_VERSION: Final = 16
 READ_COMMITTED: Final = 1
 LARGE_BYTES: Final = 1 << 20
 LITTLE_SHIFT: Final = 6
-"""A large answer is full when less than a 64th of it would still fit. Else we would look in each of the partitions that
-are left for a batch so small; their records come with one of the next answers."""
+"""A large response counts as full when the space left is below 1/64 of its size (a shift by 6 bits).
+
+Otherwise every remaining partition would be read in search of a batch that fits.
+"""
 INLINE_ENCODE_PARTITIONS: Final = 2000
 INLINE_ENCODE_BYTES: Final = 256 << 10
 """Within both limits, encoding takes 1 to 2 ms on the event loop, which is less than waiting for a thread."""
@@ -62,7 +65,7 @@ SENT_ELSEWHERE: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.F
 def fetch(
     broker: Broker, context: Context, request: FetchRequest
 ) -> FetchResponse | Awaitable[FetchResponse | EncodedResponse]:
-    """Answer at once when there is enough, an error, or no time to wait; otherwise when there is."""
+    """Respond immediately if there is enough data, an error or no wait time. Otherwise wait for data."""
     work = Fetching(broker, context, request)
     if work.plan.error is not ErrorCode.NONE:
         return FetchResponse(error_code=work.plan.error, responses=[])
@@ -135,7 +138,7 @@ async def _answer_cold(work: Fetching) -> FetchResponse:
 
 
 async def read_cold(work: Fetching) -> None:
-    """Read what is not in memory, in threads, as far as there is room for it: the rest comes with the next answer."""
+    """Read uncached records in worker threads until the response is full. The rest is left for the next fetch."""
     all_cold, room = iter(work.cold), work.room
     while room > 0 and (some := list(islice(all_cold, budgets.FETCH_DISK_READS))):
         results = await asyncio.gather(*(run_in_thread(r.cold) for _, r in some if r.cold is not None))
@@ -148,7 +151,7 @@ async def read_cold(work: Fetching) -> None:
 
 
 class Answers:
-    """What is to be told, by topic, and which partitions are to be asked for elsewhere."""
+    """The partition results of a fetch by topic, and the results that need a leader hint."""
 
     __slots__ = ("sent_elsewhere", "topics")
 
@@ -158,7 +161,7 @@ class Answers:
 
 
 class Fetching:
-    """One request on its way: its plan, and what was read for it last."""
+    """The state of one in-progress Fetch request: its plan and its latest read results."""
 
     __slots__ = (
         "_broker",
@@ -212,12 +215,12 @@ class Fetching:
         self.bytes = 0
         self.is_due = False
         self.has_refused = False
-        """Whether a partition has an error, another history or another place to tell."""
+        """True if a partition has an error, a diverging epoch or a preferred read replica to report."""
         self.room = 0
-        """For what is not in memory, beside what is."""
+        """The response bytes left for uncached records after the cached ones."""
         self._min_bytes = self._missing_bytes = self._remaining_bytes = 0
 
-    # --- reading -----------------------------------------------------------------------------------------------
+    # Reading.
 
     def read_again(self) -> None:
         """Read all partitions again without yielding."""
@@ -225,9 +228,10 @@ class Fetching:
             pass
 
     def begin_reading(self, now: float | None) -> None:
-        """Nothing is read yet."""
+        """Reset the read results and byte limits before a pass over the partitions."""
         replicas = self._broker.replicas
-        if now is not None and self._replica_id in replicas.membership.cluster.brokers:  # who asks may say anything
+        # clients can send any replica ID
+        if now is not None and self._replica_id in replicas.membership.cluster.brokers:
             replicas.membership.last_fetch[self._replica_id] = now
         self._remaining_bytes = max(min(self._request.max_bytes, self._broker.config.int("fetch.max.bytes")), 0)
         self._min_bytes = min(self._request.min_bytes, self._remaining_bytes)
@@ -237,11 +241,11 @@ class Fetching:
         self.cold = []
         self.bytes = 0
         self.is_due = self.has_refused = False
-        if self.plan.session is not None and not self.is_overtaken:  # else it is the next one that wants to know
+        if self.plan.session is not None and not self.is_overtaken:  # otherwise the flag belongs to the newer fetch
             self.plan.session.has_moved = False
 
     def read_some(self, entries: Iterable[Entry], now: float | None) -> None:
-        """Read these of the partitions."""
+        """Read the given partitions and add their results to the current pass."""
         replicas, session, remaining = self._broker.replicas, self.plan.session, self._remaining_bytes
         access, is_follower = self._context.access, self._replica_id >= 0
         for entry in entries:
@@ -276,10 +280,10 @@ class Fetching:
         self._remaining_bytes = remaining
 
     def end_reading(self) -> None:
-        """Everything is read: is it enough?"""
+        """Finish a pass and decide whether the response is ready to send."""
         session = self.plan.session
         if session is not None and session.has_newcomers:
-            self.is_due = True  # else each fetch that overtakes this one would look at all of them again
+            self.is_due = True  # otherwise each superseding fetch would read them all again
         self._missing_bytes = self._min_bytes - self.bytes
         self.is_due = (
             self.is_due or self.has_refused or self._missing_bytes <= 0 or self._is_enough() or self._has_more_committed
@@ -287,15 +291,15 @@ class Fetching:
 
     @property
     def _has_more_committed(self) -> bool:
-        """Whether a follower that is to hear it at once does not know yet how far consumers may read, or from where."""
+        """True if a follower that needs prompt updates has not seen the latest high watermark or log start offset."""
         session = self.plan.session
         return session is not None and session.wants_high_watermarks and any(map(_has_moved_on, self.readings))
 
     def _is_enough(self) -> bool:
-        """Whether as much is there as the reader wants to wait for, counted as Apache Kafka does.
+        """Return whether `min_bytes` are available, counted as Apache Kafka does.
 
-        What is there counts up to the partition's limit, though only whole batches are sent; and who reads an older
-        segment than the last has a backlog, for which nobody waits.
+        Available data counts up to each partition's limit, even though only whole batches are sent. A client that reads
+        from an older segment has a backlog and never waits.
         """
         there = 0
         for entry, reading in self.readings.items():
@@ -346,12 +350,12 @@ class Fetching:
         if self._by_id:
             known = self._broker.replicas.image.topics.get_by_id(entry.topic_id)
             if known is None:
-                return True  # that it is unknown is no secret
+                return True  # the client gets UNKNOWN_TOPIC_ID, which reveals nothing
             name = known.name
         return access.may_read(name)
 
     def _is_held(self, throttle: ReplicationThrottle, entry: Entry, partition: Partition) -> bool:
-        """Whether a follower that is behind has to wait for records, as there were enough for such lately."""
+        """Return whether the replication quota currently withholds records from this out-of-sync follower."""
         if (
             self._replica_id in partition.leadership.isr.committed
             or not throttle.covers(partition)
@@ -372,16 +376,16 @@ class Fetching:
         known = replicas.image.topics.get_by_id(entry.topic_id)
         return ErrorCode.UNKNOWN_TOPIC_ID if known is None else replicas.why_missing(known.name, entry.index)
 
-    # --- waiting -----------------------------------------------------------------------------------------------
+    # Waiting.
 
     @property
     def has_nothing_to_wait_for(self) -> bool:
-        """No partitions at all are asked for."""
+        """True if the fetch covers no partitions."""
         session = self.plan.session
         return not (session.entries if session is not None else self.readings)
 
     def keys(self) -> list[Hashable]:
-        """What may move this fetch on."""
+        """Return the purgatory keys whose changes can complete this fetch."""
         session = self.plan.session
         if session is not None:
             session.has_moved = False
@@ -395,7 +399,7 @@ class Fetching:
         return keys
 
     def attempt(self, key: Hashable) -> FetchResponse | None:
-        """The purgatory's attempt: read again, and answer when that is enough."""
+        """Read again and return the response if it is ready, otherwise None. Called by the purgatory."""
         if not self.is_worth_reading(key):
             return None
         if not self.is_overtaken:
@@ -410,10 +414,13 @@ class Fetching:
 
     @property
     def has_moved(self) -> bool:
-        """Whether there may be more for the reader than when its partitions were read: others were served between, and
-        what a follower's progress commits may lead to appends."""
+        """True if the partitions may have changed since they were read.
+
+        Other requests may have run in between, and a high watermark advanced by this follower may have triggered
+        appends.
+        """
         if self.has_refused:
-            return False  # who was refused asks again; read again, it would be told nothing, and not ask
+            return False  # a second read could lose the error, and the client would not retry
         session = self.plan.session
         if session is not None:
             return session.has_moved or self._has_more_committed
@@ -427,18 +434,18 @@ class Fetching:
         )
 
     def is_worth_reading(self, key: Hashable) -> bool:
-        """Whether what has moved may be what was waited for."""
+        """Return whether the change signalled by `key` could complete this fetch."""
         in_session = self.plan.session is not None
         return key is EXPIRED or self._request.min_bytes <= 1 or in_session or self._may_be_enough(key)
 
     @property
     def is_overtaken(self) -> bool:
-        """The session went on, or was closed, while this fetch waited."""
+        """True if the session advanced or closed while this fetch was waiting."""
         session = self.plan.session
         return session is not None and session.epoch != self.plan.epoch
 
     def _may_be_enough(self, key: Hashable) -> bool:
-        """Whether the logs have grown by what was missing; spares reading all partitions at each append."""
+        """Return whether the logs have grown by the missing bytes. This avoids a full read on every append."""
         for entry in self.readings:
             partition = entry.partition
             if partition is not None and key in (partition.appended, partition.committed):
@@ -448,16 +455,16 @@ class Fetching:
                 return self._missing_bytes <= 0 or has_rolled or not partition.is_leader
         return True
 
-    # --- answering ---------------------------------------------------------------------------------------------
+    # Building the response.
 
     def respond(self) -> FetchResponse:
-        """What was read; in a session that goes on, only what is news."""
+        """Build the response from the read results. An incremental fetch includes only changed partitions."""
         answers = Answers()
         self.answer_some(self.readings.items(), answers)
         return self.put_together(answers)
 
     def answer_some(self, readings: Iterable[tuple[Entry, Reading]], answers: Answers) -> None:
-        """Add what is to be told of these partitions."""
+        """Add the results of the given partitions to the response being built."""
         if self.is_overtaken:
             return
         session, topics = self.plan.session, answers.topics
@@ -481,7 +488,7 @@ class Fetching:
                 meter.fetched(key, len(answer.records or b""), reading.error)
 
     def put_together(self, answers: Answers) -> FetchResponse:
-        """The response, unless the session went on meanwhile."""
+        """Assemble the response, or return INVALID_FETCH_SESSION_EPOCH if this fetch was superseded."""
         if self.is_overtaken:
             return FetchResponse(error_code=ErrorCode.INVALID_FETCH_SESSION_EPOCH, responses=[])
         session_id = 0
@@ -493,9 +500,9 @@ class Fetching:
         return response
 
     def _note_told(self, session: FetchSession, entry: Entry, reading: Reading) -> None:
-        """Remember what a reader of a session has heard.
+        """Record in the session the offsets that were sent for a partition.
 
-        What has more to tell stays ready; after records, behind others.
+        A partition with more to send stays in the ready queue, and moves to its end if records were sent.
         """
         entry.told_high_watermark = told = reading.high_watermark
         entry.told_log_start = reading.log_start_offset
@@ -508,7 +515,7 @@ class Fetching:
             session.ready[entry] = None
 
     def _has_more(self, entry: Entry) -> bool:
-        """Whether there are records at the reader's offset, or a high watermark or log start that it was not told."""
+        """Return whether a partition has unread records, or an unsent high watermark or log start offset."""
         partition = entry.partition
         if partition is None:
             return False
@@ -520,7 +527,7 @@ class Fetching:
         )
 
     def _end(self, partition: Partition) -> int:
-        """The offset up to which this reader may read."""
+        """Return the offset up to which this client may read."""
         log = partition.log
         if self._replica_id >= 0:
             return log.log_end_offset
@@ -571,14 +578,15 @@ class Fetching:
 
 
 def _expected_bytes(log: Log, offset: int) -> int:
-    """What follows in the log, if its records are of equal size: nobody knows before they are read.
+    """Estimate the bytes from `offset` to the log end, assuming records of equal size.
 
-    A follower that comes back lacks one record of each of thousands of partitions, and should have them at once."""
+    This lets a restarted follower that lacks one record in each of thousands of partitions get them in one response.
+    """
     return log.size * (log.log_end_offset - offset) // max(log.log_end_offset - log.log_start_offset, 1) + 1
 
 
 def _has_moved_on(entry: Entry) -> bool:
-    """Whether more is committed than the reader was ever told, or less is there than it has and was told."""
+    """Return whether the high watermark or log start offset has advanced beyond what the follower knows."""
     partition = entry.partition
     return partition is not None and (
         partition.high_watermark > entry.sent_high_watermark
@@ -587,7 +595,7 @@ def _has_moved_on(entry: Entry) -> bool:
 
 
 def _is_news(entry: Entry, reading: Reading) -> bool:
-    """Whether a reader of a session must hear of it."""
+    """Return whether a partition must be included in an incremental fetch response."""
     return (
         reading.high_watermark != entry.told_high_watermark
         or reading.log_start_offset != entry.told_log_start

@@ -1,1 +1,1 @@
-"""Support for the Fetch handler: fetch sessions, and requests with many partitions."""
+"""Support for the Fetch handler: incremental fetch sessions."""

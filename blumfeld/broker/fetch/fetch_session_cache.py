@@ -1,25 +1,24 @@
-"""Incremental fetch sessions on the serving side (KIP-227).
+"""The broker's cache of incremental fetch sessions (KIP-227).
 
-Owns the sessions of one broker: which partitions each holds, from where they are fetched, what was told about them
-last, and which of them are *ready*: may have something to tell. A fetch looks at those alone, so partitions that do
-not move cost nothing, neither on the wire nor here.
+A session stores its partitions, their fetch positions, the offsets last sent for them, and which of them are *ready*,
+meaning that they may have something to report. A fetch reads only ready partitions, so idle ones cost neither CPU nor
+bandwidth.
 
-Must never know what is read: `api/fetch.py` reads.
-
-Invariants
-- A session's epoch is the one its next request must carry; a request with another one changes nothing.
-- An entry is ready when it is new or changed, when its partition moved, when it had records or an error the last time,
-  and when its follower was silent for longer than one in the ISR may be: it may be in no ISR any more, and fit again.
-- An entry of a session watches its partition; entries that are dropped watch nothing. Of a dropped session's thousands
-  some do until the next fetches: each lets go of `LET_GO_AT_ONCE`, and of as many more as it names, so that there are
-  never more and more of them. What they hear meanwhile does nothing.
-- A follower fetches a partition in one session: one that is new to a session ends the others that have it. The
-  request may be a late copy, after which its offset counts: the follower hears that its session is gone, and says where
-  it is. (In Apache Kafka each fetch of a session says that again of every partition.) An incarnation of the follower
-  that lives on beside its successor ends none of that one's.
-- There are at most `slots` sessions. A full cache makes room by dropping the session that was used longest ago, if
-  that is two minutes ago, or if a follower asks and that session is a consumer's; otherwise the new fetch stays
-  without a session. (Apache Kafka weighs the sessions' sizes too.)
+Invariants:
+- A session's epoch is the one that its next request must carry. A request with another epoch changes nothing.
+- An entry is ready if it is new or updated, if its partition changed, or if it had records or an error last time. All
+  entries become ready after a follower has not fetched for longer than the replica lag limit, because it may need to
+  rejoin the ISRs.
+- A session's entries watch their partitions. A dropped session's entries stop watching incrementally: each fetch
+  releases `CLEANUP_BATCH_SIZE` entries plus one per partition that it names, so the backlog cannot grow without bound.
+  Notifications to such entries have no effect.
+- A follower fetches each partition in only one session. Adding a partition closes the follower's other sessions that
+  contain it. If the request was a delayed duplicate, the follower sees that its session is gone and resends its
+  offsets. (Apache Kafka reapplies every offset on each fetch instead.) An older incarnation of a follower never closes
+  its successor's sessions.
+- There are at most `slots` sessions. A full cache evicts the least recently used session if it has been idle for two
+  minutes, or else a consumer's session if a follower needs the slot. Otherwise the fetch gets no session. (Apache Kafka
+  also considers session sizes.)
 """
 
 from __future__ import annotations
@@ -52,10 +51,7 @@ Key = tuple[str | bytes, int]
 
 
 class Entry:
-    """One partition of a fetch:
-
-    what the reader asked, and (in a session) what it was told last. Watches the partition.
-    """
+    """One partition of a fetch: the requested position and, in a session, the offsets last sent to the client."""
 
     __slots__ = (
         "current_leader_epoch",
@@ -85,7 +81,7 @@ class Entry:
         self.ask(asked)
 
     def ask(self, asked: FetchRequest.Topic.Partition) -> None:
-        """Take over the reader's position."""
+        """Update the fetch position and limits from a request."""
         self.offset = asked.fetch_offset
         self.max_bytes = max(asked.partition_max_bytes, 0)
         self.current_leader_epoch = asked.current_leader_epoch
@@ -93,7 +89,7 @@ class Entry:
         self.log_start_offset = asked.log_start_offset
 
     def locate(self, replicas: ReplicaManager, *, by_id: bool) -> Partition | None:
-        """The replica here, if any; an entry of a session watches it from now on."""
+        """Return the local replica or None. An entry in a session starts watching the replica."""
         known = self.partition
         if known is not None and known.role is not Role.OFFLINE:
             return known
@@ -106,21 +102,23 @@ class Entry:
         return found
 
     def leave(self, replicas: ReplicaManager) -> None:
-        """Watch nothing any more."""
+        """Stop watching the partition."""
         if self.partition is not None and self.session is not None:
             replicas.unwatch(self.partition, self)
         self.partition = None
 
     def on_append(self, partition: Partition) -> None:
-        """New records: a follower may have them."""
+        """Mark the entry as ready and wake the fetch if the session belongs to a follower."""
         session = self.session
         if session is not None and session.is_follower:
             session.ready[self] = None
             session.move_on()
 
     def on_commit(self, partition: Partition) -> None:
-        """The high watermark moved: a consumer may read on; a follower is told at once if it may have consumers, too,
-        else with its next answer."""
+        """Mark the entry as ready after a high watermark change.
+
+        A consumer's fetch is woken. A follower's fetch is woken only if it needs prompt high watermark updates.
+        """
         session = self.session
         if session is None:
             return
@@ -128,7 +126,7 @@ class Entry:
             self.told_high_watermark,
             self.told_log_start,
         ):
-            return  # another ISR is no news to it: when a broker fails, all partitions have one
+            return  # ignore ISR-only changes, which hit all partitions when a broker fails
         session.ready[self] = None
         if not session.is_follower:
             session.move_on()
@@ -136,7 +134,7 @@ class Entry:
             session.wake(session.signal)
 
     def on_leadership(self, partition: Partition) -> None:
-        """The partition is led elsewhere, or anew, or is gone."""
+        """Mark the entry as ready and wake the fetch after a leadership change or the partition's removal."""
         session = self.session
         if session is not None:
             session.ready[self] = None
@@ -144,7 +142,7 @@ class Entry:
 
 
 class FetchSession:
-    """One reader's session."""
+    """The fetch session of one consumer or follower."""
 
     __slots__ = (
         "broker_epoch",
@@ -179,27 +177,27 @@ class FetchSession:
         self.wake = replicas.wake
         self.last_used = 0.0
         self.rules: object = None
-        """By which access control was decided what the reader may read."""
+        """The ACL index that the session's partitions were last authorized with."""
         self.has_newcomers = False
-        """Whether a follower has not heard of partitions yet that it has just begun to fetch."""
+        """True if a follower has added partitions for which it has not had a response yet."""
         self.has_moved = False
-        """Whether there is more for the reader since its partitions were read last, or since it waits."""
+        """True if a partition has changed since the session was last read or began to wait."""
         self.wants_high_watermarks = False
-        """Whether a new high watermark, or log start, is a reason to answer a follower that has all records."""
+        """True if a new high watermark or log start offset alone completes this follower's fetch."""
 
     def move_on(self) -> None:
-        """There is more for the reader: a fetch that waits looks again, if it has not been told to already."""
+        """Record a change and wake any waiting fetch, unless it has been woken already."""
         if not self.has_moved:
             self.has_moved = True
             self.wake(self.signal)
 
     def go_by(self, rules: object) -> None:
-        """What may be read is decided by others from now on: each partition may have news."""
+        """Switch to new ACLs and mark every partition as ready, so that it is authorized again."""
         self.rules = rules
         self.ready.update(dict.fromkeys(self.entries.values()))
 
     def update(self, request: FetchRequest, replicas: ReplicaManager) -> None:
-        """Add, change and forget what the request says."""
+        """Add, update and remove partitions according to a request."""
         for topic in request.topics:
             name = topic.topic_id if self.by_id else topic.topic
             for asked in topic.partitions:
@@ -210,7 +208,7 @@ class FetchSession:
                     self.has_newcomers = self.is_follower
                 else:
                     entry.ask(asked)
-                    if self.is_follower:  # it may not have heeded what it was told last: say it again
+                    if self.is_follower:  # the follower may have ignored the last response, so resend
                         entry.told_high_watermark = entry.told_log_start = -1
                 self.ready[entry] = None
         for forgotten in request.forgotten_topics_data:
@@ -222,19 +220,19 @@ class FetchSession:
                     entry.leave(replicas)
 
     def tell_again(self) -> None:
-        """The reader did not get the last answer."""
+        """Mark every partition for resending, because the client did not receive the last response."""
         for entry in self.entries.values():
             entry.told_high_watermark = entry.told_log_start = -1
             self.ready[entry] = None
 
     def close(self) -> None:
-        """A fetch that waits in it is answered; `let_go` of its entries."""
+        """Close the session and complete any waiting fetch. Call `release_entries` afterwards."""
         self.epoch = NO_EPOCH
         self.ready.clear()
         self.wake(self.signal)
 
     def let_go(self, replicas: ReplicaManager, at_most: int) -> int:
-        """Drop so many entries; how many more it could have been."""
+        """Release up to `limit` entries and return the unused part of the limit."""
         while self.entries and at_most:
             self.entries.popitem()[1].leave(replicas)
             at_most -= 1
@@ -242,9 +240,9 @@ class FetchSession:
 
 
 class Plan(NamedTuple):
-    """How one fetch is to be served.
+    """The session and partitions to use for one fetch.
 
-    `session`: None without one. `epoch`: what the session's stays at until answered.
+    `session` is None for a sessionless fetch. `epoch` is the session's epoch until a newer fetch supersedes this one.
     """
 
     session: FetchSession | None
@@ -255,12 +253,13 @@ class Plan(NamedTuple):
 
 
 class FetchSessions:
-    """The sessions of one broker.
+    """The fetch sessions of one broker.
 
     Args:
-        slots: max.incremental.fetch.session.cache.slots.
-        followers_serve: consumers are sent to followers (KIP-392), which then have to hear soon what is committed.
-        patience_ms: a follower that would wait for longer hears that soon, too.
+        slots: The value of `max.incremental.fetch.session.cache.slots`.
+        follower_fetching: Whether consumers may read from followers (KIP-392), which then need prompt high watermark
+            updates.
+        prompt_update_threshold_ms: A follower whose maximum wait exceeds this also gets prompt updates.
     """
 
     def __init__(
@@ -269,9 +268,9 @@ class FetchSessions:
         self.slots = slots
         self._followers_serve = followers_serve
         self._patience_ms = patience_ms
-        self._sessions: dict[int, FetchSession] = {}  # the one used longest ago first
+        self._sessions: dict[int, FetchSession] = {}  # least recently used first
         self._dropped: list[FetchSession] = []
-        """Those of whose entries some still watch."""
+        """The dropped sessions whose entries have not all been released yet."""
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -287,10 +286,10 @@ class FetchSessions:
         entropy: Entropy,
         now: float,
     ) -> Plan:
-        """Find or make the session that `request` belongs to, and bring it up to date.
+        """Find or create the session for a request, update it, and return the fetch plan.
 
-        `replica_id`: the follower that asks; negative for a consumer. `broker_epoch`: which incarnation of it; −1: it
-        does not say.
+        `replica_id` is the follower's ID, or negative for a consumer. `broker_epoch` is the follower's epoch, or -1 if
+        unknown.
         """
         by_id = version >= TOPIC_ID_VERSION
         if self._dropped:
@@ -318,7 +317,7 @@ class FetchSessions:
         return Plan(session, session.entries.values(), incremental=False, epoch=session.epoch)
 
     def drop(self, session_id: int, replicas: ReplicaManager) -> None:
-        """Forget a session, if there is such."""
+        """Close and remove a session if it exists."""
         session = self._sessions.pop(session_id, None)
         if session is not None:
             session.close()
@@ -337,9 +336,9 @@ class FetchSessions:
         replicas: ReplicaManager,
         own: FetchSession | None = None,
     ) -> None:
-        """Forget a follower's sessions with partitions that it names in another, and all of its earlier incarnations.
+        """Drop a follower's sessions that overlap the request's partitions or have an older broker epoch.
 
-        `follower`: id and broker epoch. `own`: the session that the request belongs to, if there is one yet.
+        `follower` is the (ID, broker epoch) pair. `current` is the request's own session, if it has one.
         """
         replica_id, epoch = follower
         standing = [s for s in self._sessions.values() if s.replica_id == replica_id and s.broker_epoch <= epoch]
@@ -356,12 +355,12 @@ class FetchSessions:
                     self.drop(session.id, replicas)
 
     def entries(self, session_id: int) -> Collection[Entry]:
-        """The partitions of a session; none where there is no such."""
+        """Return the entries of a session, or an empty collection if it does not exist."""
         session = self._sessions.get(session_id)
         return () if session is None else session.entries.values()
 
     def tell_again(self, session_id: int) -> None:
-        """What a session's last answer had is still news."""
+        """Mark all partitions of a session for resending, because its last response was discarded."""
         session = self._sessions.get(session_id)
         if session is not None:
             session.tell_again()
@@ -375,7 +374,7 @@ class FetchSessions:
         if session.by_id != by_id:
             return _refused(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
         session.epoch = 1 if session.epoch == LAST_EPOCH else session.epoch + 1
-        session.wake(session.signal)  # a request that waits in this session is overtaken
+        session.wake(session.signal)  # this request supersedes any that is waiting
         if session.is_follower and now - session.last_used > replicas.max_lag_s:
             session.ready.update(dict.fromkeys(session.entries.values()))
         session.update(request, replicas)

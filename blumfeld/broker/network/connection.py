@@ -1,23 +1,21 @@
-"""One client connection: frames in, replies out, in order.
+"""One client connection: read request frames, start them, and write the responses in order.
 
-Owns the receive state of one socket, the queue of requests that arrived and the queue of replies that are due. Knows
-nothing of what a request means: `Dispatcher.start` says that.
+Small frames are copied out of a receive buffer that all connections of a listener share. A frame that arrives in
+several reads gets its own buffer, from which its records go directly to the log.
 
 Invariants:
-- Replies leave in the order of their requests.
-- A request starts only when those before it have been answered; produce requests alone may start while earlier
-  produce requests still wait for replication. (Apache Kafka handles one request of a connection at a time.)
-- A frame over the limit closes the connection before its body is read; memory for a frame grows with the bytes that
-  have arrived, never with the length that was claimed.
-- While replies are not taken by the peer, or more than a few requests wait for their turn, nothing more is read. (A few
-  may: only by reading do we notice that a peer has gone.)
-- A frame that needs a buffer of its own is read on only when the budget of requests has room for it, if there is one.
-- Requests start when they arrive, unless the loop has more to do than a moment's work: then in our turn
+- Responses are sent in request order.
+- A request starts only after all earlier ones have completed, except that Produce requests may start while earlier
+  Produce requests wait for replication. (Apache Kafka handles one request per connection at a time.)
+- An oversized frame closes the connection before its body is read. A frame's memory grows with the bytes received, not
+  with its declared length.
+- Reading pauses while the client does not consume its responses or too many requests are queued. Some queueing is
+  allowed because a disconnect can only be detected by reading.
+- A frame that needs its own buffer is read only when `queued.max.request.bytes`, if set, has room for it.
+- A request starts on arrival unless the event loop is busy, in which case it waits for the scheduler
   (`concurrency/scheduler.py`).
-- Of a peer that has gone nothing is answered. What it had told us to do before is done.
-
-Small frames are cut from a receive buffer that all connections of a listener share; a frame that did not arrive
-whole is received straight into a buffer of its own, from which its records go to the log.
+- After a disconnect, no responses are sent and read-only requests are dropped. Writes that were waiting only for the
+  scheduler still run.
 """
 
 from __future__ import annotations
@@ -45,13 +43,13 @@ _log = logging.getLogger("blumfeld.broker.connection")
 
 SIZE_BYTES = 4
 _size_at = Struct(">i").unpack_from
-TLS_HANDSHAKE = 0x1603  # how a client with TLS begins
+TLS_HANDSHAKE = 0x1603  # the first two bytes of a TLS handshake
 SMALLEST_FRAME_BYTES = 8  # api key, api version, correlation id
 FIRST_ALLOCATION_BYTES = 1 << 20
 LAST_ANSWERS_S = 0.1
 MAX_QUEUED_REQUESTS = 100
 MANY_REQUESTS = 5
-"""As many as Apache Kafka's clients have in flight."""
+"""The default number of in-flight requests per connection in Apache Kafka's clients."""
 MAX_QUEUED_BYTES = 64 << 10
 
 
@@ -89,31 +87,31 @@ class Connection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._peer: Peer
         self._outbox: Outbox
-        self._frame: bytearray | None = None  # the frame being received into its own buffer
+        self._frame: bytearray | None = None  # a partly received frame with its own buffer
         self._filled = 0
         self._expected = 0
         self._partial = b""  # up to three bytes of a size prefix
         self._arrived: deque[bytearray] = deque()
         self._replies: deque[Started] = deque()
         self._reading = True
-        self._funded = True  # the frame being received, if any, has room in the budget
-        self._charged = 0  # bytes that count against the budget for this connection
-        self._has_ended = False  # the peer sends no more
-        self._is_in_line = False  # for its turn to start requests and to write replies
+        self._funded = True  # whether the request budget admits the frame being received
+        self._charged = 0  # this connection's bytes in the request budget
+        self._has_ended = False  # the client has half-closed the connection
+        self._is_in_line = False  # waiting in the scheduler's queue
         self._in_line_since = self._waited_s = 0.0
         self._habits = Habits()
-        self._last_key = -1  # of the request that was started last
+        self._last_key = -1  # the API key of the last request started
         self.last_activity = 0.0
         self.closing = False
         self.heartbeats_awaited = 0
-        """So many have to come in a row until it is read together with others."""
+        """The number of consecutive heartbeats still required before the heartbeat poller takes over."""
         self.seat = -1
-        """Where it is read together with others, if it is (`heartbeat_poller.py`): its transport does not read then."""
+        """The descriptor through which the heartbeat poller reads this connection, or -1 if its transport reads it."""
 
-    # --- the socket's side -------------------------------------------------------------------------------------
+    # Transport callbacks.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        accepted = cast("asyncio.Transport", transport)  # uvloop's is one in all but name
+        accepted = cast("asyncio.Transport", transport)  # uvloop's transports do not subclass asyncio's
         self._transport = accepted
         self._outbox = Outbox(accepted, self._has_room)
         peer = self._listener.admit(self, accepted)
@@ -148,7 +146,7 @@ class Connection(asyncio.BufferedProtocol):
         self._advance(now, has_more=has_more)
 
     def eof_received(self) -> bool:
-        """The peer sends no more. It may still read: what it has asked for is answered, unless that has to wait."""
+        """Handle a half-close. Pending responses are still sent if they complete soon."""
         if self.closing:
             return False
         self._outbox.flush()
@@ -162,9 +160,9 @@ class Connection(asyncio.BufferedProtocol):
         asyncio.get_running_loop().call_later(LAST_ANSWERS_S, call)
 
     def _stop_waiting(self) -> None:
-        """One who sends no more, and whose answer is not there after a moment, is taken to be gone."""
+        """Abort a half-closed connection whose responses are still not ready after a short wait."""
         if self.closing:
-            return  # it is, or all is answered, and on its way
+            return  # already closed, or closing after its last response
         if self._is_in_line or self._outbox.is_full:
             self._later(self._stop_waiting)
         else:
@@ -191,7 +189,7 @@ class Connection(asyncio.BufferedProtocol):
             self._let_go_of_peer()
 
     def _let_go_of_peer(self) -> None:
-        """It knows us, as we know it: both would stay until the collector of garbage comes, which it seldom does."""
+        """Break the Connection-Peer reference cycle, because the garbage collector runs rarely."""
         if self.peer is not None:
             del self._peer
 
@@ -202,15 +200,15 @@ class Connection(asyncio.BufferedProtocol):
         self._outbox.resume()
 
     def _has_room(self) -> None:
-        """The peer took something, after it had let replies wait."""
+        """Resume work after the client has consumed buffered responses."""
         self.last_activity = now = self._listener.monotonic()
         if not self._outbox.is_full:
             self._advance(now)
 
-    # --- what the listener asks --------------------------------------------------------------------------------
+    # Methods used by the listener.
 
     def close(self) -> None:
-        """Close once the replies that are due are written."""
+        """Close the connection after the buffered responses are written."""
         self.closing = True
         if self._transport is not None:
             self._outbox.close()
@@ -218,22 +216,23 @@ class Connection(asyncio.BufferedProtocol):
                 self._stop_reading()
 
     def mute(self, seconds: float) -> None:
-        """Start none of the requests that come next for so long. Those before are answered, and we notice its end."""
+        """Delay the start of later requests by `seconds`. Earlier responses are still sent and a disconnect is
+        detected.
+        """
         if seconds > 0 and not self.closing:
             pause = Pause(seconds)
             self._replies.append(pause)
             pause.when_done(self._completed)
 
     def abort(self) -> None:
-        """Close at once, whatever is still unwritten."""
+        """Close the connection immediately and discard unsent data."""
         self.closing = True
         if self._transport is not None:
             self._transport.abort()
 
     @property
     def is_waiting(self) -> bool:
-        """A reply is still owed, or we are not reading what the peer wants to send; not where we are closing, or it is
-        muted."""
+        """True if the client is waiting for the broker, and the connection is neither closing nor muted."""
         if self._replies and isinstance(self._replies[0], Pause):
             return False
         return not self.closing and not self._has_ended and bool(self._replies or self._arrived or not self._funded)
@@ -243,19 +242,20 @@ class Connection(asyncio.BufferedProtocol):
         return getattr(self, "_peer", None)
 
     def is_idle_since(self, instant: float) -> bool:
-        """Nothing came since, and we owe nothing; or we do not even read, and could not know whether it is gone.
+        """Return whether the connection has had no activity since `instant` and may be closed as idle.
 
-        One that is closing is idle, too, where the peer does not take what it has to be told before."""
+        A connection that awaits a response is not idle, unless reading is paused and a disconnect would go unnoticed.
+        """
         return self.last_activity < instant and not (self.is_waiting and self._reading)
 
     def serve(self) -> None:
-        """The listener holds requests no longer."""
+        """Start the requests that were held while the listener was not ready."""
         self._advance(self._listener.monotonic())
 
-    # --- frames ------------------------------------------------------------------------------------------------
+    # Framing.
 
     def _cut(self, received: memoryview) -> None:
-        """Cut whole frames; start a buffer of its own for one that is not complete."""
+        """Split received bytes into frames, and allocate a buffer for a trailing incomplete frame."""
         if self._partial:
             received = memoryview(self._partial + bytes(received))
             self._partial = b""
@@ -310,10 +310,10 @@ class Connection(asyncio.BufferedProtocol):
         )
         self.close()
 
-    # --- the budget of requests, where there is one -------------------------------------------------------------
+    # The request memory budget.
 
     def funded(self) -> None:
-        """The frame that is to be received has room now."""
+        """Resume reading after the budget has granted memory for the current frame."""
         self._charged += self._expected
         self._funded = True
         self._read_on()
@@ -325,12 +325,12 @@ class Connection(asyncio.BufferedProtocol):
             budget.give_back(size)
 
     def _let_go_of(self, size: int) -> None:
-        """The request has started. One that is worked on in turns is held until it is answered."""
+        """Release a started request's memory. A large request that blocks the connection keeps it until it completes."""
         last = self._replies[-1] if size > LONG_BYTES and self._replies else None
         if last is None or last.is_done or last.lets_others_start:
             self._release(size)
         else:
-            last.when_done(lambda: self._release(min(size, self._charged)))  # nothing where we have ended
+            last.when_done(lambda: self._release(min(size, self._charged)))  # 0 if the connection has closed
 
     def _release_all(self) -> None:
         budget = self._listener.budget
@@ -338,13 +338,13 @@ class Connection(asyncio.BufferedProtocol):
             budget.leave(self)
             self._release(self._charged)
 
-    # --- requests and replies ----------------------------------------------------------------------------------
+    # Requests and responses.
 
     def _advance(self, now: float, *, has_more: bool = False) -> None:
-        """Work if it is our turn, then read on or not.
+        """Process requests if the scheduler allows it, flush responses, and pause or resume reading.
 
-        `has_more`: the socket filled the buffer that it was given, so probably there is more to read: then replies wait
-        for those to it, to be written together.
+        `has_more` means that the last read filled its buffer. The flush is then deferred, so that it includes the
+        responses to the next requests.
         """
         if not self._is_in_line:
             if self._listener.turns.may_work(self, now):
@@ -352,7 +352,7 @@ class Connection(asyncio.BufferedProtocol):
             else:
                 self._stand_in_line(now)
                 if len(self._arrived) == 1 and not self._replies and self._reading and self._funded:
-                    return  # there is nothing to write, and no reason to read no more
+                    return  # nothing to write, and reading can continue
         if has_more:
             self._outbox.flush_soon()
         else:
@@ -361,13 +361,13 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def errand(self) -> int:
-        """By the reply that is due, or else the request that is to be started."""
+        """This connection's scheduler queue, chosen by its oldest pending response or else its next request."""
         if self._replies:
             return RECORDS if self._replies[0].lets_others_start else OTHERS
         if not self._arrived:
             return OTHERS
         frame, dispatcher = self._arrived[0], self._listener.dispatcher
-        brings_records = dispatcher.may_overtake(frame)  # their length says little, and many may be in flight
+        brings_records = dispatcher.may_overtake(frame)  # Produce size does not predict cost, and pipelining is normal
         if len(self._arrived) > MANY_REQUESTS and not brings_records:
             return LONG
         if not self._habits.is_quick(frame[1], 0 if brings_records else len(frame)):
@@ -380,7 +380,7 @@ class Connection(asyncio.BufferedProtocol):
         self._listener.turns.stand_in_line(self)
 
     def take_turn(self) -> None:
-        """Our turn has come."""
+        """Process requests and responses when the scheduler runs this connection."""
         self._is_in_line = False
         if self._transport is None:
             self._do_what_was_left()
@@ -393,7 +393,7 @@ class Connection(asyncio.BufferedProtocol):
             self._read_on()
 
     def _work(self, now: float) -> None:
-        """Write replies that are due and start requests whose turn has come, for the time of one turn."""
+        """Write completed responses and start queued requests for up to one scheduler turn."""
         monotonic, since, ends = self._listener.monotonic, now, now + BURST_S
         self._last_key = -1
         has_more = False
@@ -417,7 +417,7 @@ class Connection(asyncio.BufferedProtocol):
             self._stand_in_line(now)
 
     def _do_what_was_left(self) -> None:
-        """The peer has gone while we stood in line. Nobody waits for answers, but what it told us to do is done."""
+        """Run the writes that were queued when the client disconnected, and discard their responses."""
         while self._arrived:
             self._start(self._arrived.popleft())
         while self._replies:
@@ -448,7 +448,7 @@ class Connection(asyncio.BufferedProtocol):
                 else:
                     self._outbox.put(reply)
                 return
-        except Exception as error:  # noqa: BLE001  a defect of ours: this connection ends, the others go on
+        except Exception as error:  # noqa: BLE001  a bug closes only this connection
             self._failed(error)
             return
         if reply is not None:
@@ -469,16 +469,16 @@ class Connection(asyncio.BufferedProtocol):
                 if reply.is_timed:
                     self._outbox.tell_when_sent(reply.sent)
                 self._outbox.put(parts)
-            except Exception as error:  # noqa: BLE001  as above
+            except Exception as error:  # noqa: BLE001  a bug closes only this connection
                 self._failed(error)
 
     def _failed(self, error: Exception) -> None:
-        """While it is handled."""
+        """Log a request's exception and close the connection. Must be called from the `except` block."""
         if isinstance(error, ProtocolError):
             self._refuse(error)
         else:
             self._fail()
-        error.__traceback__ = None  # it knows the request, and what knows the error: both would stay
+        error.__traceback__ = None  # break the reference cycle with the request
 
     def _refuse(self, error: ProtocolError) -> None:
         self._listener.complaints.add(
@@ -520,11 +520,10 @@ class Connection(asyncio.BufferedProtocol):
         elif self._transport is not None:
             self._transport.pause_reading()
 
-    # --- among many members of groups ---------------------------------------------------------------------------
+    # Cooperation with the heartbeat poller.
 
     def let_others_read(self) -> int:
-        """Have the transport read no more. A descriptor of the socket, to be closed by who asked; -1 where it can't be
-        read past its transport."""
+        """Pause the transport and return a duplicate socket descriptor that the caller owns, or -1 if not possible."""
         transport = self._transport
         if transport is None or self.closing or self._has_ended or not self._reading:
             return -1
@@ -534,7 +533,7 @@ class Connection(asyncio.BufferedProtocol):
         return descriptor
 
     def read_for_itself(self) -> None:
-        """Have the transport read again, if anybody is to."""
+        """Leave the heartbeat poller and resume reading through the transport, unless reading is paused."""
         self._leave_crowd()
         if self._reading and self._transport is not None and not self._transport.is_closing():
             self._transport.resume_reading()

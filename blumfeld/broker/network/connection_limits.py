@@ -1,12 +1,9 @@
-"""Who may connect: counts of connections over all listeners of a broker, and their limits.
+"""Connection limits across all listeners of a broker.
 
-Owns the set of admitted connections, by listener and by host. Knows nothing of what they send.
-
-Limits (options): `max.connections`, also as `listener.name.<listener>.max.connections`; `max.connections.per.ip` with
-its overrides. Beyond a limit, a connection is closed at once (Apache Kafka leaves those over `max.connections`
-unaccepted). As in Apache Kafka, a broker with several listeners lets other brokers in beyond `max.connections`, and
-closes the connection that has been quiet the longest instead. How often somebody may connect is `connection_rates.py`'s
-business, which is there where that is limited.
+The limits are `max.connections` (also per listener) and `max.connections.per.ip` with its overrides. A connection over
+a limit is closed immediately, whereas Apache Kafka delays accepting those over `max.connections`. As in Kafka, a broker
+with several listeners admits inter-broker connections over that limit by closing the least recently used client
+connection. Creation rates are enforced in `connection_rates.py`.
 """
 
 from __future__ import annotations
@@ -38,11 +35,11 @@ _LONGEST_COUNT = 12
 
 
 class Admission:
-    """The connections of one broker (or one controller), whichever listener they came by.
+    """The connection counts and limits of one broker or controller, across its listeners.
 
     Args:
-        config: the limits, until `configure` brings others.
-        protected: the inter-broker listener, where there are others beside it.
+        config: The initial limits.
+        protected: The name of the inter-broker listener, if there are also other listeners.
     """
 
     def __init__(self, config: Config, protected: str | None = None) -> None:
@@ -54,15 +51,15 @@ class Admission:
         queued = config.int("queued.max.request.bytes")
         self.budget = RequestBudget(queued) if queued > 0 else None
         self.rates: ConnectionRates | None = None
-        """How often somebody may connect; None: as often as they like."""
+        """The connection creation rate limits, or None if none has been configured."""
         self.configure(config)
 
     def __len__(self) -> int:
-        """How many connections there are."""
+        """Return the number of open connections."""
         return len(self._admitted)
 
     def configure(self, config: Config) -> None:
-        """Go by these limits from now on; connections that are there stay. Raises ConfigError."""
+        """Apply new limits to future connections. Raise ConfigError if they are invalid."""
         overrides = _overrides(config.str(_OVERRIDES), config.origin(_OVERRIDES))
         self._max_of_listener = _listener_limits(config, _TOTAL)
         self._hold_to_rates(config)
@@ -82,7 +79,7 @@ class Admission:
             self.rates.configure(limit, of_listeners)
 
     def follow(self, quotas: Mapping[QuotaEntity, Mapping[str, float]], config: Config) -> None:
-        """Hold addresses to their quotas."""
+        """Apply the per-IP connection rate quotas."""
         if self.rates is None and any(kind == "ip" for entity in quotas for kind, _ in entity):
             self.rates = self._make_rates(config)
         if self.rates is not None:
@@ -94,21 +91,23 @@ class Admission:
         return ConnectionRates(config, self._protected)
 
     def reconfigure(self, config: Config) -> None:
-        """As `configure`, for dynamic configs: one that can't be is warned of and changes nothing."""
+        """Apply dynamically changed limits. Invalid ones are logged and ignored."""
         try:
             self.configure(config)
         except ConfigError as error:
             _log.warning("%s; the limits of connections stay as they are", error)
 
     async def look_up(self, config: Config, network: Network) -> None:
-        """Find the addresses of names among the overrides of `config`. Once, before anybody is admitted: a name that
-        comes later, by a dynamic config, counts from the next start on. Raises ConfigError."""
+        """Resolve the host names in the per-IP overrides. Raise ConfigError if one does not resolve.
+
+        This runs once at startup, so a host name added dynamically takes effect after the next restart.
+        """
         for host, _ in self._overrides:
             self._addresses[host] = await _addresses(host, config.origin(_OVERRIDES), network)
         self.configure(config)
 
     def admit(self, connection: Connection | Encrypted, listener: str, host: str) -> str | None:
-        """Count a connection in; or the limit that it would break."""
+        """Count a new connection and return None, or return the name of the limit that rejects it."""
         of_listener = self._max_of_listener.get(listener.lower())
         if of_listener is not None and self._of_listener[listener] >= of_listener:
             return f"{LISTENER_PREFIX}{listener.lower()}.{_TOTAL}"
@@ -122,7 +121,7 @@ class Admission:
         return None
 
     def forget(self, connection: Connection | Encrypted) -> None:
-        """A connection ended; fine where it had not been admitted."""
+        """Stop counting a connection. Do nothing if it was not admitted."""
         place = self._admitted.pop(connection, None)
         if place is not None:
             for counter, name in zip((self._of_listener, self._of_host), place, strict=True):
@@ -131,7 +130,7 @@ class Admission:
                     del counter[name]
 
     def _make_room(self, listener: str) -> bool:
-        """For another broker: close the quietest connection of the other listeners."""
+        """Close the least recently used client connection to admit an inter-broker one. Return whether that worked."""
         if listener != self._protected:
             return False
         others = [connection for connection, place in self._admitted.items() if place[0] != listener]
@@ -144,7 +143,7 @@ class Admission:
 
 
 def _listener_limits(config: Config, option: str) -> dict[str, int]:
-    """`listener.name.<listener>.<option>`, by listener. Raises ConfigError."""
+    """Return the value of `listener.name.<listener>.<option>` by listener. Raise ConfigError if one is invalid."""
     limits = {}
     for name, text in config.unknown.items():
         if name.startswith(LISTENER_PREFIX) and name.endswith("." + option):
@@ -155,7 +154,7 @@ def _listener_limits(config: Config, option: str) -> dict[str, int]:
 
 
 def _overrides(text: str, origin: str) -> list[tuple[str, int]]:
-    """`host:count,…`, taken apart. Raises ConfigError."""
+    """Parse a list of `host:count` entries. Raise ConfigError if it is malformed."""
     limits = []
     for entry in filter(None, (part.strip() for part in text.split(","))):
         host, _, count = entry.rpartition(":")

@@ -1,11 +1,11 @@
-"""How often clients may connect (KIP-612): as a whole, by one listener, and from one address.
+"""Connection creation rate limits per broker, listener and IP address (KIP-612).
 
-Over the rate of the broker or of a listener a connection is taken, and waits until the listener comes to it, as if it
-were not accepted yet. Over that of its address (the quota `connection_creation_rate`) it is closed.
+A connection over the broker or listener rate is accepted but muted, as if it were still in the accept queue. A
+connection over its IP address's `connection_creation_rate` quota is closed.
 
-Invariants
-- A listener comes to one connection after the other; who would wait for more than `LONGEST_WAIT_MS` is closed.
-- The listener between brokers does not count to the broker's rate, where there are others beside it.
+Invariants:
+- A listener unmutes delayed connections in order. A connection that would wait longer than `MAX_DELAY_MS` is closed.
+- The inter-broker listener is exempt from the broker-wide rate if there are other listeners.
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ OF_BROKER: Final = "max.connection.creation.rate"
 OF_ADDRESS: Final = "connection_creation_rate"
 LONGEST_WAIT_MS: Final = 10_000
 _LEAST: Final = 1e-3
-"""In place of a rate of 0."""
+"""The rate used in place of 0, to avoid a division by zero."""
 
 
 class ConnectionRates:
-    """The rates of one broker (or one controller).
+    """The connection creation rates of one broker or controller.
 
     Args:
-        config: says over which window they are taken.
-        protected: the inter-broker listener, where there are others.
+        config: The configuration with the quota window settings.
+        protected: The name of the inter-broker listener, if there are also other listeners.
     """
 
     def __init__(self, config: Config, protected: str | None) -> None:
@@ -48,11 +48,11 @@ class ConnectionRates:
         self._quotas: dict[str | None, float] = {}
 
     def configure(self, limit: int | None, of_listeners: Mapping[str, int]) -> None:
-        """Go by these rates from now on; None: any."""
+        """Set the broker-wide limit (None for unlimited) and the per-listener limits."""
         self._limit, self._limits = limit, of_listeners
 
     def follow(self, quotas: Mapping[Entity, Mapping[str, float]]) -> None:
-        """Go by the quotas of addresses from now on."""
+        """Replace the per-IP quotas."""
         found: dict[str | None, float] = {}
         for entity, rates in quotas.items():
             names = dict(entity)
@@ -62,14 +62,14 @@ class ConnectionRates:
         self._quotas = found
 
     def broken_by(self, listener: str, host: str, now: float) -> str | None:
-        """Somebody connects: the rate that it breaks, if any."""
+        """Return the name of the rate limit that rejects a new connection, or None."""
         now_ms = int(now * MS)
         if self._quotas and self._is_too_much(address(host) or host, now_ms):
             return OF_ADDRESS
         return OF_BROKER if self._free_at_ms.get(listener, 0) - now_ms > LONGEST_WAIT_MS else None
 
     def wait_s(self, listener: str, now: float) -> float:
-        """Somebody was let in: the time until the listener comes to it."""
+        """Record an admitted connection and return the seconds for which it must be muted."""
         now_ms = int(now * MS)
         comes_at_ms = max(now_ms, self._free_at_ms.get(listener, 0))
         wait_ms = 0

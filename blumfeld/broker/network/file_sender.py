@@ -1,11 +1,13 @@
-"""Replies with slices of files on their way to the socket, and those that come behind them.
+"""Send responses that contain file slices, and any responses queued behind them.
 
-Owns what is still to be written, in order, and how it gets there: on plain TCP from the file to the socket (sendfile),
-while the transport has nothing to write itself; elsewhere in pieces through the transport, as it takes them. What is
-not in memory a thread reads first. So an answer of any size costs no memory and waits for its reader without harm.
+On plain TCP, slices are sent with `sendfile` while the transport's write buffer is empty. Otherwise they pass through
+the transport in chunks. Data that is not in the page cache is first read by a worker thread. A response of any size
+therefore uses little memory, even if the client reads slowly.
 
-Invariants: bytes leave in the order in which they were put; a turn of the event loop writes no more than a
-share of `TURN_BYTES`; where records were cut meanwhile, the connection is closed, and never other bytes sent.
+Invariants:
+- Bytes are sent in the order in which they were queued.
+- A sender writes at most its share of `BYTES_PER_ITERATION` in one event loop iteration.
+- If queued records are truncated from the log, the connection is closed. Wrong bytes are never sent.
 """
 
 from __future__ import annotations
@@ -27,18 +29,17 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.broker.stream")
 
 TURN_BYTES = 1 << 20
-"""What all streams write together in a turn of the loop, unless there are so many that a share would be too small."""
+"""The bytes that all senders together write per event loop iteration, subject to a minimum share for each."""
 SMALLEST_SHARE_BYTES = 64 << 10
 PIECE_BYTES = 256 << 10
-"""What is read at once where a transport has to be given the bytes."""
+"""The chunk size for file data that must pass through the transport."""
 
 
 class Stream:
-    """What is to be written to one transport, as long as that lives. `on_moved` is called when it went on after it had
-    to wait."""
+    """The queue of buffers and file slices for one transport. `on_progress` is called when a stalled write resumes."""
 
     under_way: ClassVar[int] = 0
-    """How many have something to write: they share the turns of the loop."""
+    """The number of senders with queued data, which share each event loop iteration."""
 
     __slots__ = (
         "_at",
@@ -58,18 +59,18 @@ class Stream:
         self._loop = asyncio.get_running_loop()
         self._socket: DirectSocket | None = None
         self._parts: deque[Buffer | FileSlice] = deque()
-        self._at = 0  # how much of the first part is written
-        self._in_memory = 0  # how much of it is known to be there
+        self._at = 0  # bytes of the first part already written
+        self._in_memory = 0  # bytes of the first part known to be in the page cache
         self._is_loading = False
         self._is_paused = False
 
     @property
     def is_empty(self) -> bool:
-        """Everything is written."""
+        """True if all queued data has been written."""
         return not self._parts
 
     def put(self, parts: Iterable[Buffer | FileSlice]) -> None:
-        """Add what comes next, one part at least."""
+        """Queue one or more parts for sending."""
         if not self._parts:
             Stream.under_way += 1
             if self._socket is None:
@@ -77,16 +78,16 @@ class Stream:
         self._parts += parts
 
     def pause(self) -> None:
-        """The transport has enough."""
+        """Pause writing because the transport's buffer is full."""
         self._is_paused = True
 
     def resume(self) -> None:
-        """The transport takes more."""
+        """Resume writing after the transport's buffer has drained."""
         self._is_paused = False
         self._go_on()
 
     def close(self) -> None:
-        """Write nothing more."""
+        """Discard the queued data and release the socket."""
         if self._parts:
             self._parts.clear()
             Stream.under_way -= 1
@@ -95,7 +96,7 @@ class Stream:
             self._socket = None
 
     def write(self) -> None:
-        """Write what is taken now, a turn's share at most, and see to it that the rest follows."""
+        """Write up to this sender's share of data and schedule the rest."""
         try:
             is_loaded = self._write_share()
         except BlockingIOError:
@@ -103,7 +104,7 @@ class Stream:
         except SliceLost as error:
             self._break_off(error)
             return
-        except OSError:  # the peer is gone
+        except OSError:  # the client has disconnected
             self.close()
             self._transport.abort()
             return
@@ -115,7 +116,7 @@ class Stream:
             self._socket.rest()
 
     def _write_share(self) -> bool:
-        """False where the next part has to be read first. BlockingIOError where nothing more is taken."""
+        """Write one share. Return False if a disk read is needed first; raise BlockingIOError if the socket is full."""
         parts = self._parts
         share = max(TURN_BYTES // Stream.under_way, SMALLEST_SHARE_BYTES)
         while parts and share > 0:
@@ -133,7 +134,7 @@ class Stream:
         return True
 
     def _advance(self, written: int) -> None:
-        """So much more of the first part is written."""
+        """Advance past `written` bytes of the first part."""
         self._at += written
         if self._at == len(self._parts[0]):
             self._parts.popleft()
@@ -183,7 +184,7 @@ class Stream:
             self._on_moved()
 
     def _load(self) -> None:
-        """Have a thread read what comes next."""
+        """Read the next chunk of the current file slice in a worker thread."""
         part = self._parts[0]
         assert isinstance(part, FileSlice)
         self._is_loading = True

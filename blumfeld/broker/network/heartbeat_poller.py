@@ -1,17 +1,18 @@
-"""Members of groups are read together, a few in each turn of the loop.
+"""Poll the connections of group members in batches, separately from the event loop's other sockets.
 
-A thousand members say every few seconds that they are there, or all join at once. If the event loop read their sockets
-as it does all others, it would be woken for every single heartbeat, and a record would wait until a thousand sockets
-were read. So a connection that sends what members send comes in here: its transport reads no more, and we do.
+Thousands of members send heartbeats every few seconds, or all rejoin at once. Reading their sockets normally would wake
+the event loop for every heartbeat and delay produce and fetch requests. A connection that sends heartbeats, JoinGroup
+or SyncGroup is therefore paused in its transport and read here.
 
-A connection is read as soon as data arrives. After a poll that found only heartbeats, the next poll waits for `REST_S`.
-Any other request, such as a commit or a fetch, returns the connection to its transport until it has sent `IN_A_ROW`
-consecutive heartbeats. A member that commits every few seconds is therefore delayed only once.
+A connection is read as soon as data arrives. After a poll that found only heartbeats, the next poll waits for
+`POLL_DELAY_S`. Any other request, such as a commit or a fetch, returns the connection to its transport until it has
+sent `REQUIRED_HEARTBEATS` consecutive heartbeats. A member that commits every few seconds is therefore delayed only
+once.
 
-Invariants
-- A connection is read by its transport or by us, never by both; the end of one is its transport's to notice.
-- No more than `AT_ONCE` are read before the loop looks at all other sockets.
-- While nothing arrives, nothing is scheduled.
+Invariants:
+- A connection is read by either its transport or the poller, never by both. Only the transport handles EOF.
+- At most `BATCH_SIZE` connections are read before the event loop polls its other sockets.
+- No timer is scheduled while no data arrives.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ if TYPE_CHECKING:
     from blumfeld.broker.network.connection import Connection
 
 REST_S: Final = 0.05
-"""Heartbeats cost less together: while we rest, the processor's caches are others'."""
+"""The delay between polls. Heartbeats are cheaper in batches because the CPU caches stay warm."""
 IN_A_ROW: Final = 3
-"""Clients of Apache Kafka commit every 5 s, and send heartbeats every 3 s."""
+"""The consecutive heartbeats needed to rejoin the poller. Kafka consumers heartbeat every 3 s and commit every 5 s."""
 
 HEARTBEATS: Final = frozenset(
     (ApiKey.HEARTBEAT, ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.SHARE_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
@@ -38,13 +39,13 @@ REBALANCING: Final = frozenset((ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP))
 
 
 class Crowd:
-    """The members' connections of one listener."""
+    """The batched poller for the group member connections of one listener."""
 
     def __init__(self, descriptors: DescriptorSet) -> None:
         self._descriptors = descriptors
         self._loop = asyncio.get_running_loop()
         self._connections: dict[int, Connection] = {}
-        self._is_calm = True  # only heartbeats came since the last look
+        self._is_calm = True  # the last poll found only heartbeats
         self._next_look: asyncio.TimerHandle | None = None
         descriptors.wait(self._look)
 
@@ -69,13 +70,13 @@ class Crowd:
             connection.heartbeats_awaited = IN_A_ROW
 
     def leave(self, connection: Connection) -> None:
-        """Read it no longer. One that sits here does so until it leaves or ends."""
+        """Remove a connection from the poller and close its duplicate descriptor."""
         seat, connection.seat = connection.seat, -1
         del self._connections[seat]
         self._descriptors.remove(seat)
 
     def close(self) -> None:
-        """Read none."""
+        """Return all connections to their transports and stop polling."""
         if self._next_look is not None:
             self._next_look.cancel()
         for connection in list(self._connections.values()):
@@ -89,7 +90,7 @@ class Crowd:
             connection.seat = seat
             try:
                 self._descriptors.add(seat)
-            except OSError:  # the system has no more room for such things
+            except OSError:  # the system's epoll limit was reached
                 connection.read_for_itself()
 
     def _look(self) -> None:
@@ -120,6 +121,6 @@ class Crowd:
                     connection.read_for_itself()
         finally:
             if self._is_calm:
-                # Those that were read stay in line until they are looked at again: then who comes next is served next.
+                # Poll once more to clear the drained sockets from epoll's ready list, which keeps arrival order.
                 self._descriptors.ready(budgets.HEARTBEAT_CONNECTIONS)
             self._next_look = self._loop.call_later(REST_S if self._is_calm else 0, self._look)

@@ -1,7 +1,6 @@
-"""Which requests take long to decode, so that a thread does it.
+"""Decide which requests are large enough to be decoded in a worker thread.
 
-Owns the measure. Most messages take 20 to 40 µs for each KiB; produce requests next to nothing, but 1 µs for each
-partition.
+Most messages take 20 to 40 µs per KiB to decode. Produce requests take about 1 µs per partition regardless of size.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import decode_unsigned_varint
 
 LONG_BYTES: Final = 64 << 10
-"""Beyond it messages are long; produce requests are where they have many partitions, too."""
+"""The size above which a request is decoded in a thread. A Produce request must also have many partitions."""
 MANY_PARTITIONS: Final = 1000
 
 _FLEXIBLE: Final = 9
@@ -23,17 +22,17 @@ _UUID_BYTES: Final = 16
 
 
 def takes_long(key: int, version: int, body: memoryview) -> bool:
-    """Whether decoding a body of more than `LONG_BYTES` would hold the event loop."""
+    """Return whether decoding a body larger than `LARGE_REQUEST_BYTES` would stall the event loop."""
     if key != ApiKey.PRODUCE:
         return True
     try:
         return _partitions(body, version) > MANY_PARTITIONS
     except ProtocolError:
-        return False  # its decoder will say so
+        return False  # the decoder reports the error
 
 
 def _partitions(body: memoryview, version: int) -> int:
-    """How many partitions a produce request has, if all its topics have as many as the first."""
+    """Estimate a Produce request's partition count, assuming that every topic has as many as the first."""
     topics, position = _count(body, _after_string(body, 0, version) + _ACKS_AND_TIMEOUT_BYTES, version)
     position = position + _UUID_BYTES if version >= _BY_ID else _after_string(body, position, version)
     return topics * _count(body, position, version)[0]
@@ -47,7 +46,7 @@ def _after_string(body: memoryview, position: int, version: int) -> int:
 
 
 def _count(body: memoryview, position: int, version: int) -> tuple[int, int]:
-    """An array's length, and where its elements begin."""
+    """Return an array's length and the position of its first element."""
     if version >= _FLEXIBLE:
         size, position = decode_unsigned_varint(body, position)
         return size - 1, position

@@ -1,10 +1,9 @@
-"""A listening address and its connections: admission, limits, idle sweep, graceful stop.
+"""A listener: accept connections, apply limits, close idle connections and shut down gracefully.
 
-Owns the set of open connections of one listener and the receive buffer that they share (a read and its handling are
-one turn of the loop, so one buffer is enough). Knows no API. How many may connect, and how many bytes they may send at
-once, is `connection_limits.py`'s business, since that counts over several listeners.
+All connections of a listener share one receive buffer, which is safe because each read is consumed before the next
+begins. Limits that span listeners are in `connection_limits.py`.
 
-Limits (options): `socket.request.max.bytes`, `connections.max.idle.ms`, `socket.listen.backlog.size`,
+The listener uses `socket.request.max.bytes`, `connections.max.idle.ms`, `socket.listen.backlog.size` and
 `socket.receive.buffer.bytes`.
 """
 
@@ -33,25 +32,28 @@ if TYPE_CHECKING:
     from blumfeld.env.net import Listener as Socket
 
 RECEIVE_BUFFER_BYTES = 256 << 10
-"""A few requests with batches of 64 KiB fit: fewer reads, and fewer requests that arrive in two pieces."""
+"""The size of the shared receive buffer. It fits several 64 KiB batches, which reduces reads and split frames."""
 WRITE_BUFFER_HIGH_BYTES = 1 << 20
 IDLE_SWEEPS_PER_INTERVAL = 4
 DRAIN_POLL_S = 0.01
 CROWDED = 100
-"""From so many connections on those of groups' members are read together."""
+"""The connection count at which the heartbeat poller starts."""
 BACKLOG = 1024
-"""Kafka's default of 50 is too little for one event loop, which accepts between other things: of a hundred clients that
-come at once, some would wait a second until their system tries again."""
+"""The default listen backlog.
+
+Kafka's default of 50 is too small for an event loop that accepts connections between other work. If a hundred clients
+connected at once, some would wait a second for a TCP retransmission.
+"""
 _BACKLOG_OPTION = "socket.listen.backlog.size"
 _RECEIVE_BUFFER_OPTION = "socket.receive.buffer.bytes"
-"""With TLS: where it is full, the client's system puts small TLS records together (docs/performance.md)."""
+"""Applied only with TLS, where a full receive buffer makes the client's kernel coalesce small TLS records."""
 
 
 class Listener:
-    """One listener of a node, serving what its dispatcher serves."""
+    """One listener of a node, which passes its connections' requests to a dispatcher."""
 
     max_pipelined = 1000
-    """Produce requests of one connection that may wait for replication at once."""
+    """The maximum number of Produce requests per connection that can wait for replication at once."""
 
     def __init__(
         self,
@@ -65,12 +67,17 @@ class Listener:
         connect: Callable[[Listener], Connection] = Connection,
         encryption: Encryption | None = None,
     ) -> None:
-        """`on_closed` is told the id of every connection that ends. `admission`: what it shares with other listeners
-        (default: limits of its own). `connect` makes what serves one that is accepted. `encryption`: of connections;
-        None: they are plain."""
+        """Create a listener that is not yet bound.
+
+        Args:
+            on_closed: A callback that receives the ID of each closed connection.
+            admission: The connection limits shared with other listeners. By default the listener has its own.
+            connect: A factory for the protocol object of each accepted connection.
+            encryption: The TLS state, or None for plaintext.
+        """
         self.name = name
         self.is_holding = False
-        """Connections are taken and requests received, but none is started: the node is not ready to answer."""
+        """True while the node is not ready. Connections are accepted and requests are queued but not started."""
         self.dispatcher = dispatcher
         self.complaints = Complaints(env.clock)
         self.max_frame_bytes = config.int("socket.request.max.bytes")
@@ -84,12 +91,12 @@ class Listener:
         self.encryption = encryption
         self.budget = self._admission.budget
         self.crowd: Crowd | None = None
-        self._has_descriptors = True  # for a crowd, which takes one more for each member
+        self._has_descriptors = True  # the poller needs one extra descriptor per connection
         given = config.is_given(_BACKLOG_OPTION)
         self._backlog = config.int(_BACKLOG_OPTION) if given else BACKLOG
         self._receive_buffer = SYSTEMS_CHOICE if encryption is None else config.int(_RECEIVE_BUFFER_OPTION)
         self._max_idle_s = config.int("connections.max.idle.ms") / 1000
-        self._connections: dict[Connection, None] = {}  # in the order in which they came
+        self._connections: dict[Connection, None] = {}  # in order of arrival
         self._next_id = 0
         self._socket: Socket | None = None
         self._sweep: asyncio.TimerHandle | None = None
@@ -102,16 +109,16 @@ class Listener:
 
     @property
     def connections(self) -> int:
-        """How many connections are open."""
+        """The number of open connections."""
         return len(self._connections)
 
     @property
     def peers(self) -> list[Peer]:
-        """Who is at their other ends, in the order in which they came."""
+        """The peers of the open connections, in order of arrival."""
         return [connection.peer for connection in self._connections if connection.peer is not None]
 
     async def start(self, host: str, port: int) -> None:
-        """Bind and accept. `port` 0 takes a free one. Raises OSError where the address can't be had."""
+        """Bind and start accepting connections. Port 0 selects a free port. Raise OSError if binding fails."""
         make = self._connection if self.encryption is None else self.encryption.around(self, self._connection)
         self._socket = await self._env.network.listen(
             host, port, make, backlog=self._backlog, receive_buffer=self._receive_buffer
@@ -121,17 +128,17 @@ class Listener:
         return self._connect(self)
 
     def hold(self) -> None:
-        """Start no requests until `serve`."""
+        """Queue incoming requests without starting them until `serve` is called."""
         self.is_holding = True
 
     def serve(self) -> None:
-        """Start what was held."""
+        """Start processing requests, including the held ones."""
         self.is_holding = False
         for connection in list(self._connections):
             connection.serve()
 
     async def stop(self, grace_s: float = 1.0) -> None:
-        """Accept no more, give waiting requests `grace_s` seconds, then close everything."""
+        """Stop accepting, give pending requests up to `grace_s` seconds, and close all connections."""
         if self._sweep is not None:
             self._sweep.cancel()
         if self._socket is not None:
@@ -145,14 +152,14 @@ class Listener:
         await yield_to_loop()
 
     async def _drain(self, grace_s: float) -> None:
-        """Wait until no reply is owed, `grace_s` seconds at most."""
+        """Wait up to `grace_s` seconds until no request is pending."""
         for _ in range(int(grace_s / DRAIN_POLL_S)):
             if not any(connection.is_waiting for connection in self._connections):
                 return
             await asyncio.sleep(DRAIN_POLL_S)
 
     def admit(self, connection: Connection, transport: asyncio.Transport) -> Peer | None:
-        """Register a new connection, or None where a limit is reached."""
+        """Register a new connection and return its peer, or return None if a limit rejects it."""
         transport.set_write_buffer_limits(high=WRITE_BUFFER_HIGH_BYTES)
         if not self.lets_in(connection, transport):
             return None
@@ -189,8 +196,7 @@ class Listener:
                 self.crowd = Crowd(descriptors)
 
     def _disperse(self) -> bool:
-        """Have members read alone again, for good: their second descriptors are wanted for connections. Whether there
-        were any."""
+        """Disable the heartbeat poller permanently to free its descriptors. Return whether any were freed."""
         crowd = self.crowd
         if crowd is None or not len(crowd):
             return False
@@ -205,14 +211,15 @@ class Listener:
             self.crowd = None
 
     def lets_in(self, connection: Connection | Encrypted, transport: asyncio.Transport) -> bool:
-        """Count a connection, until `lets_out`; False where a limit is reached."""
+        """Count a connection against the limits until `release_slot` is called. Return False if a limit rejects it."""
         host = str((transport.get_extra_info("peername") or ("", 0))[0])
         socket = transport.get_extra_info("socket")
         if socket is not None and are_scarce(socket.fileno()) and not self._disperse():
             limit: str | None = "the limit of open files (ulimit -n)"
         else:
             rates = self._admission.rates
-            is_new = transport.get_extra_info("principal") is None  # it is not one that was let in to shake hands
+            # a TLS connection was rate-checked before its handshake
+            is_new = transport.get_extra_info("principal") is None
             if rates is not None and is_new and (broken := rates.broken_by(self.name, host, self.monotonic())):
                 limit = broken
             else:
@@ -222,11 +229,11 @@ class Listener:
         return limit is None
 
     def lets_out(self, connection: Connection | Encrypted) -> None:
-        """Count a connection no longer; fine where it was not let in."""
+        """Stop counting a connection against the limits. Do nothing if it was not admitted."""
         self._admission.forget(connection)
 
     def forget(self, connection: Connection) -> None:
-        """A connection ended."""
+        """Unregister a closed connection."""
         self.lets_out(connection)
         if connection in self._connections:
             del self._connections[connection]
@@ -243,6 +250,6 @@ class Listener:
         self._sweep = None
         oldest = self.monotonic() - self._max_idle_s
         for connection in [c for c in self._connections if c.is_idle_since(oldest)]:
-            connection.abort()  # a close would wait for replies to be taken
+            connection.abort()  # close() would wait for the client to read its responses
         if self._connections:
             self._schedule_sweep()

@@ -1,7 +1,7 @@
-"""Rate-limited warnings about peers: hostile input must not fill the log.
+"""Rate-limited warnings about clients, so that bad input cannot flood the log.
 
-Each kind of complaint is written at most `BURST` times per `INTERVAL_S`; what was left out is counted and said with
-the next line that is written.
+Each kind of warning is logged at most `BURST` times per `INTERVAL_S`. The number of suppressed warnings is logged with
+the next one.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ BURST = 10
 
 
 class Complaints:
-    """Counts per kind of complaint, and writes those that are within the limit."""
+    """A logger that limits the rate of each kind of warning."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._window: dict[str, tuple[float, int]] = {}  # kind → start of its interval, complaints in it
+        self._window: dict[str, tuple[float, int]] = {}  # kind -> (interval start, count)
 
     def add(self, kind: str, message: str, *arguments: object, exc_info: bool = False) -> None:
         now = self._clock.monotonic()

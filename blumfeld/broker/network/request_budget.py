@@ -1,14 +1,11 @@
-"""Bytes of requests that are being received or wait for their turn: `queued.max.request.bytes`.
+"""The memory budget for requests that are being received or are queued (`queued.max.request.bytes`).
 
-Owns the count and the order of those who wait for room. Knows nothing of sockets: whoever waits is told by `funded()`.
+Invariants:
+- As in Apache Kafka, a frame of any size is admitted while any budget is left. A frame larger than the limit is
+  therefore never blocked forever, and exceeds the limit only by its own size.
+- Released memory goes to the waiting connections in order of arrival.
 
-Invariants
-- A frame gets room while any is left, however large it is (as in Apache Kafka): the count is never above the bound by
-  more than one frame, and a frame larger than the bound is not shut out.
-- Room that is given back goes to those who wait, in the order in which they came.
-
-Frames that arrived whole in the shared receive buffer and are handled in the same turn of the loop hold no memory and
-are not counted.
+Frames that arrive whole in the shared receive buffer never wait for the budget. They count only while they are queued.
 """
 
 from __future__ import annotations
@@ -17,15 +14,15 @@ from typing import Protocol
 
 
 class Waiting(Protocol):
-    """Who waits for room."""
+    """A connection that can wait for request memory."""
 
     def funded(self) -> None:
-        """The room asked for has been taken on its behalf."""
+        """Handle the grant of the requested memory."""
         ...
 
 
 class RequestBudget:
-    """A bound on bytes, shared by all connections of a broker."""
+    """A limit on request memory, shared by all connections of a broker."""
 
     def __init__(self, max_bytes: int) -> None:
         self.max_bytes = max_bytes
@@ -33,11 +30,11 @@ class RequestBudget:
         self._waiting: dict[Waiting, int] = {}
 
     def __len__(self) -> int:
-        """How many wait."""
+        """Return the number of waiting connections."""
         return len(self._waiting)
 
     def take(self, who: Waiting, size: int) -> bool:
-        """Take room for a frame, or queue for it: then `who.funded()` is called when it has been taken."""
+        """Reserve memory for a frame and return True, or return False and call `on_memory_granted` later."""
         if self._waiting or self.used_bytes >= self.max_bytes:
             self._waiting[who] = size
             return False
@@ -45,11 +42,11 @@ class RequestBudget:
         return True
 
     def add(self, size: int) -> None:
-        """Count a frame that is there already."""
+        """Count a frame that has already been received."""
         self.used_bytes += size
 
     def give_back(self, size: int) -> None:
-        """A frame's bytes are no longer held."""
+        """Release a frame's memory and grant it to waiting connections."""
         self.used_bytes -= size
         assert self.used_bytes >= 0, "more bytes given back than were taken"
         while self._waiting and self.used_bytes < self.max_bytes:
@@ -58,5 +55,5 @@ class RequestBudget:
             who.funded()
 
     def leave(self, who: Waiting) -> None:
-        """Wait no more."""
+        """Remove a connection from the wait queue."""
         self._waiting.pop(who, None)

@@ -1,10 +1,8 @@
-"""What the requests of a connection usually take of the event loop: little, or not.
+"""Predict, per connection and API key, whether a request will take under 0.5 ms.
 
-Owns a guess for each kind of request (API key), made of those that the connection has sent before. Of who comes new, it
-is made by the length of the request: who reads many partitions from the start says so at some length.
-
-Time is the clock's, and others may have the processor in the middle of a turn. So one quick turn is believed, but a
-long one after it only with others in a row.
+The prediction comes from the connection's earlier requests. Without history it is based on the request's size, because
+a fetch of many partitions is a large request. Timings use wall time and can be inflated by preemption, so one fast
+request marks an API as fast, but only several consecutive slow ones change that.
 """
 
 from __future__ import annotations
@@ -15,13 +13,13 @@ from blumfeld.protocol.keys import ApiKey
 
 QUICK_S: Final = 0.0005
 PATIENCE: Final = 4
-"""So many long turns in a row are no accident."""
+"""The number of consecutive slow requests after which a fast API is marked as slow."""
 SHORT_BYTES: Final = 1000
-"""A fetch of 30 partitions is longer."""
+"""The size up to which a request without history counts as fast. A fetch of 30 partitions is larger."""
 
 
 class Habits:
-    """Of one connection."""
+    """The request cost history of one connection."""
 
     __slots__ = ("_long", "_long_turns", "_quick")
 
@@ -30,14 +28,14 @@ class Habits:
         # queue of a busy broker, a producer's requests pile up, which makes its later turns slow too.
         self._quick = 1 << ApiKey.PRODUCE
         self._long = 0  # both have one bit per API key; a key with neither bit has not been measured
-        self._long_turns = 0  # in a row
+        self._long_turns = 0  # consecutive slow requests
 
     def is_quick(self, key: int, size: int) -> bool:
-        """Whether the next request, of this kind and so many bytes, will probably take little."""
+        """Return whether a request with this API key and size will probably be fast."""
         return bool(self._quick >> key & 1) or (size <= SHORT_BYTES and not self._long >> key & 1)
 
     def took(self, key: int, time_s: float) -> None:
-        """A turn with such a request is over."""
+        """Record the duration of a scheduler turn that ended with this API key."""
         if time_s < QUICK_S:
             self._quick |= 1 << key
             self._long_turns = 0

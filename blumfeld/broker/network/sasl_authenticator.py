@@ -1,14 +1,16 @@
-"""One login on one connection, as Apache Kafka's SaslServerAuthenticator has it: a state machine over frames.
+"""The SASL state machine of one connection, like Apache Kafka's SaslServerAuthenticator.
 
-    FIRST ──ApiVersions──▶ NEGOTIATED ──SaslHandshake──▶ TOKENS ──the last token──▶ IN
-      └────────────────SaslHandshake─────────────────────▶ │
-      any state ──▶ OUT (after an answer that says why), or a ProtocolError (the connection ends without a word)
+    INITIAL ──ApiVersions──▶ NEGOTIATED ──SaslHandshake──▶ TOKENS ──last token──▶ COMPLETE
+    INITIAL ──SaslHandshake──▶ TOKENS
+    any state ──▶ FAILED (after an error response), or ProtocolError (closed without a response)
 
-Tokens travel in SaslAuthenticate requests (KIP-152), or bare after a handshake of version 0. A login in a session that
-has begun already (KIP-368) begins with the handshake, and changes neither user nor mechanism.
+Tokens are sent in SaslAuthenticate requests (KIP-152), or as raw frames after a version 0 handshake. Re-authentication
+(KIP-368) starts with the handshake and cannot change the principal or mechanism.
 
-Invariants: nothing but ApiVersions, the handshake and tokens is looked at before somebody is known; a refusal is told
-late, so that guessing takes time; what the client is told names neither users nor secrets.
+Invariants:
+- Before authentication, only ApiVersions, SaslHandshake and tokens are processed.
+- Failure responses are delayed to slow down password guessing.
+- Error messages sent to the client reveal neither secrets nor whether a user exists.
 """
 
 from __future__ import annotations
@@ -37,14 +39,14 @@ if TYPE_CHECKING:
     from blumfeld.security.sasl.exchange import ServerExchange
 
 LARGEST_GREETING: Final = 16 << 10
-"""Of ApiVersions and the handshake: tokens may be longer."""
+"""The size limit for ApiVersions and SaslHandshake requests. Tokens may be larger."""
 _KEY_AND_VERSION = Struct(">hh")
-_ERROR_CODE = slice(8, 10)  # of an ApiVersions response: behind size and correlation id
+_ERROR_CODE = slice(8, 10)  # in an ApiVersions response, after the size and correlation ID
 _TLS_HANDSHAKE = b"\x16\x03"
 
 
 class Session(NamedTuple):
-    """Who has logged in, how, and until when (monotonic; None: as long as the connection lives)."""
+    """An authenticated principal, its mechanism, and the monotonic expiry time (None if it never expires)."""
 
     principal: Principal
     mechanism: str
@@ -60,13 +62,13 @@ class State(Enum):
 
 
 class Login:
-    """One login.
+    """One SASL authentication or re-authentication.
 
     Args:
-        logins: what the listener's logins share.
-        peer: who is to log in.
-        answer: gives the encoded answer to an ApiVersions request.
-        before: the session that is to go on, if this is not its first login.
+        sasl: The listener's shared SASL state.
+        peer: The client.
+        handle_api_versions: A function that returns the encoded response to an ApiVersions request.
+        previous: The existing session, if this is a re-authentication.
     """
 
     def __init__(
@@ -86,15 +88,15 @@ class Login:
         self._exchange: ServerExchange | None = None
         self._is_bare = False
         self.session: Session | None = None
-        """Who it is, at the end."""
+        """The resulting session, set when authentication succeeds."""
 
     @property
     def has_failed(self) -> bool:
-        """Whether the connection ends once its answers are written."""
+        """True if authentication failed, so the connection must close after its responses are written."""
         return self._state is State.OUT
 
     def check_size(self, size: int, first: bytes) -> None:
-        """Whether a frame may have that size; `first`: what the connection sent first. Raises ProtocolError."""
+        """Raise ProtocolError if a frame is too large for the current state. `first` holds its first bytes."""
         most = self._logins.max_bytes if self._state is State.TOKENS else min(LARGEST_GREETING, self._logins.max_bytes)
         if 0 <= size <= most:
             return
@@ -109,11 +111,11 @@ class Login:
         )
 
     def broken_off(self, why: str) -> None:
-        """The connection ends without an answer; the log has why."""
+        """Log why the connection is closed without a response."""
         self._logins.failed(self._peer.host, self._client, self._mechanism, why)
 
     def take(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
-        """The encoded answer to the next frame. Raises ProtocolError where there is none, and the connection ends."""
+        """Process a frame and return the encoded response. Raise ProtocolError to close without a response."""
         if self._state is State.TOKENS:
             return self._take_bare(bytes(frame)) if self._is_bare else self._take_token(frame)
         if self._state is State.OUT:
@@ -153,7 +155,7 @@ class Login:
     def _enabled(self) -> str:
         return " or ".join(self._logins.mechanisms)
 
-    # --- the handshake -----------------------------------------------------------------------------------------
+    # The handshake.
 
     def _shake_hands(
         self, header: RequestHeader, request: SaslHandshakeRequest
@@ -174,7 +176,7 @@ class Login:
             self._exchange = begin()
         return encode_response(header.correlation_id, header.request_api_version, response)
 
-    # --- tokens ------------------------------------------------------------------------------------------------
+    # The token exchange.
 
     def _take_token(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
         header, body = decode_request_header(frame)
@@ -225,7 +227,7 @@ class Login:
         return self._refuse(header, response, refusal.why)
 
     def _take_bare(self, token: bytes) -> list[Buffer] | Awaitable[list[Buffer]]:
-        """Tokens without requests around them: whoever is refused is told nothing."""
+        """Process a raw token after a version 0 handshake. This format cannot carry an error response."""
         try:
             step = self._exchanging().step(token)
             if isinstance(step, Step):
@@ -244,7 +246,7 @@ class Login:
         self._finish(step)
         return [SIZE.pack(len(step.reply)) + step.reply]
 
-    # --- the end -----------------------------------------------------------------------------------------------
+    # Completion and failure.
 
     def _exchanging(self) -> ServerExchange:
         if self._exchange is None:
@@ -253,7 +255,7 @@ class Login:
         return self._exchange
 
     def _finish(self, step: Step) -> int:
-        """Note who it is, if that is known now. Returns the session's lifetime as clients are told."""
+        """Create the session if the step completes authentication. Return the lifetime in ms to report, or 0."""
         if step.trouble is not None:
             self._logins.failed(self._peer.host, self._client, self._mechanism, step.trouble)
         if step.principal is None:

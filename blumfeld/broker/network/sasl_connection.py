@@ -1,11 +1,11 @@
-"""A connection whose client has to log in before anything else is answered.
+"""A connection whose client must authenticate with SASL before other requests are served.
 
-Owns what stands before a `Connection`'s work: until there is a session, frames go to a `Login`, one after the other,
-and what follows the last of them is received as ever. Connections to listeners without SASL are plain `Connection`s.
+Until a session exists, frames go to a `SaslAuthenticator` one at a time. Later frames are handled as in `Connection`.
 
-Invariants: of a client that has not logged in, no more is kept than one message of a login may have, and a receive
-buffer (of few clients even that: see `sasl_listener.py`); a session whose time is over ends with the next request that
-is no login (KIP-368).
+Invariants:
+- An unauthenticated connection buffers at most one maximum-size SASL message plus one receive buffer, and only a few
+  connections may buffer that much (see `sasl_listener.py`).
+- After a session expires, the next request closes the connection unless it starts re-authentication (KIP-368).
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
 
 LOGINS_APART_S: Final = 1.0
-"""Sooner than that after a login anew, another one is refused, as by Apache Kafka."""
+"""The minimum time between re-authentications, as in Apache Kafka."""
 _HANDSHAKE: Final = int(ApiKey.SASL_HANDSHAKE).to_bytes(2, "big")
 
 
 class _Told(Started):
-    """An answer of a login that is not there yet. It comes encoded."""
+    """A pending SASL response that is already encoded when it completes."""
 
     __slots__ = ("_telling",)
 
@@ -50,7 +50,7 @@ class _Told(Started):
 
 
 async def _coming(answer: Started) -> list[Buffer]:
-    """What a test has arrive late."""
+    """Wait for an ApiVersions response that an injected fault has delayed."""
     arrived = asyncio.Event()
     answer.when_done(arrived.set)
     await arrived.wait()
@@ -58,16 +58,16 @@ async def _coming(answer: Started) -> list[Buffer]:
 
 
 class LoginConnection(Connection):
-    """The asyncio protocol of one accepted socket of a listener with SASL."""
+    """The asyncio protocol of one connection to a SASL listener."""
 
     __slots__ = ("_again_at", "_login", "_logins", "_session", "_unread")
 
     def __init__(self, listener: Listener, logins: Logins) -> None:
         super().__init__(listener)
         self._logins = logins
-        self._login: Login | None = None  # while there is one
+        self._login: Login | None = None  # set only during authentication
         self._session: Session
-        self._unread = bytearray()  # what arrived during a login and is not looked at yet
+        self._unread = bytearray()  # unprocessed bytes received during authentication
         self._again_at = -LOGINS_APART_S
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -79,10 +79,10 @@ class LoginConnection(Connection):
     def connection_lost(self, exc: Exception | None) -> None:
         self._logins.ended(self)
         if self._login is not None:
-            self._arrived.clear()  # of somebody unknown, nothing is done
+            self._arrived.clear()  # never run requests of an unauthenticated client
             self._unread.clear()
         super().connection_lost(exc)
-        self._login = None  # it knows us: see `_let_go_of_peer`
+        self._login = None  # break the reference cycle with the authenticator
 
     @property
     def errand(self) -> int:
@@ -93,7 +93,7 @@ class LoginConnection(Connection):
         assert answer is not None, "ApiVersions is always answered"
         return answer if isinstance(answer, list) else _coming(answer)
 
-    # --- frames ------------------------------------------------------------------------------------------------
+    # Framing.
 
     def _cut(self, received: memoryview) -> None:
         if self._login is None:
@@ -105,7 +105,7 @@ class LoginConnection(Connection):
             self._cut_next()
 
     def _cut_next(self) -> None:
-        """The next frame of a login, once the one before it is answered; all there is when nobody logs in any more."""
+        """Queue the next SASL frame once the previous one is answered, or all buffered frames after authentication."""
         unread, login = self._unread, self._login
         if login is None:
             self._unread = bytearray()
@@ -127,7 +127,7 @@ class LoginConnection(Connection):
             self._arrived.append(unread[SIZE_BYTES : SIZE_BYTES + size])
             del unread[: SIZE_BYTES + size]
 
-    # --- requests ----------------------------------------------------------------------------------------------
+    # Requests.
 
     def _start(self, frame: bytearray) -> None:
         if self._login is None and self._session.ends_at is not None:
@@ -141,7 +141,7 @@ class LoginConnection(Connection):
             answer = self._login.take(frame)
         except ProtocolError as error:
             self._refuse(error)
-        except Exception:  # noqa: BLE001  a defect of ours: this connection ends, the others go on
+        except Exception:  # noqa: BLE001  a bug closes only this connection
             self._fail()
         else:
             if isinstance(answer, list):
@@ -160,7 +160,7 @@ class LoginConnection(Connection):
             self.close()
 
     def _look_at_time(self, frame: bytearray, session: Session, ends_at: float) -> None:
-        """Whether the session goes on, ends, or is to go on by a login anew."""
+        """Start re-authentication on a SaslHandshake, or close the connection if its session has expired."""
         now = self._listener.monotonic()
         if frame.startswith(_HANDSHAKE) and now - self._again_at >= LOGINS_APART_S:
             self._again_at = now
@@ -176,9 +176,9 @@ class LoginConnection(Connection):
             self._go_on(self._login)
 
     def _go_on(self, login: Login) -> None:
-        """A login's answer is on its way: see whether that was all."""
+        """Handle success or failure after a SASL response is queued, then process the next frame."""
         if login.has_failed:
-            self._later(self.close)  # kafka-python never sees an answer with which the connection ends
+            self._later(self.close)  # kafka-python misses a response that is followed by an immediate close
             return
         if login.session is not None:
             self._session = login.session

@@ -1,11 +1,10 @@
-"""What the logins of one listener share: mechanisms, limits, and what the log is told.
+"""The SASL state that a listener's connections share: mechanisms, limits and failure logging.
 
-Owns the connections whose login is not finished, and no state of any login: that is `sasl_authenticator.py`'s. Made
-only for listeners with SASL.
-
-Invariants: a login that is not finished after `LONGEST_LOGIN_S` ends, and so does the oldest where there are more than
-`MOST_UNFINISHED`, or more than `MOST_LARGE` with much to say: strangers fill no memory; the log never has a secret, and
-never more than a few lines of one kind.
+Invariants:
+- An authentication is aborted after `AUTHENTICATION_TIMEOUT_S`. The oldest is also aborted if more than `MAX_PENDING`
+  are in progress or more than `MAX_LARGE_PENDING` buffer large messages, so unauthenticated clients cannot exhaust
+  memory.
+- Log messages never contain secrets and are rate-limited.
 """
 
 from __future__ import annotations
@@ -25,19 +24,19 @@ if TYPE_CHECKING:
     from blumfeld.security.sasl.exchange import Known, ServerExchange
 
 LONGEST_LOGIN_S: Final = 30.0
-"""As long as a client waits for a connection by default (socket.connection.setup.timeout.max.ms)."""
+"""The authentication timeout, equal to the clients' default `socket.connection.setup.timeout.max.ms`."""
 MOST_UNFINISHED: Final = 2_000
 LARGE_BYTES: Final = 16 << 10
-"""Beyond that is hardly a login's message, though it may have sasl.server.max.receive.size."""
+"""The size above which a SASL message counts as large. The hard limit is `sasl.server.max.receive.size`."""
 MOST_LARGE: Final = 32
 SILENCE_S: Final = 300.0
 MOST_SAID: Final = 1_000
 
 
 class Logins:
-    """The logins of one listener.
+    """The SASL mechanisms and pending authentications of one listener.
 
-    Raises ConfigError where its mechanisms can't be served as they are set up.
+    The constructor raises ConfigError if a mechanism is misconfigured.
     """
 
     def __init__(self, endpoint: Endpoint, config: Config, env: Env, known: Callable[[], Known]) -> None:
@@ -55,13 +54,13 @@ class Logins:
             for mechanism in self.mechanisms
         }
         self._complaints = Complaints(env.clock)
-        self._said: dict[tuple[str, ...], float] = {}  # what the log was told, and until when it need not be again
-        self._unfinished: dict[Connection, float] = {}  # since when, the oldest first
+        self._said: dict[tuple[str, ...], float] = {}  # logged failure -> time until which repeats are suppressed
+        self._unfinished: dict[Connection, float] = {}  # start times, oldest first
         self._large: dict[Connection, None] = {}
         self._timer: asyncio.TimerHandle | None = None
 
     def lifetime_ms(self, mechanism: str, ends_at_ms: int | None) -> int | None:
-        """How long a login lasts from now, where what was shown runs out at `ends_at_ms`; None: for ever."""
+        """Return the session lifetime for a credential that expires at `expires_at_ms`, or None if it is unlimited."""
         most = self._lifetimes_ms[mechanism]
         if ends_at_ms is None:
             return most if most > 0 else None
@@ -69,8 +68,8 @@ class Logins:
         return min(left, most) if most > 0 else left
 
     def failed(self, host: str, client: str, mechanism: str, why: str) -> None:
-        """Say in the log why somebody could not log in; while it tries on and on, each `SILENCE_S`."""
-        by, client = f" by {mechanism}" if mechanism else "", client[:100]  # strangers choose how long it is
+        """Log a failed authentication. An identical failure is logged at most once per `REPEAT_INTERVAL_S`."""
+        by, client = f" by {mechanism}" if mechanism else "", client[:100]  # the client controls the length
         now = self.clock.monotonic()
         same = (host, client, by, why)
         if now < self._said.get(same, now):
@@ -88,10 +87,10 @@ class Logins:
             why,
         )
 
-    # --- those that are not finished ---------------------------------------------------------------------------
+    # Pending authentications.
 
     def begun(self, connection: Connection) -> None:
-        """A connection has to log in."""
+        """Start tracking a connection that must authenticate."""
         self._unfinished[connection] = self.clock.monotonic()
         if len(self._unfinished) > MOST_UNFINISHED:
             self._give_up(next(iter(self._unfinished)), f"{MOST_UNFINISHED} others have not logged in either")
@@ -99,13 +98,13 @@ class Logins:
             self._timer = asyncio.get_running_loop().call_later(LONGEST_LOGIN_S, self._look)
 
     def says_much(self, connection: Connection) -> None:
-        """More than `LARGE_BYTES` of what it sent are kept."""
+        """Record that a connection buffers more than `LARGE_BYTES` before authenticating."""
         self._large[connection] = None
         if len(self._large) > MOST_LARGE:
             self._give_up(next(iter(self._large)), f"{MOST_LARGE} others send messages as large as its own")
 
     def ended(self, connection: Connection) -> None:
-        """It has, or is gone."""
+        """Stop tracking a connection that has authenticated or closed."""
         self._unfinished.pop(connection, None)
         self._large.pop(connection, None)
         if not self._unfinished and self._timer is not None:

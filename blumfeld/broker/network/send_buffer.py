@@ -1,14 +1,13 @@
-"""Replies of one connection on their way to the socket.
+"""Buffer a connection's responses and write them to its socket.
 
-Owns what is to be written and when: at once, or, while the socket has more requests to read, together with the replies
-to those. A client that keeps requests in flight sends its next ones while we answer; a system call and a wake-up of the
-client for each reply would then cost more than most requests do.
+A response is written immediately unless the socket has more requests to read, in which case it is batched with their
+responses. For a pipelining client, one system call and wake-up per response would cost more than most requests do.
+Responses with file slices go through a `FileSender`, as do later responses until it is empty.
 
-Replies with slices of files go through a `Stream`, and whatever follows them until it is empty. The first such reply
-makes it, for as long as the connection lives.
-
-Invariants: bytes leave in the order in which they were put; but for what a stream holds, nothing is kept beyond one
-turn of the event loop, nor beyond `TOGETHER_BYTES`.
+Invariants:
+- Bytes are sent in the order in which they were added.
+- Apart from the `FileSender`, nothing is buffered longer than one event loop iteration or beyond
+  `FLUSH_THRESHOLD_BYTES`.
 """
 
 from __future__ import annotations
@@ -27,13 +26,13 @@ TOGETHER_BYTES = 64 << 10
 
 
 def _nobody() -> None:
-    """Is told when the peer has gone."""
+    """Do nothing. This replaces the callback after the connection closes."""
 
 
 class Outbox:
-    """What is put here is written at the next `flush`, or in this turn of the loop's end after `flush_soon`.
+    """The response buffer of one connection, written by `flush` or soon after `flush_soon`.
 
-    `on_room` is called when the peer took something after it had taken nothing more.
+    `on_writable` is called when a client that had stopped reading consumes data again.
     """
 
     __slots__ = (
@@ -60,14 +59,14 @@ class Outbox:
         self._stream: Stream | None = None
         self._to_tell: tuple[Callable[[], None], ...] = ()
         self.is_full = False
-        """The peer does not take what there is: nothing more should be started for it."""
+        """True while the client is not consuming responses, so no further requests should start."""
 
     def tell_when_sent(self, call: Callable[[], None]) -> None:
-        """Call it when what is put next has left, as far as we know: the peer takes more after it."""
+        """Call `call` once the next response has been written and the transport accepts more data."""
         self._to_tell += (call,)
 
     def put(self, parts: list[Buffer]) -> None:
-        """Add one reply. May write at once: the transport may then call `pause_writing`."""
+        """Add one response. This may write immediately, which can make the transport call `pause_writing`."""
         self._parts += parts
         for part in parts:
             self._bytes += len(part)
@@ -75,7 +74,7 @@ class Outbox:
             self.flush()
 
     def send(self, parts: list[Buffer]) -> None:
-        """Write one reply, and what there was before."""
+        """Write one response immediately, after any buffered ones."""
         if self._parts or self._to_tell or self._stream is not None or len(parts) > 1:
             self.put(parts)
             self.flush()
@@ -83,11 +82,11 @@ class Outbox:
             self._transport.write(parts[0])
 
     def flush(self) -> None:
-        """Write what there is."""
+        """Write all buffered responses."""
         self._is_scheduled = False
         if self._parts:
             parts, self._parts = self._parts, []
-            is_plain = self._stream is None and self._bytes < TOGETHER_BYTES  # no slice is smaller
+            is_plain = self._stream is None and self._bytes < TOGETHER_BYTES  # a file slice is never smaller than this
             self._bytes = 0
             if self._transport.is_closing():
                 return
@@ -105,19 +104,19 @@ class Outbox:
                 call()
 
     def flush_soon(self) -> None:
-        """Write what there is when the loop has read what has arrived."""
+        """Schedule a flush for after the event loop has processed the current reads."""
         if self._parts and not self._is_scheduled:
             self._is_scheduled = True
             asyncio.get_running_loop().call_soon(self.flush)
 
     def pause(self) -> None:
-        """The transport has enough."""
+        """Mark the buffer as full because the transport has paused writing."""
         self.is_full = self._is_paused = True
         if self._stream is not None:
             self._stream.pause()
 
     def resume(self) -> None:
-        """The transport takes more."""
+        """Resume writing after the transport's buffer has drained."""
         self._is_paused = False
         was_streaming = self._is_streaming
         if self._stream is not None:
@@ -128,17 +127,17 @@ class Outbox:
             self._on_room()
 
     def clear(self) -> None:
-        """Nothing will be written any more: forget what there is."""
+        """Discard all buffered data after the connection has closed."""
         self._parts = []
         self._to_tell = ()
         self._bytes = 0
-        self._on_room = _nobody  # who was told knows us, too
+        self._on_room = _nobody  # break the reference cycle with the connection
         if self._stream is not None:
             self._stream.close()
             self._stream = None
 
     def close(self) -> None:
-        """Close the transport when all is written."""
+        """Close the transport after all data is written."""
         self.flush()
         self._is_closing = True
         if not self._is_streaming:

@@ -1,10 +1,10 @@
-"""What the encrypted connections of one listener share: credentials, and limits on unfinished handshakes.
+"""The TLS state that a listener's connections share: credentials and limits on pending handshakes.
 
-A handshake has `HANDSHAKE_S`, and where there are `MAX_HANDSHAKES` of them the oldest gives way. They count as
-connections of their listener. Knows nothing of what is served above.
+A handshake times out after `HANDSHAKE_S`, and the oldest is aborted once there are `MAX_HANDSHAKES`. Pending handshakes
+count against the connection limits.
 
-Credentials are read again when their files have changed: looked for whenever somebody connects, so that idle costs
-nothing. Connections that stand go on with those that they began with.
+Each new connection checks the store files and triggers a reload if they changed, so an idle listener does no polling.
+Established connections keep their original credentials.
 """
 
 from __future__ import annotations
@@ -35,20 +35,20 @@ T = TypeVar("T")
 _log = logging.getLogger("blumfeld.broker.encryption")
 
 HANDSHAKE_S: Final = 30.0
-"""As long as a client waits for a connection by default (socket.connection.setup.timeout.max.ms)."""
+"""The handshake timeout, equal to the clients' default `socket.connection.setup.timeout.max.ms`."""
 MAX_HANDSHAKES: Final = 2000
 RECEIVE_BUFFER_BYTES: Final = 256 << 10
 _KIND: Final = "TLS handshake"
 
 
 class Encryption:
-    """Of the listener that is given to `around`. Raises ConfigError for what cannot be set up.
+    """The TLS credentials and pending handshakes of one listener. The constructor may raise ConfigError.
 
     Args:
-        env: the clock.
-        config: the broker's.
-        name: the listener's.
-        is_sasl: its clients log in, too.
+        env: The environment that provides the clock.
+        config: The broker's configuration.
+        name: The listener's name.
+        is_sasl: Whether clients also authenticate with SASL.
     """
 
     def __init__(self, env: Env, config: Config, name: str, *, is_sasl: bool = False) -> None:
@@ -62,32 +62,32 @@ class Encryption:
         self._seen = self.credentials.stamps
         self._listener: Listener
         self._thread = ThreadPool(env.threads, "tls")
-        self._unfinished: dict[Encrypted, asyncio.TimerHandle] = {}  # in the order in which they came
+        self._unfinished: dict[Encrypted, asyncio.TimerHandle] = {}  # oldest first
         self._look_at_certificate()
         if self.credentials.leaves_clients_unasked:
             prefixed = f"listener.name.{name.lower()}.ssl.client.auth"
             _log.warning("listener %s does not ask for certificates: with SASL_SSL only %s does", name, prefixed)
 
     def around(self, listener: Listener, make: Callable[[], Connection]) -> Callable[[], Encrypted]:
-        """What accepts connections of this listener; above each is what `make` makes."""
+        """Return a factory for TLS transports that each wrap a connection created by `make`."""
         self._listener = listener
         return lambda: Encrypted(self, make)
 
     def stop(self) -> None:
-        """Nobody's handshake is waited for any more."""
+        """Abort all pending handshakes."""
         for connection in list(self._unfinished):
             connection.abort()
 
-    # --- credentials -----------------------------------------------------------------------------------------------
+    # Credentials.
 
     def configure(self, config: Config) -> None:
-        """Go by these properties from the next connection on."""
+        """Reload the credentials for new connections if the listener's TLS properties changed."""
         if self.credentials.differ_in(config):
             self._config = config
             self._thread.do(self._renew)
 
     def _renew(self) -> None:
-        """In the thread: handshakes that come after this are done with what is found."""
+        """Reload the credentials. This runs in the handshake thread, so later handshakes use the result."""
         try:
             self.credentials = Credentials(self._config, self._name, is_sasl=self._is_sasl)
         except ConfigError as error:
@@ -107,22 +107,22 @@ class Encryption:
             self._seen = stamps
             self._thread.do(self._renew)
 
-    # --- handshakes ------------------------------------------------------------------------------------------------
+    # Handshakes.
 
     def begin(self, connection: Encrypted, transport: asyncio.Transport) -> bool:
-        """Whether somebody who has connected may shake hands."""
+        """Admit a new connection for a handshake. Return False if a connection limit rejects it."""
         if not self._listener.lets_in(connection, transport):
             return False
         if len(self._unfinished) >= MAX_HANDSHAKES:
             oldest = next(iter(self._unfinished))
-            self.finish(oldest)  # it is told only later that it is closed, and more may come before
+            self.finish(oldest)  # connection_lost comes later, and more clients may connect before it
             oldest.abort()
         self._unfinished[connection] = asyncio.get_running_loop().call_later(HANDSHAKE_S, self._give_up, connection)
         self._look_at_files()
         return True
 
     def finish(self, connection: Encrypted) -> None:
-        """It has shaken hands, or is gone; fine where it had not begun."""
+        """Stop tracking a handshake that completed or was closed. Do nothing if it was not tracked."""
         timer = self._unfinished.pop(connection, None)
         if timer is not None:
             timer.cancel()
@@ -133,27 +133,27 @@ class Encryption:
         connection.abort()
 
     def work(self, step: Callable[[], T], done: Callable[[asyncio.Future[T]], None]) -> None:
-        """Have the thread do a step of a handshake; it does one after the other."""
+        """Run a handshake step in the listener's handshake thread, which runs one step at a time."""
         self._thread.do(step).add_done_callback(done)
 
     def is_tls(self, connection: Encrypted, first: memoryview) -> bool:
-        """Whether who begins so speaks TLS; a complaint where not."""
+        """Return whether a connection's first bytes are a TLS handshake, and log a warning if not."""
         if first[0] == HANDSHAKE:
             return True
         self.complain(connection, plain_client(bytes(first[:8])))
         return False
 
     def refuse(self, connection: Encrypted, error: BaseException) -> None:
-        """A handshake failed."""
+        """Log the cause of a failed handshake."""
         self.complain(connection, client_failure(error))
 
     def complain(self, connection: Encrypted, why: str) -> None:
-        """Say why a connection is closed, not too often."""
+        """Log a rate-limited warning that explains why a connection is closed."""
         host = connection.get_extra_info("peername", ("?",))[0]
         self._listener.complaints.add(_KIND, "closing connection from %s to listener %s: %s", host, self._name, why)
 
     def principal_of(self, connection: Encrypted, tls: ssl.SSLObject) -> Principal | None:
-        """Who has shaken hands; None where no rule says it, with a complaint."""
+        """Return a client's principal after the handshake, or log a warning and return None if mapping fails."""
         users = self.credentials.users
         if users is None:
             return ANONYMOUS

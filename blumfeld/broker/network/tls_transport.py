@@ -1,12 +1,11 @@
-"""One encrypted connection: TLS between a socket's transport and the protocol that is served above it.
+"""The TLS layer between a socket's transport and a `Connection`.
 
-Owns the two ends of OpenSSL's state for one connection. Towards the event loop it is a protocol, towards the
-`Connection` above a transport, which exists from the end of the handshake on. What the connections of a listener share
-is `tls_listener.py`'s.
+It is a protocol to the event loop and a transport to the `Connection`, which is created when the handshake completes.
 
-Invariants: nothing leaves unencrypted but what TLS itself says; the state of OpenSSL is touched by one thread at a time
-(reading pauses while a thread works on the handshake); what is held for a connection beyond OpenSSL's own buffers is at
-most what one read brought.
+Invariants:
+- No application data is sent unencrypted.
+- Only one thread uses the OpenSSL state at a time, because reading pauses while a handshake step runs.
+- Apart from OpenSSL's own buffers, a connection holds at most the data of one read.
 """
 
 from __future__ import annotations
@@ -27,18 +26,18 @@ if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
 
 PIECE_BYTES: Final = 64 << 10
-"""What is given to OpenSSL at once of what arrives: its buffers never shrink."""
+"""The most received data passed to OpenSSL at once, because its buffers never shrink."""
 MOST_UNSENT_BYTES: Final = 256 << 10
-"""What may wait for a peer that does not read: unlike on plain TCP it is in our memory."""
+"""The write buffer limit. Unlike on plain TCP, unsent TLS data is held in this process's memory."""
 RECORD_BYTES: Final = 16 << 10
-"""The most that TLS encrypts in one piece."""
+"""The maximum plaintext size of a TLS record."""
 MOST_NOTICES_BYTES: Final = 16 << 10
-"""What TLS itself may have to say before an answer takes it along: 600 changes of keys that the peer has asked for."""
+"""The limit on unsent TLS control messages, equal to about 600 key updates requested by the client."""
 NOTHING: Final = memoryview(b"")
 
 
 class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
-    """The protocol of one accepted socket, and the transport of what `make` makes above it."""
+    """The protocol of an accepted TLS socket and the transport of the `Connection` above it."""
 
     def __init__(self, encryption: Encryption, make: Callable[[], Connection]) -> None:
         super().__init__()
@@ -47,21 +46,21 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
         self._socket: asyncio.Transport
         self._above: Connection | None = None
         self._tls: ssl.SSLObject | None = None
-        self._read: Callable[[], bytes]  # the next record; empty once the peer has said that it sends no more
+        self._read: Callable[[], bytes]  # returns the next record, or empty bytes after close_notify
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        self._decrypted = NOTHING  # that has not been taken yet
+        self._decrypted = NOTHING  # plaintext not delivered yet
         self._is_paused = False
         self._is_closing = False
         self._has_ended = False
-        self._has_shown = False  # our certificate
+        self._has_shown = False  # the server's handshake data has been sent
         self.principal = ANONYMOUS
         self.last_activity = encryption.monotonic()
 
-    # --- the socket's side, as its protocol ------------------------------------------------------------------------
+    # The protocol interface, called by the socket's transport.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._socket = cast("asyncio.Transport", transport)  # uvloop's is one in all but name
+        self._socket = cast("asyncio.Transport", transport)  # uvloop's transports do not subclass asyncio's
         if not self._encryption.begin(self, self._socket):
             self.abort()
 
@@ -74,7 +73,7 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
             self._shake_hands(received)
             return
         if self._has_ended:
-            return  # OpenSSL would keep it, and never look at it
+            return  # OpenSSL would buffer this data without ever reading it
         for at in range(0, nbytes, PIECE_BYTES):
             self._incoming.write(received[at : at + PIECE_BYTES])
             self._deliver()
@@ -104,10 +103,10 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
         if self._above is not None:
             self._above.resume_writing()
 
-    # --- the handshake ---------------------------------------------------------------------------------------------
+    # The handshake.
 
     def _shake_hands(self, received: memoryview) -> None:
-        """Take what came, and have a thread go on with it: a signature takes up to some milliseconds."""
+        """Feed handshake data to OpenSSL and continue in a thread, because signing can take milliseconds."""
         if self._is_closing:
             return
         if self._tls is None and not self._encryption.is_tls(self, received):
@@ -118,7 +117,7 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
         self._encryption.work(self._step, self._stepped)
 
     def _step(self) -> bool:
-        """Whether the handshake is done. In a thread. Raises SSLError."""
+        """Run one handshake step in the worker thread and return whether the handshake is done. May raise SSLError."""
         if self._tls is None:
             self._tls = self._encryption.credentials.context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         try:
@@ -143,9 +142,9 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
             self._serve()
 
     def _serve(self) -> None:
-        """The handshake is done: what is above begins."""
+        """Determine the principal and create the `Connection` after the handshake completes."""
         assert self._tls is not None
-        # What SSLObject wraps has the same method, without a Python function around it for each record.
+        # Call the underlying C object directly to avoid a Python call for each record.
         self._read = partial(getattr(self._tls, "_sslobj", self._tls).read, RECORD_BYTES)
         principal = self._encryption.principal_of(self, self._tls)
         if principal is None:
@@ -157,10 +156,10 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
         above.connection_made(self)
         self._deliver()
 
-    # --- what arrives ----------------------------------------------------------------------------------------------
+    # Receiving.
 
     def _deliver(self) -> None:
-        """Decrypt for what is above, as long as it takes more."""
+        """Decrypt received data and pass it to the connection until the connection pauses reading."""
         while (above := self._above) and not (self._is_paused or self._is_closing):
             if not self._decrypted:
                 if not self._incoming.pending:
@@ -178,21 +177,21 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
                 return
 
     def _decrypt(self) -> None:
-        """All that has arrived. A client may put each value into a record of its own: no line of ours runs for each."""
+        """Decrypt all received records. The loop runs in C because some clients send many tiny records."""
         records: list[bytes] = []
         try:
             records.append(self._read())
-            if self._incoming.pending:  # to ask in vain costs as much as a record
+            if self._incoming.pending:  # an unsuccessful read costs as much as a record
                 records.extend(iter(self._read, b""))
                 self._has_ended = True
             else:
                 self._has_ended = not records[0]
-        except ssl.SSLWantReadError:  # the rest is still to come
+        except ssl.SSLWantReadError:  # the last record is incomplete
             pass
         self._decrypted = memoryview(b"".join(records))
 
     def _fill(self, buffer: memoryview) -> int:
-        """Hand over what is decrypted, as far as there is room; how many bytes. Keeps no view of the buffer."""
+        """Copy plaintext into `buffer` and return the byte count. No view of the buffer is kept."""
         decrypted, size = self._decrypted, len(buffer)
         if len(decrypted) > size:
             buffer[:] = decrypted[:size]
@@ -202,7 +201,7 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
         self._decrypted = NOTHING
         return len(decrypted)
 
-    # --- the side of what is above, as its transport ---------------------------------------------------------------
+    # The transport interface, called by the connection.
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         if name == "sslcontext":
@@ -251,11 +250,11 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
         return self._is_closing
 
     def close(self) -> None:
-        """Say so to the peer, and close once all is written."""
+        """Send close_notify and close the socket after all data is written."""
         if self._is_closing:
             return
         if self._tls is not None:
-            with suppress(ssl.SSLError):  # it waits for the peer's farewell; we don't
+            with suppress(ssl.SSLError):  # do not wait for the client's close_notify
                 self._tls.unwrap()
             self._flush()
         self._close_socket()

@@ -1,4 +1,4 @@
-"""Connections over real loopback sockets: frames, order, limits, hostile bytes."""
+"""Tests for connections over loopback sockets: framing, ordering, limits and malformed input."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.broker.scene import Scene, correlation_ids, heartbeat, is_closed, lis
 
 @pytest.fixture(params=["alone", "in a crowd"])
 async def scene(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
-    """In a crowd each connection is read with others, from its first request on."""
+    """Yield a listener. In the polled variant, the heartbeat poller reads every connection after its first request."""
     if request.param == "in a crowd":
         monkeypatch.setattr(listener, "CROWDED", 1)
         monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
@@ -90,7 +90,7 @@ async def test_a_connection_that_breaks_gives_its_waiting_requests_up(scene: Sce
 
 
 class BusyLoop:
-    """Has no time for anybody until the test says so."""
+    """A fake scheduler that queues every connection until the test runs it."""
 
     def __init__(self) -> None:
         self.line: list[Any] = []
@@ -102,7 +102,7 @@ class BusyLoop:
         self.line.append(worker)
 
     def worked(self, since: float, until: float) -> None:
-        """Whatever it has cost."""
+        """Ignore the time spent."""
 
 
 async def test_on_a_busy_loop_requests_wait_for_their_connections_turn(scene: Scene) -> None:
@@ -113,7 +113,7 @@ async def test_on_a_busy_loop_requests_wait_for_their_connections_turn(scene: Sc
     writer.write(list_groups(3))
     await scene.until(lambda: len(busy.line[0]._arrived) == 3)
     assert (scene.started, len(busy.line)) == ([], 1)
-    while busy.line:  # a turn is limited in time, so a slow machine needs several
+    while busy.line:  # A time slice is limited, so a slow machine needs several.
         busy.line.pop().take_turn()
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
@@ -146,7 +146,7 @@ async def test_who_asks_for_much_at_once_stands_apart_but_not_with_records(
 
 
 def break_off(writer: asyncio.StreamWriter) -> None:
-    """Close so that the other side knows that nothing will be read, as systems do for a process that was killed."""
+    """Close with a TCP reset, as the operating system does for a killed process."""
     writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     writer.close()
 
@@ -217,11 +217,11 @@ async def test_nothing_more_is_read_while_replies_are_not_taken(scene: Scene) ->
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 100
     _, writer = await scene.connect()
     writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
-    writer.write(b"".join(list_groups(n) for n in range(5000)))  # half a gigabyte of replies
+    writer.write(b"".join(list_groups(n) for n in range(5000)))  # 500 MB of responses
     await scene.until(lambda: scene.listener.connections == 1)
     connection = next(iter(scene.listener._connections))
     before = 0
-    while connection._reading or len(scene.started) > before:  # until it stands still, or has read all
+    while connection._reading or len(scene.started) > before:  # Wait until the broker stops making progress.
         before = len(scene.started)
         await asyncio.sleep(0.1)
     assert 0 < len(scene.started) < 500
@@ -278,7 +278,7 @@ async def test_who_sends_no_more_may_take_its_time_to_read(
 ) -> None:
     later: list[Callable[[], None]] = []
     monkeypatch.setattr(Connection, "_later", lambda _, call: later.append(call))
-    if stays:  # what a slow network holds back may be less than what makes us wait
+    if stays:  # A slow network may buffer less than the write buffer's high-water mark.
         monkeypatch.setattr(listener, "WRITE_BUFFER_HIGH_BYTES", 1 << 30)
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 30_000)] * 400
     reader, writer = await scene.connect()

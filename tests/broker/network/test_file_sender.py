@@ -1,4 +1,4 @@
-"""Large fetches leave from the file, as their reader takes them: whole, in order, or not at all."""
+"""Tests that large fetch responses are streamed from log files intact and in order."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ MIB = 1 << 20
 
 
 class Scene:
-    """One node with a topic of two partitions, 9 MiB each, and raw sockets to it."""
+    """A node with a topic of two 9 MiB partitions, and raw sockets connected to it."""
 
     def __init__(self, node: Node) -> None:
         self.node = node
@@ -43,7 +43,7 @@ class Scene:
         return found.log
 
     def stored(self, index: int, offset: int) -> bytes:
-        """What a fetch of up to 8 MiB has to bring."""
+        """Return the records that a fetch of up to 8 MiB must return."""
         result = self.log(index).read(offset, 8 * MIB)
         return bytes((result if result.cold is None else result.cold()).records)
 
@@ -76,7 +76,7 @@ class Scene:
         return await self.read(peer, size)
 
     async def read(self, peer: socket.socket, size: int) -> bytes:
-        """Exactly `size` bytes, or those until the connection ends."""
+        """Read exactly `size` bytes, or fewer if the connection closes."""
         found = bytearray()
         async with asyncio.timeout(PATIENCE_S):
             while len(found) < size:
@@ -155,7 +155,7 @@ async def test_where_records_go_meanwhile_the_connection_ends_and_no_other_bytes
     await scene.send(peer, fetch(), FETCH_VERSION, 1)
     size = struct.unpack(">i", await scene.read(peer, 4))[0]
     log.truncate_and_start_at(90)
-    for _ in range(90):  # as long as before, with other bytes
+    for _ in range(90):  # Refill the log to the same size with different bytes.
         log.append_as_leader(bytearray(build_batch([Record(0, 0, None, b"other" * 20_480)])), 0, now_ms=0)
     found = await scene.read(peer, size)
     assert len(found) < size

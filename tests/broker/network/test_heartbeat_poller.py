@@ -1,4 +1,4 @@
-"""Members among many: who is read together with others, and when. Connections in a crowd: `test_connection.py`."""
+"""Tests for the poller that reads heartbeat connections in batches; `test_connection.py` also covers it."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def test_who_asks_for_something_else_is_read_alone_until_its_next_heartbea
     reader, writer = await scene.connect()
     for number, (request, together) in enumerate([(heartbeat, 1), (list_groups, 0), (heartbeat, 1), (list_groups, 0)]):
         writer.write(request(number))
-        await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited within the turn
+        await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited in the same iteration
         assert size(scene) == together
         if together:
             scene.answer(-1)
@@ -69,7 +69,7 @@ async def test_who_has_something_to_say_between_its_heartbeats_is_read_with_othe
     for number, together in enumerate([1, 0, 0, 0, 0, 0, 0, 1]):
         request = list_groups if number in (1, 4) else heartbeat
         writer.write(request(number))
-        await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited within the turn
+        await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited in the same iteration
         if request is heartbeat:
             scene.answer(-1)
         assert await correlation_ids(reader, 1) == [number]
@@ -95,7 +95,7 @@ async def test_a_record_does_not_wait_for_all_heartbeats(scene: Scene) -> None:
 
 async def test_members_are_read_in_the_order_in_which_they_ask(scene: Scene) -> None:
     members = [await scene.connect() for _ in range(budgets.HEARTBEAT_CONNECTIONS // 2)]
-    for order in (1, -1, 1):  # the first time they come in
+    for order in (1, -1, 1):  # The first round adds the connections to the poller.
         was_crowded = size(scene) == len(members)
         for number, (_, writer) in list(enumerate(members))[::order]:
             writer.write(heartbeat(number))

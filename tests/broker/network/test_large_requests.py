@@ -1,4 +1,4 @@
-"""Long requests are decoded in a thread; produce requests only where they have many partitions."""
+"""Tests for decoding large requests in a thread; Produce requests qualify only with many partitions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a connection is believed to ask for next."""
+"""Tests for predicting whether a connection's next request is fast."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Logins at a listener, frame by frame: what is answered, with which code, and when the connection ends.
+"""Tests for SASL authentication on a listener: responses, error codes and disconnects.
 
-What is expected was measured on Apache Kafka 4.3.1.
+The expected behavior was recorded from Apache Kafka 4.3.1.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ GROUPS = ListGroupsRequest()
 
 
 class Door:
-    """A listener with logins whose only other API says who asks."""
+    """A SASL listener whose ListGroups handler returns the client's principal."""
 
     def __init__(self) -> None:
         rows = (
@@ -84,13 +84,13 @@ def _connect(logins: Logins, listener: Listener) -> LoginConnection:
 
 
 class Talk:
-    """One connection to it."""
+    """A client connection to the SASL listener."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
 
     async def ask(self, request: Any, version: int) -> Any:
-        """The answer; None where the connection ends instead."""
+        """Send a request and return the response, or None if the connection closes."""
         self.writer.write(framed(request, version, 7))
         frame = await self.frame()
         return None if frame is None else decoded(frame, request, version, 7)
@@ -161,7 +161,7 @@ async def test_what_is_not_answered(door: Door, steps: list[tuple[Any, int]], co
 async def test_a_version_that_is_not_there_ends_a_login(door: Door, caplog: pytest.LogCaptureFixture) -> None:
     talk = await door.open()
     assert (await talk.ask(PLAIN, 1)).error_code == 0
-    talk.writer.write(bytes.fromhex("0000000b 003a 0002 00000007 ffff 00"))  # Envelope has version 0
+    talk.writer.write(bytes.fromhex("0000000b 003a 0002 00000007 ffff 00"))  # Envelope only has version 0.
     assert await talk.frame() is None
     assert "Envelope version 2 is not served" in caplog.text
 
@@ -177,7 +177,7 @@ async def test_an_unknown_version_of_api_versions_may_be_asked_again(door: Door)
 async def test_bare_tokens_after_the_first_handshake(door: Door) -> None:
     talk = await door.open()
     assert (await talk.ask(PLAIN, 0)).error_code == 0
-    talk.writer.write(b"\0\0\0\x04\0b\0b" + framed(GROUPS, 4, 9))  # what follows at once waits for the login
+    talk.writer.write(b"\0\0\0\x04\0b\0b" + framed(GROUPS, 4, 9))  # The pipelined request waits for authentication.
     assert await talk.frame() == b""
     assert b"User:b" in (await talk.frame() or b"")
     again = await door.connect()
@@ -268,7 +268,7 @@ async def test_those_who_do_not_log_in_go(door: Door, monkeypatch: pytest.Monkey
 
 
 async def test_who_has_gone_is_not_left_to_the_garbage_collector(door: Door) -> None:
-    """It looks at what has lived for a while so seldom that connections would pile up."""
+    """Old objects are collected so rarely that connections in reference cycles would accumulate."""
     gc.disable()
     try:
         first = await door.open()

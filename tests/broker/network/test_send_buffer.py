@@ -1,4 +1,4 @@
-"""Replies are written together where requests come together, and at once otherwise."""
+"""Tests for coalescing responses in the send buffer."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.broker.scene import Scene, correlation_ids, list_groups, produce
 
 
 class Transport(asyncio.WriteTransport):
-    """Notes what is written, a list for each call."""
+    """A transport that records the buffers of each `writelines` call."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""Encrypted connections of a listener: who gets in and as whom, what is said to who does not, and new certificates."""
+"""Tests for TLS listeners: framing, client authentication, handshake limits and certificate reloading."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
 
 
 class Encrypted(Scene):
-    """A scene whose listener has TLS."""
+    """A listener harness with TLS enabled."""
 
     async def serve(self, certificates: Certificates, **others: str) -> Encrypted:
         await self.open(name="SSL", encrypted=True, **certificates.server_properties(**others))
@@ -67,7 +67,7 @@ async def test_requests_of_all_sizes_are_answered_in_order(scene: Encrypted, cer
 
 
 class ByHand:
-    """A client that says itself what goes into a record of TLS, and what of it goes to the socket when."""
+    """A TLS client that controls the record boundaries and when bytes are written to the socket."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, certificates: Certificates) -> None:
         self.reader, self.writer = reader, writer
@@ -86,7 +86,7 @@ class ByHand:
                 self.writer.write(self.outgoing.read())
 
     def encrypted(self, data: bytes, *sizes: int) -> bytes:
-        """In records of these sizes in turn."""
+        """Encrypt `data` into TLS records, cycling through `sizes`."""
         at, size = 0, cycle(sizes)
         while at < len(data):
             at += self.tls.write(data[at : at + next(size)])
@@ -99,7 +99,7 @@ async def test_a_request_may_come_in_any_pieces(scene: Encrypted, certificates: 
     await client.answer(client.tls.do_handshake)
     n = 0
     for sizes in ((30, 1024), (1,), (16384,), (5000, 1)):
-        for left in (1, 20, 5000, 17_000, 30_000):  # is sent when the rest has been read
+        for left in (1, 20, 5000, 17_000, 30_000):  # bytes withheld until the rest has been read
             n += 1
             sent = client.encrypted(produce(n, padding=70_000 if sizes != (1,) else 3000), *sizes)
             client.writer.write(sent[:-left])
@@ -119,7 +119,7 @@ async def test_who_says_goodbye_within_a_request_is_let_go(scene: Encrypted, cer
     await scene.until(lambda: any(each._frame is not None for each in scene.listener._connections))
     with suppress(ssl.SSLWantReadError):
         client.tls.unwrap()
-    client.writer.write(client.outgoing.read())  # and the socket stays open
+    client.writer.write(client.outgoing.read())  # The socket stays open.
     async with asyncio.timeout(PATIENCE_S):
         await client.reader.read()
 
@@ -129,14 +129,14 @@ async def test_what_comes_after_a_goodbye_is_not_kept(scene: Encrypted, certific
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="p") for _ in range(1000)]
     client = ByHand(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
-    client.writer.write(client.encrypted(b"".join(map(list_groups, range(50))), 1024))  # and takes no answer
+    client.writer.write(client.encrypted(b"".join(map(list_groups, range(50))), 1024))  # The client reads no responses.
     await scene.until(lambda: any(each.is_waiting for each in scene.listener._connections))
     with suppress(ssl.SSLWantReadError):
         client.tls.unwrap()
     client.writer.write(client.outgoing.read() + bytes(20_000_000))
     (connection,) = scene.listener._connections
     ours, theirs = connection._transport, client.writer.transport
-    # Where not all requests came at once, nothing is read before the answers are taken.
+    # If the requests did not arrive together, reading stays paused until the client reads the responses.
     await scene.until(lambda: ours._is_paused or theirs.get_write_buffer_size() == 0)
     assert ours._incoming.pending < 1 << 20
     theirs.abort()
@@ -153,8 +153,8 @@ async def test_who_only_asks_for_new_keys_is_let_go(
     client = await asyncio.create_subprocess_exec(*words, stdin=pipe, stdout=nowhere, stderr=nowhere)
     assert client.stdin is not None
     async with asyncio.timeout(PATIENCE_S):
-        while client.returncode is None:  # it ends when the connection does
-            client.stdin.write(b"K\n")  # it takes one for each that it reads
+        while client.returncode is None:  # openssl exits when the connection closes.
+            client.stdin.write(b"K\n")  # openssl sends one key update per read.
             await asyncio.sleep(0.01)
 
 
@@ -180,7 +180,7 @@ async def test_a_certificate_says_who_asks(
 async def refused(
     scene: Encrypted, certificates: Certificates, shows: str | None, caplog: pytest.LogCaptureFixture
 ) -> str:
-    """What the log says of a client that does not get in."""
+    """Connect a client that must be rejected and return the log text."""
     try:
         reader, writer = await scene.connect_to(certificates, shows=shows)
         writer.write(list_groups(1))
@@ -240,7 +240,7 @@ async def test_handshakes_that_begin_together_are_bounded_too(
 ) -> None:
     monkeypatch.setattr(tls_listener, "MAX_HANDSHAKES", 2)
     await scene.serve(certificates)
-    # The loop does nothing meanwhile, so it accepts all of them in one turn.
+    # The event loop is blocked meanwhile, so it accepts all connections in one iteration.
     sockets = [socket.create_connection(("127.0.0.1", scene.listener.port)) for _ in range(6)]
     streams = [await asyncio.open_connection(sock=each) for each in sockets]
     scene.writers += [writer for _, writer in streams]
