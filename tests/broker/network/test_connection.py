@@ -34,7 +34,7 @@ async def scene(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch)
     await scene.close()
 
 
-async def test_a_frame_may_come_byte_by_byte(scene: Scene) -> None:
+async def test_frame_may_arrive_byte_by_byte(scene: Scene) -> None:
     reader, writer = await scene.connect()
     for byte in list_groups(7):
         writer.write(bytes([byte]))
@@ -43,13 +43,13 @@ async def test_a_frame_may_come_byte_by_byte(scene: Scene) -> None:
     assert await correlation_ids(reader, 1) == [7]
 
 
-async def test_many_frames_may_come_at_once(scene: Scene) -> None:
+async def test_many_frames_may_arrive_at_once(scene: Scene) -> None:
     reader, writer = await scene.connect()
     writer.write(b"".join(list_groups(n) for n in range(500)))
     assert await correlation_ids(reader, 500) == list(range(500))
 
 
-async def test_a_large_frame_between_small_ones(scene: Scene) -> None:
+async def test_large_frame_between_small_frames_keeps_the_order(scene: Scene) -> None:
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + produce(2, padding=3_000_000) + list_groups(3))
     await scene.until(lambda: 2 in scene.started)
@@ -57,7 +57,7 @@ async def test_a_large_frame_between_small_ones(scene: Scene) -> None:
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
 
-async def test_produce_requests_wait_together_and_are_answered_in_order(scene: Scene) -> None:
+async def test_produce_requests_are_pipelined_with_ordered_responses(scene: Scene) -> None:
     reader, writer = await scene.connect()
     writer.write(produce(1) + produce(2) + produce(3))
     await scene.until(lambda: scene.started == [1, 2, 3])
@@ -67,7 +67,7 @@ async def test_produce_requests_wait_together_and_are_answered_in_order(scene: S
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
 
-async def test_other_requests_wait_for_those_before_them(scene: Scene) -> None:
+async def test_other_requests_wait_for_earlier_requests(scene: Scene) -> None:
     reader, writer = await scene.connect()
     writer.write(produce(1) + list_groups(2) + heartbeat(3) + list_groups(4))
     await scene.until(lambda: scene.started == [1])
@@ -81,7 +81,7 @@ async def test_other_requests_wait_for_those_before_them(scene: Scene) -> None:
     assert await correlation_ids(reader, 4) == [1, 2, 3, 4]
 
 
-async def test_a_connection_that_breaks_gives_its_waiting_requests_up(scene: Scene) -> None:
+async def test_disconnect_cancels_waiting_requests(scene: Scene) -> None:
     _, writer = await scene.connect()
     writer.write(heartbeat(1))
     await scene.until(lambda: len(scene.waiting) == 1)
@@ -105,7 +105,7 @@ class BusyLoop:
         """Ignore the time spent."""
 
 
-async def test_on_a_busy_loop_requests_wait_for_their_connections_turn(scene: Scene) -> None:
+async def test_requests_wait_for_the_scheduler_on_a_busy_loop(scene: Scene) -> None:
     scene.listener.turns = busy = BusyLoop()  # type: ignore[assignment]
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + list_groups(2))
@@ -118,7 +118,7 @@ async def test_on_a_busy_loop_requests_wait_for_their_connections_turn(scene: Sc
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
 
-async def test_a_frame_without_room_is_not_read_on_while_its_connection_stands_in_line(scene: Scene) -> None:
+async def test_queued_connection_stops_reading_when_the_memory_budget_is_used_up(scene: Scene) -> None:
     scene.listener.turns = BusyLoop()  # type: ignore[assignment]
     scene.listener.budget = budget = RequestBudget(1)
     budget.add(1)
@@ -133,7 +133,7 @@ async def test_a_frame_without_room_is_not_read_on_while_its_connection_stands_i
 @pytest.mark.parametrize(
     ("made", "one", "many"), [(list_groups, OTHERS, LONG), (partial(produce, padding=5000), RECORDS, RECORDS)]
 )
-async def test_who_asks_for_much_at_once_stands_apart_but_not_with_records(
+async def test_many_pipelined_requests_use_the_slow_queue_unless_they_produce(
     scene: Scene, made: Callable[[int], bytes], one: int, many: int
 ) -> None:
     scene.listener.turns = busy = BusyLoop()  # type: ignore[assignment]
@@ -151,7 +151,7 @@ def break_off(writer: asyncio.StreamWriter) -> None:
     writer.close()
 
 
-async def test_who_left_before_its_turn_gets_no_answers_but_what_it_told_us_to_do_is_done(scene: Scene) -> None:
+async def test_queued_writes_run_after_a_disconnect_but_reads_are_dropped(scene: Scene) -> None:
     scene.listener.turns = busy = BusyLoop()  # type: ignore[assignment]
     _, writer = await scene.connect()
     writer.write(produce(1) + list_groups(2) + heartbeat(3) + produce(4))
@@ -165,13 +165,13 @@ async def test_who_left_before_its_turn_gets_no_answers_but_what_it_told_us_to_d
 
 
 @pytest.mark.parametrize("size", [-1, 0, 7, 104_857_601, 2**31 - 1])
-async def test_an_absurd_length_closes_the_connection_before_the_body(scene: Scene, size: int) -> None:
+async def test_invalid_frame_size_closes_the_connection_before_the_body(scene: Scene, size: int) -> None:
     reader, writer = await scene.connect()
     writer.write(struct.pack(">i", size) + b"\x00" * 20)
     assert await is_closed(reader)
 
 
-async def test_memory_follows_what_arrived_not_what_was_claimed(scene: Scene) -> None:
+async def test_frame_buffer_grows_with_received_bytes_not_the_declared_size(scene: Scene) -> None:
     _, writer = await scene.connect()
     writer.write(struct.pack(">i", 100_000_000) + b"\x00" * 100)
     await scene.until(lambda: scene.listener.connections == 1)
@@ -192,7 +192,7 @@ async def test_memory_follows_what_arrived_not_what_was_claimed(scene: Scene) ->
     ],
     ids=["unknown key", "unknown version", "cut header", "absurd count"],
 )
-async def test_what_cannot_be_understood_closes_the_connection(scene: Scene, frame: bytes) -> None:
+async def test_malformed_request_closes_the_connection(scene: Scene, frame: bytes) -> None:
     reader, writer = await scene.connect()
     writer.write(struct.pack(">i", len(frame)) + frame)
     assert await is_closed(reader)
@@ -201,7 +201,7 @@ async def test_what_cannot_be_understood_closes_the_connection(scene: Scene, fra
     assert await correlation_ids(reader, 1) == [1]
 
 
-async def test_an_unknown_version_of_api_versions_is_answered_in_version_0(scene: Scene) -> None:
+async def test_unknown_api_versions_version_gets_a_version_0_response(scene: Scene) -> None:
     reader, writer = await scene.connect()
     body = struct.pack(">hhi", ApiKey.API_VERSIONS, 77, 5) + b"whatever it holds"
     writer.write(struct.pack(">i", len(body)) + body)
@@ -213,7 +213,7 @@ async def test_an_unknown_version_of_api_versions_is_answered_in_version_0(scene
     assert [(k.api_key, k.min_version, k.max_version) for k in response.api_keys] == [(18, 0, 4)]
 
 
-async def test_nothing_more_is_read_while_replies_are_not_taken(scene: Scene) -> None:
+async def test_reading_pauses_while_the_client_does_not_read_responses(scene: Scene) -> None:
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 100
     _, writer = await scene.connect()
     writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
@@ -227,7 +227,7 @@ async def test_nothing_more_is_read_while_replies_are_not_taken(scene: Scene) ->
     assert 0 < len(scene.started) < 500
 
 
-async def test_stopping_waits_for_what_is_owed(scene: Scene) -> None:
+async def test_stop_waits_for_pending_responses(scene: Scene) -> None:
     reader, writer = await scene.connect()
     writer.write(heartbeat(9))
     await scene.until(lambda: len(scene.waiting) == 1)
@@ -239,7 +239,7 @@ async def test_stopping_waits_for_what_is_owed(scene: Scene) -> None:
     assert await is_closed(reader)
 
 
-async def test_a_listener_that_holds_takes_requests_and_answers_them_later(scene: Scene) -> None:
+async def test_held_listener_queues_requests_until_it_serves(scene: Scene) -> None:
     scene.listener.hold()
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + list_groups(2))
@@ -249,7 +249,7 @@ async def test_a_listener_that_holds_takes_requests_and_answers_them_later(scene
     assert await correlation_ids(reader, 2) == [1, 2]
 
 
-async def test_connections_that_break_leave_no_task_and_no_future_behind(scene: Scene) -> None:
+async def test_aborted_connections_leak_no_tasks_or_futures(scene: Scene) -> None:
     before = len(asyncio.all_tasks())
     for _ in range(50):
         _, writer = await scene.connect()
@@ -262,7 +262,7 @@ async def test_connections_that_break_leave_no_task_and_no_future_behind(scene: 
     assert len(asyncio.all_tasks()) == before
 
 
-async def test_who_sends_no_more_may_still_read(scene: Scene) -> None:
+async def test_half_closed_client_receives_all_responses(scene: Scene) -> None:
     reader, writer = await scene.connect()
     writer.write(b"".join(list_groups(n) for n in range(200)) + produce(200) + list_groups(201))
     writer.write_eof()
@@ -273,9 +273,7 @@ async def test_who_sends_no_more_may_still_read(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("stays", [True, False])
-async def test_who_sends_no_more_may_take_its_time_to_read(
-    scene: Scene, monkeypatch: pytest.MonkeyPatch, stays: bool
-) -> None:
+async def test_half_closed_client_may_read_slowly(scene: Scene, monkeypatch: pytest.MonkeyPatch, stays: bool) -> None:
     later: list[Callable[[], None]] = []
     monkeypatch.setattr(Connection, "_later", lambda _, call: later.append(call))
     if stays:  # A slow network may buffer less than the write buffer's high-water mark.
@@ -300,7 +298,7 @@ async def test_who_sends_no_more_may_take_its_time_to_read(
 
 
 @pytest.mark.parametrize("make_loop", ["asyncio", "uvloop"])
-def test_an_end_that_comes_with_the_rest_of_a_request_does_not_cost_its_answer(make_loop: str) -> None:
+def test_request_completed_together_with_eof_gets_its_response(make_loop: str) -> None:
     async def story() -> None:
         scene = await Scene().open()
         try:
@@ -318,7 +316,7 @@ def test_an_end_that_comes_with_the_rest_of_a_request_does_not_cost_its_answer(m
         runner.run(story())
 
 
-async def test_who_sends_no_more_and_has_to_wait_is_taken_to_be_gone(scene: Scene) -> None:
+async def test_half_closed_client_with_a_waiting_request_is_disconnected(scene: Scene) -> None:
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
     writer.write_eof()
@@ -326,7 +324,7 @@ async def test_who_sends_no_more_and_has_to_wait_is_taken_to_be_gone(scene: Scen
     assert scene.waiting[0].cancelled()
 
 
-async def test_who_speaks_tls_to_a_plain_listener_is_told(scene: Scene, caplog: pytest.LogCaptureFixture) -> None:
+async def test_tls_handshake_on_a_plaintext_listener_is_logged(scene: Scene, caplog: pytest.LogCaptureFixture) -> None:
     reader, writer = await scene.connect()
     writer.write(bytes.fromhex("1603010200 010001fc 0303") + bytes(506))
     assert await is_closed(reader)

@@ -133,7 +133,7 @@ async def scene(
     assert not faults
 
 
-async def test_answers_come_whole_and_in_order_however_slowly_they_are_read(scene: Scene) -> None:
+async def test_responses_stay_complete_and_ordered_for_a_slow_reader(scene: Scene) -> None:
     peer = await scene.connect()
     for number in range(3):
         await scene.send(peer, fetch(offset=number), FETCH_VERSION, 10 + number)
@@ -148,7 +148,7 @@ async def test_answers_come_whole_and_in_order_however_slowly_they_are_read(scen
         assert struct.unpack(">i", (await scene.receive(peer))[:4])[0] == 20 + number
 
 
-async def test_where_records_go_meanwhile_the_connection_ends_and_no_other_bytes_are_sent(scene: Scene) -> None:
+async def test_truncation_during_a_send_closes_the_connection_without_wrong_bytes(scene: Scene) -> None:
     peer = await scene.connect()
     log = scene.log(0)
     expected = scene.stored(0, 0)
@@ -164,7 +164,7 @@ async def test_where_records_go_meanwhile_the_connection_ends_and_no_other_bytes
     assert start < 0 or expected.startswith(found[start:])
 
 
-async def test_a_reader_that_goes_leaves_nothing_behind(scene: Scene) -> None:
+async def test_disconnect_during_a_send_leaks_no_file_descriptors(scene: Scene) -> None:
     peer = await scene.connect()
     before = len(list(Path("/proc/self/fd").iterdir())) if Path("/proc/self/fd").exists() else 0
     for _ in range(20):
@@ -180,7 +180,7 @@ async def test_a_reader_that_goes_leaves_nothing_behind(scene: Scene) -> None:
                 await asyncio.sleep(0.01)
 
 
-async def test_after_a_large_answer_a_connection_still_ends_when_we_close_it(scene: Scene) -> None:
+async def test_broker_can_close_the_connection_after_a_large_response(scene: Scene) -> None:
     peer = await scene.connect()
     await scene.send(peer, fetch(), FETCH_VERSION, 1)
     await scene.receive(peer)
@@ -189,7 +189,7 @@ async def test_after_a_large_answer_a_connection_still_ends_when_we_close_it(sce
     assert await scene.read(peer, 1) == b""
 
 
-async def test_many_readers_share_the_turns_of_the_loop_and_are_all_served(scene: Scene) -> None:
+async def test_many_concurrent_large_fetches_all_complete(scene: Scene) -> None:
     peers = [await scene.connect() for _ in range(20)]
     for peer in peers:
         await scene.send(peer, fetch(offset=80), FETCH_VERSION, 1)

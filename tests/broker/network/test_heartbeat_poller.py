@@ -30,7 +30,7 @@ def size(scene: Scene) -> int:
     return 0 if scene.listener.crowd is None else len(scene.listener.crowd)
 
 
-async def test_members_are_read_together_from_some_connections_on(scene: Scene) -> None:
+async def test_polling_starts_at_the_connection_threshold(scene: Scene) -> None:
     first, to_first = await scene.connect()
     to_first.write(heartbeat(1))
     await scene.until(lambda: scene.started == [1])
@@ -48,7 +48,7 @@ async def test_members_are_read_together_from_some_connections_on(scene: Scene) 
     assert await correlation_ids(first, 3) == [1, 2, 3]
 
 
-async def test_who_asks_for_something_else_is_read_alone_until_its_next_heartbeat(scene: Scene) -> None:
+async def test_other_request_removes_the_connection_until_its_next_heartbeat(scene: Scene) -> None:
     await scene.connect()
     reader, writer = await scene.connect()
     for number, (request, together) in enumerate([(heartbeat, 1), (list_groups, 0), (heartbeat, 1), (list_groups, 0)]):
@@ -60,7 +60,7 @@ async def test_who_asks_for_something_else_is_read_alone_until_its_next_heartbea
         assert await correlation_ids(reader, 1) == [number]
 
 
-async def test_who_has_something_to_say_between_its_heartbeats_is_read_with_others_only_once(
+async def test_rejoining_the_poller_requires_consecutive_heartbeats(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(heartbeat_poller, "IN_A_ROW", 3)
@@ -76,7 +76,7 @@ async def test_who_has_something_to_say_between_its_heartbeats_is_read_with_othe
         assert size(scene) == together
 
 
-async def test_a_record_does_not_wait_for_all_heartbeats(scene: Scene) -> None:
+async def test_produce_request_does_not_wait_for_all_heartbeats(scene: Scene) -> None:
     members = [await scene.connect() for _ in range(5 * budgets.HEARTBEAT_CONNECTIONS)]
     producer = (await scene.connect())[1]
     for number, (_, writer) in enumerate(members):
@@ -93,7 +93,7 @@ async def test_a_record_does_not_wait_for_all_heartbeats(scene: Scene) -> None:
     assert scene.started.index(-7) <= 2 * budgets.HEARTBEAT_CONNECTIONS
 
 
-async def test_members_are_read_in_the_order_in_which_they_ask(scene: Scene) -> None:
+async def test_heartbeats_are_read_in_arrival_order(scene: Scene) -> None:
     members = [await scene.connect() for _ in range(budgets.HEARTBEAT_CONNECTIONS // 2)]
     for order in (1, -1, 1):  # The first round adds the connections to the poller.
         was_crowded = size(scene) == len(members)
@@ -108,7 +108,7 @@ async def test_members_are_read_in_the_order_in_which_they_ask(scene: Scene) -> 
     assert size(scene) == len(members)
 
 
-async def test_those_who_ask_and_ask_keep_no_member_waiting(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_busy_connections_do_not_starve_other_members(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
     scene.listener.receive_view = memoryview(bytearray(len(list_groups(0))))  # one request is read at a time
     members = [await scene.connect() for _ in range(2 * budgets.HEARTBEAT_CONNECTIONS)]
@@ -122,7 +122,7 @@ async def test_those_who_ask_and_ask_keep_no_member_waiting(scene: Scene, monkey
     assert scene.started.index(2) <= 2 * budgets.HEARTBEAT_CONNECTIONS
 
 
-async def test_members_that_go_are_noticed(scene: Scene) -> None:
+async def test_disconnects_of_polled_connections_are_detected(scene: Scene) -> None:
     leaving = [await scene.connect() for _ in range(3)]
     for number, (_, writer) in enumerate(leaving):
         writer.write(heartbeat(number))
@@ -133,9 +133,7 @@ async def test_members_that_go_are_noticed(scene: Scene) -> None:
     assert [future.cancelled() for future in scene.waiting] == [True, True, False]
 
 
-async def test_members_are_read_alone_again_where_connections_want_their_descriptors(
-    scene: Scene, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_poller_is_closed_when_file_descriptors_are_scarce(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     await scene.connect()
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
@@ -152,7 +150,7 @@ async def test_members_are_read_alone_again_where_connections_want_their_descrip
     assert scene.listener.crowd is None
 
 
-async def test_an_empty_crowd_sleeps(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_idle_poller_stops_polling(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(heartbeat_poller, "REST_S", 0.001)
     await scene.connect()
     reader, writer = await scene.connect()

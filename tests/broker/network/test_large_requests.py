@@ -33,7 +33,7 @@ async def scene() -> AsyncIterator[Scene]:
 
 @pytest.mark.parametrize("version", [3, 9, 13])
 @pytest.mark.parametrize("transactional_id", [None, "id" * 100])
-def test_how_many_partitions_are_produced_to_is_seen_before_decoding(version: int, transactional_id: str) -> None:
+def test_produce_partitions_are_counted_before_decoding(version: int, transactional_id: str) -> None:
     def is_long(topics: int, partitions: int) -> bool:
         body = producing(topics, partitions, transactional_id).encode(version)
         return takes_long(ApiKey.PRODUCE, version, memoryview(body))
@@ -44,11 +44,11 @@ def test_how_many_partitions_are_produced_to_is_seen_before_decoding(version: in
     assert not is_long(20, 50)
 
 
-def test_what_ends_too_early_is_left_to_the_decoder() -> None:
+def test_truncated_request_is_left_to_the_decoder() -> None:
     assert not takes_long(ApiKey.PRODUCE, 9, memoryview(b"\xff"))
 
 
-async def test_a_long_request_is_answered_in_its_turn(scene: Scene) -> None:
+async def test_large_request_keeps_its_position_in_the_response_order(scene: Scene) -> None:
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + framed(producing(1, 2000), 9, 2) + produce(3) + list_groups(4))
     await scene.until(lambda: scene.started == [1, 2])
@@ -60,7 +60,7 @@ async def test_a_long_request_is_answered_in_its_turn(scene: Scene) -> None:
     assert await correlation_ids(reader, 4) == [1, 2, 3, 4]
 
 
-async def test_a_long_request_that_makes_no_sense_closes_the_connection(scene: Scene) -> None:
+async def test_malformed_large_request_closes_the_connection(scene: Scene) -> None:
     reader, writer = await scene.connect()
     frame = bytearray(framed(producing(1, 2000), 9, 2))
     frame[-50:] = b"\xff" * 50
@@ -69,7 +69,7 @@ async def test_a_long_request_that_makes_no_sense_closes_the_connection(scene: S
     assert not scene.started
 
 
-async def test_what_a_long_request_tells_us_to_do_is_done_though_its_client_goes(scene: Scene) -> None:
+async def test_large_produce_request_runs_after_a_disconnect(scene: Scene) -> None:
     _, writer = await scene.connect()
     writer.write(framed(producing(1, 5000), 9, 2))
     await writer.drain()
@@ -78,7 +78,7 @@ async def test_what_a_long_request_tells_us_to_do_is_done_though_its_client_goes
     await scene.until(lambda: scene.started == [2])
 
 
-async def test_a_long_request_counts_as_memory_until_it_is_answered() -> None:
+async def test_large_request_counts_toward_the_memory_budget_until_its_response() -> None:
     scene = await Scene().open(queued_max_request_bytes="1000000")
     reader, writer = await scene.connect()
     frame = framed(producing(1, 2000), 9, 1)

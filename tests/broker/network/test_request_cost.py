@@ -24,7 +24,7 @@ SHORT, LONG = SHORT_BYTES, SHORT_BYTES + 1
         ([*[MUCH] * PATIENCE, LITTLE], LONG, True),
     ],
 )
-def test_one_quick_turn_is_believed_but_not_one_long_one_after_it(
+def test_one_fast_request_predicts_fast_until_several_slow_ones_follow(
     turns: list[float], size: int, is_quick: bool
 ) -> None:
     habits = Habits()

@@ -122,7 +122,7 @@ async def door() -> AsyncIterator[Door]:
         await listener.stop(0)
 
 
-async def test_who_logs_in_is_known(door: Door) -> None:
+async def test_authenticated_client_gets_its_principal(door: Door) -> None:
     talk = await door.open()
     assert (await talk.ask(VERSIONS, 3)).error_code == 0
     handshake = await talk.ask(PLAIN, 1)
@@ -149,7 +149,9 @@ async def test_who_logs_in_is_known(door: Door) -> None:
         ([(PLAIN, 1), (SaslAuthenticateRequest(auth_bytes=b"\0alice\0no"), 2), (ALICE, 1)], [0, 58, None]),
     ],
 )
-async def test_what_is_not_answered(door: Door, steps: list[tuple[Any, int]], codes: list[Any]) -> None:
+async def test_out_of_order_or_failed_authentication_closes_the_connection(
+    door: Door, steps: list[tuple[Any, int]], codes: list[Any]
+) -> None:
     talk = await door.open()
     found = []
     for request, version in steps:
@@ -158,7 +160,9 @@ async def test_what_is_not_answered(door: Door, steps: list[tuple[Any, int]], co
     assert found == codes
 
 
-async def test_a_version_that_is_not_there_ends_a_login(door: Door, caplog: pytest.LogCaptureFixture) -> None:
+async def test_unsupported_version_during_authentication_closes_the_connection(
+    door: Door, caplog: pytest.LogCaptureFixture
+) -> None:
     talk = await door.open()
     assert (await talk.ask(PLAIN, 1)).error_code == 0
     talk.writer.write(bytes.fromhex("0000000b 003a 0002 00000007 ffff 00"))  # Envelope only has version 0.
@@ -166,7 +170,7 @@ async def test_a_version_that_is_not_there_ends_a_login(door: Door, caplog: pyte
     assert "Envelope version 2 is not served" in caplog.text
 
 
-async def test_an_unknown_version_of_api_versions_may_be_asked_again(door: Door) -> None:
+async def test_api_versions_can_be_retried_after_an_unknown_version(door: Door) -> None:
     talk = await door.open()
     talk.writer.write(framed(VERSIONS, 3, 1).replace(b"\0\x12\0\x03", b"\0\x12\0\x63", 1))
     assert (await talk.frame() or b"")[4:6] == b"\0\x23"
@@ -174,7 +178,7 @@ async def test_an_unknown_version_of_api_versions_may_be_asked_again(door: Door)
     assert (await talk.log_in()).error_code == 0
 
 
-async def test_bare_tokens_after_the_first_handshake(door: Door) -> None:
+async def test_handshake_v0_is_followed_by_raw_sasl_tokens(door: Door) -> None:
     talk = await door.open()
     assert (await talk.ask(PLAIN, 0)).error_code == 0
     talk.writer.write(b"\0\0\0\x04\0b\0b" + framed(GROUPS, 4, 9))  # The pipelined request waits for authentication.
@@ -186,7 +190,9 @@ async def test_bare_tokens_after_the_first_handshake(door: Door) -> None:
     assert await again.frame() is None
 
 
-async def test_a_greeting_is_short_and_may_be_answered_late(door: Door, caplog: pytest.LogCaptureFixture) -> None:
+async def test_initial_api_versions_is_size_limited_and_may_be_delayed(
+    door: Door, caplog: pytest.LogCaptureFixture
+) -> None:
     talk = await door.open()
     talk.writer.write((100_000).to_bytes(4) + framed(VERSIONS, 3, 7)[4:].ljust(100_000, b"\0"))
     assert await talk.frame() is None
@@ -207,7 +213,7 @@ async def test_a_greeting_is_short_and_may_be_answered_late(door: Door, caplog: 
     assert (await (await door.connect()).log_in()).error_code == 0
 
 
-async def test_large_requests_are_for_those_who_are_known(door: Door) -> None:
+async def test_large_requests_require_authentication(door: Door) -> None:
     talk = await door.open("sasl.server.max.receive.size=200")
     assert (await talk.log_in()).error_code == 0
     large = ListGroupsRequest(states_filter=["x" * 30_000] * 10)
@@ -225,7 +231,9 @@ async def test_large_requests_are_for_those_who_are_known(door: Door) -> None:
         (framed(SaslHandshakeRequest(mechanism="OTHER"), 1, 1), "it wants 'OTHER', and enabled are PLAIN"),
     ],
 )  # fmt: skip
-async def test_the_log_says_what_to_do(door: Door, first: bytes, says: str, caplog: pytest.LogCaptureFixture) -> None:
+async def test_misconfigured_client_is_diagnosed_in_the_log(
+    door: Door, first: bytes, says: str, caplog: pytest.LogCaptureFixture
+) -> None:
     talk = await door.open()
     talk.writer.write(first)
     while await talk.frame() is not None:
@@ -233,7 +241,7 @@ async def test_the_log_says_what_to_do(door: Door, first: bytes, says: str, capl
     assert says in caplog.text
 
 
-async def test_a_session_goes_on_by_a_login_anew(door: Door) -> None:
+async def test_reauthentication_extends_the_session_for_the_same_principal(door: Door) -> None:
     talk = await door.open("connections.max.reauth.ms=600000")
     assert (await talk.log_in()).session_lifetime_ms == 600_000
     assert (await talk.log_in()).session_lifetime_ms == 600_000
@@ -247,14 +255,16 @@ async def test_a_session_goes_on_by_a_login_anew(door: Door) -> None:
     assert await other.who() is None
 
 
-async def test_a_session_that_is_over_ends_with_the_next_request(door: Door) -> None:
+async def test_expired_session_closes_on_the_next_request(door: Door) -> None:
     talk = await door.open("connections.max.reauth.ms=1")
     assert (await talk.log_in()).session_lifetime_ms == 1
     await asyncio.sleep(0.01)
     assert await talk.who() is None
 
 
-async def test_those_who_do_not_log_in_go(door: Door, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unauthenticated_connections_are_limited_in_number_and_time(
+    door: Door, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(shared, "MOST_UNFINISHED", 2)
     first = await door.open()
     assert (await first.ask(VERSIONS, 3)).error_code == 0
@@ -267,7 +277,7 @@ async def test_those_who_do_not_log_in_go(door: Door, monkeypatch: pytest.Monkey
     assert await others[0].who() == "User:alice"
 
 
-async def test_who_has_gone_is_not_left_to_the_garbage_collector(door: Door) -> None:
+async def test_closed_connections_are_freed_without_the_garbage_collector(door: Door) -> None:
     """Old objects are collected so rarely that connections in reference cycles would accumulate."""
     gc.disable()
     try:
@@ -285,7 +295,7 @@ async def test_who_has_gone_is_not_left_to_the_garbage_collector(door: Door) -> 
         gc.enable()
 
 
-async def test_our_own_links_log_in_and_again(door: Door) -> None:
+async def test_node_client_authenticates_and_reauthenticates(door: Door) -> None:
     await door.open("connections.max.reauth.ms=2000")
     for protocol, password, says in (
         ("SASL_PLAINTEXT", "secret", None),

@@ -26,7 +26,7 @@ class Transport(asyncio.WriteTransport):
         return self.closing
 
 
-async def test_what_is_flushed_soon_is_written_in_the_next_turn_of_the_loop_together() -> None:
+async def test_flush_soon_coalesces_writes_in_the_next_loop_iteration() -> None:
     transport = Transport()
     outbox = Outbox(transport, lambda: None)
     outbox.put([b"a", b"b"])
@@ -40,7 +40,7 @@ async def test_what_is_flushed_soon_is_written_in_the_next_turn_of_the_loop_toge
     assert len(transport.written) == 1
 
 
-async def test_a_flush_goes_before_the_one_that_was_to_come() -> None:
+async def test_flush_writes_before_a_scheduled_flush() -> None:
     transport = Transport()
     outbox = Outbox(transport, lambda: None)
     outbox.put([b"a"])
@@ -53,7 +53,7 @@ async def test_a_flush_goes_before_the_one_that_was_to_come() -> None:
     assert transport.written == [[b"a", b"b"], [b"c"]]
 
 
-async def test_no_more_is_kept_than_the_bound() -> None:
+async def test_buffer_is_flushed_at_its_size_limit() -> None:
     transport = Transport()
     outbox = Outbox(transport, lambda: None)
     outbox.put([bytes(TOGETHER_BYTES - 1)])
@@ -62,7 +62,7 @@ async def test_no_more_is_kept_than_the_bound() -> None:
     assert [len(parts) for parts in transport.written] == [2]
 
 
-async def test_nothing_is_written_to_a_transport_that_closes() -> None:
+async def test_nothing_is_written_to_a_closing_transport() -> None:
     transport = Transport()
     outbox = Outbox(transport, lambda: None)
     outbox.put([b"a"])
@@ -72,7 +72,7 @@ async def test_nothing_is_written_to_a_transport_that_closes() -> None:
     assert transport.written == []
 
 
-async def test_replies_to_many_large_requests_come_in_order_however_they_are_cut() -> None:
+async def test_responses_to_many_large_requests_stay_in_order() -> None:
     scene = await Scene().open()
     reader, writer = await scene.connect()
     writer.write(b"".join(produce(n, padding=65_000 + n) for n in range(40)))
@@ -83,7 +83,7 @@ async def test_replies_to_many_large_requests_come_in_order_however_they_are_cut
     await scene.close()
 
 
-async def test_a_reply_is_not_held_back_by_a_request_that_is_only_beginning() -> None:
+async def test_response_is_not_delayed_by_a_partly_received_request() -> None:
     scene = await Scene().open()
     reader, writer = await scene.connect()
     receive = len(scene.listener.receive_view)
@@ -94,7 +94,7 @@ async def test_a_reply_is_not_held_back_by_a_request_that_is_only_beginning() ->
     await scene.close()
 
 
-async def test_replies_that_are_due_are_written_before_a_connection_closes() -> None:
+async def test_buffered_responses_are_written_before_the_connection_closes() -> None:
     scene = await Scene().open()
     reader, writer = await scene.connect()
     unknown = struct.pack(">hhi", 999, 0, 5000) + b"\xff\xff"

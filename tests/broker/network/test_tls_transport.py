@@ -56,7 +56,7 @@ async def scene() -> AsyncIterator[Encrypted]:
     await scene.close()
 
 
-async def test_requests_of_all_sizes_are_answered_in_order(scene: Encrypted, certificates: Certificates) -> None:
+async def test_requests_of_all_sizes_get_ordered_responses(scene: Encrypted, certificates: Certificates) -> None:
     await scene.serve(certificates)
     reader, writer = await scene.connect_to(certificates)
     writer.write(list_groups(1) + list_groups(2) + produce(3, padding=3_000_000) + list_groups(4)[:7])
@@ -93,7 +93,9 @@ class ByHand:
         return self.outgoing.read()
 
 
-async def test_a_request_may_come_in_any_pieces(scene: Encrypted, certificates: Certificates) -> None:
+async def test_request_may_be_split_across_any_records_and_segments(
+    scene: Encrypted, certificates: Certificates
+) -> None:
     await scene.serve(certificates)
     client = ByHand(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
@@ -111,7 +113,9 @@ async def test_a_request_may_come_in_any_pieces(scene: Encrypted, certificates: 
             assert struct.unpack(">i", (await client.answer(lambda: client.tls.read(1 << 14)))[4:8])[0] == n
 
 
-async def test_who_says_goodbye_within_a_request_is_let_go(scene: Encrypted, certificates: Certificates) -> None:
+async def test_close_notify_within_a_request_closes_the_connection(
+    scene: Encrypted, certificates: Certificates
+) -> None:
     await scene.serve(certificates)
     client = ByHand(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
@@ -124,7 +128,7 @@ async def test_who_says_goodbye_within_a_request_is_let_go(scene: Encrypted, cer
         await client.reader.read()
 
 
-async def test_what_comes_after_a_goodbye_is_not_kept(scene: Encrypted, certificates: Certificates) -> None:
+async def test_bytes_after_close_notify_are_not_buffered(scene: Encrypted, certificates: Certificates) -> None:
     await scene.serve(certificates)
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="p") for _ in range(1000)]
     client = ByHand(*await scene.connect(), certificates)
@@ -143,7 +147,7 @@ async def test_what_comes_after_a_goodbye_is_not_kept(scene: Encrypted, certific
 
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="needs a client that asks for new keys")
-async def test_who_only_asks_for_new_keys_is_let_go(
+async def test_client_that_only_sends_key_updates_is_disconnected(
     scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(encrypted, "MOST_NOTICES_BYTES", 100)
@@ -167,7 +171,7 @@ async def test_who_only_asks_for_new_keys_is_let_go(
         ("required", True, "User:CN=client"),
     ],
 )
-async def test_a_certificate_says_who_asks(
+async def test_client_certificate_determines_the_principal(
     scene: Encrypted, certificates: Certificates, client_auth: str, shows: bool, principal: str
 ) -> None:
     await scene.serve(certificates, ssl_client_auth=client_auth)
@@ -192,7 +196,7 @@ async def refused(
     return caplog.text
 
 
-async def test_who_does_not_get_in_is_told_why_in_the_log(
+async def test_handshake_failure_is_diagnosed_in_the_log(
     scene: Encrypted, certificates: Certificates, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     await scene.serve(certificates, ssl_client_auth="required")
@@ -208,7 +212,7 @@ async def test_who_does_not_get_in_is_told_why_in_the_log(
         caplog.clear()
 
 
-async def test_who_speaks_without_tls_is_told(
+async def test_plaintext_client_is_diagnosed_in_the_log(
     scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
     await scene.serve(certificates)
@@ -235,7 +239,7 @@ async def test_handshakes_are_bounded_in_time_and_number(
     assert await correlation_ids(reader, 1) == [1]
 
 
-async def test_handshakes_that_begin_together_are_bounded_too(
+async def test_simultaneous_handshakes_are_limited(
     scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tls_listener, "MAX_HANDSHAKES", 2)
@@ -247,7 +251,7 @@ async def test_handshakes_that_begin_together_are_bounded_too(
     assert all([await is_closed(reader) for reader, _ in streams[:4]])
 
 
-async def test_a_certificate_that_was_replaced_is_shown_to_who_comes_next(
+async def test_replaced_certificate_is_used_for_new_connections(
     scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
     def number(writer: asyncio.StreamWriter) -> str:
@@ -267,7 +271,7 @@ async def test_a_certificate_that_was_replaced_is_shown_to_who_comes_next(
     assert await correlation_ids(reader, 1) == [1]
 
 
-async def test_an_expired_certificate_is_warned_of(
+async def test_expired_certificate_causes_a_warning(
     scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
     old = certificates.issue("old.pem", "localhost", HERE, valid=-timedelta(days=1))
@@ -275,7 +279,7 @@ async def test_an_expired_certificate_is_warned_of(
     assert "the certificate of listener SSL has expired on" in caplog.text
 
 
-def test_a_listener_with_logins_asks_for_certificates_only_where_that_is_said_for_it(
+def test_sasl_listener_requires_certificates_only_with_a_prefixed_config(
     certificates: Certificates,
 ) -> None:
     from blumfeld.security.tls.credentials import Credentials
