@@ -142,7 +142,7 @@ class Started:
             try:
                 response = self._future.result()
             except asyncio.CancelledError as error:
-                raise ProtocolError("the request was given up while it waited") from error
+                raise ProtocolError("the request was cancelled while it was waiting") from error
             self._parts = [] if response is None else encode_response(self._correlation_id, self._version, response)
         return self._parts
 
@@ -231,7 +231,7 @@ class Dispatcher:
         """Load the handler of an API, wrap it in the middleware, and cache the result."""
         api = self._table.get(key)
         if api is None:
-            raise ProtocolError(f"API key {key} is not served")
+            raise ProtocolError(f"unsupported API key {key}")
         request_type = request_class(api.key)
         # Produce advertises versions that it cannot decode (KAFKA-18659).
         api = replace(api, first_version=max(api.first_version, request_type.VERSIONS.low))
@@ -287,7 +287,10 @@ class Dispatcher:
 
 def _unsupported_version(api: Api, version: int, frame: bytearray) -> ProtocolError:
     """Return the error that closes the connection. For a client that is too old, it names the client and the fix."""
-    problem = f"{api.key.name} version {version} is not served, only {api.first_version} to {api.last_version}"
+    problem = (
+        f"{api.key.name} version {version} is not supported; the supported versions are {api.first_version} to "
+        f"{api.last_version}"
+    )
     if not 0 <= version < api.first_version:
         return ProtocolError(problem)
     client_id = decode_request_header(frame)[0].client_id or ""

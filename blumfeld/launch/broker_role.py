@@ -92,7 +92,7 @@ class BrokerRole:
     ) -> None:
         env, config, channel = member.env, member.config, member.controller
         inter_broker = listeners.inter_broker
-        assert inter_broker is not None, "no broker"
+        assert inter_broker is not None, "a broker must have an inter-broker listener"
         self._listeners = listeners
         self._inter_broker = inter_broker
         self.inside = inter_broker, access

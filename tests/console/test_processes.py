@@ -102,7 +102,7 @@ def test_of_a_cluster_that_runs_already(kafka_broker: Cluster, tmp_path: Path) -
     ("arguments", "complaint"),
     [
         (("--host", "0.0.0.0"), "needs a password because 0.0.0.0 is reachable"),
-        (("http://127.0.0.1:9092",), "only listeners that speak Kafka's protocol can be asked"),
+        (("http://127.0.0.1:9092",), "expected a Kafka listener, not an HTTP URL"),
         (("--ready-file", __file__), "Cannot read the ready file"),
         (("--password-file", os.devnull), f"password file {os.devnull} is empty"),
         (("--host", "192.0.2.7", "--password", "x"), "192.0.2.7 is not an address of this machine"),

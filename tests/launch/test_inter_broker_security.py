@@ -120,7 +120,7 @@ def test_nodes_authenticate_to_each_other(tmp_path: Path, properties: dict[str, 
 def test_node_with_wrong_password_logs_which_peer_rejects_it(tmp_path: Path) -> None:
     secured = {**BY_PLAIN, "inter.broker.listener.name": "BROKERS", "sasl.enabled.mechanisms": "PLAIN"}
     secured["listener.security.protocol.map"] = "CLIENTS:PLAINTEXT,BROKERS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
-    refusal = "refuses the login by PLAIN: Authentication failed: Invalid username or password"
+    refusal = "rejected authentication with PLAIN: Authentication failed: Invalid username or password"
     with Trio(tmp_path, ("CLIENTS", "BROKERS", "CONTROLLER"), secured) as trio:
         trio.format()
         to_controllers, to_brokers = (
@@ -133,9 +133,9 @@ def test_node_with_wrong_password_logs_which_peer_rejects_it(tmp_path: Path) -> 
         )
         for other in (1, 2):
             assert f"controller {other} at 127.0.0.1:{trio.ports[other, 'CONTROLLER']} {refusal}" in trio.log(3)
-            said = [line for line in trio.log(other).splitlines() if "could not log in" in line]
+            said = [line for line in trio.log(other).splitlines() if "failed to authenticate" in line]
             assert len(said) <= 2, "expected at most one line per role"
-            assert "another password for 'node'" in said[0]
+            assert "the password of user 'node' does not match" in said[0]
         trio.processes[3].stop()
         trio.own[3] = {to_brokers: plain_users("node", "wrong-secret", node="b-secret")}
         trio.start(3)
@@ -184,7 +184,7 @@ ALL = {
             "sasl.enabled.mechanisms of the inter-broker listener SASL_SSL",
         ),
         ({"sasl__mechanism__controller__protocol": "SCRAM-SHA-256"}, "users are available only after"),
-        ({"sasl__jaas__config": "x.PlainLoginModule required user_a=b;"}, "with a user and a password"),
+        ({"sasl__jaas__config": "x.PlainLoginModule required user_a=b;"}, "with a username and a password"),
         ({"ssl__truststore__location": "/nowhere"}, "ssl.truststore.location"),
     ],
 )

@@ -293,8 +293,8 @@ class Connection(asyncio.BufferedProtocol):
         if size >> 16 == TLS_HANDSHAKE:
             self._listener.complaints.add(
                 "TLS",
-                "closing connection from %s: it speaks TLS, and listener %s does not: set security.protocol=PLAINTEXT"
-                " there, or dial a listener with SSL",
+                "Closing connection from %s: the client uses TLS, but listener %s does not. Set "
+                "security.protocol=PLAINTEXT on the client, or connect to an SSL listener",
                 self._peer.host,
                 self._listener.name,
             )
@@ -302,7 +302,7 @@ class Connection(asyncio.BufferedProtocol):
             return
         self._listener.complaints.add(
             "frame size",
-            "closing connection from %s: a request of %d bytes is outside %d..%d (socket.request.max.bytes)",
+            "Closing connection from %s: a request size of %d bytes is outside %d..%d (socket.request.max.bytes)",
             self._peer.host,
             size,
             SMALLEST_FRAME_BYTES,
@@ -482,13 +482,16 @@ class Connection(asyncio.BufferedProtocol):
 
     def _refuse(self, error: ProtocolError) -> None:
         self._listener.complaints.add(
-            "bad request", "closing connection from %s: %s", self._peer.host, str(error)[:300]
+            "bad request", "Closing connection from %s: %s", self._peer.host, str(error)[:300]
         )
         self.close()
 
     def _fail(self) -> None:
         self._listener.complaints.add(
-            "failed request", "closing connection from %s: request failed", self._peer.host, exc_info=True
+            "failed request",
+            "Closing connection from %s: unexpected error while handling a request",
+            self._peer.host,
+            exc_info=True,
         )
         self.close()
 

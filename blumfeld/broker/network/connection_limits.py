@@ -95,7 +95,7 @@ class Admission:
         try:
             self.configure(config)
         except ConfigError as error:
-            _log.warning("%s; the limits of connections stay as they are", error)
+            _log.warning("%s; keeping the previous connection limits", error)
 
     async def look_up(self, config: Config, network: Network) -> None:
         """Resolve the host names in the per-IP overrides. Raise ConfigError if one does not resolve.
@@ -159,7 +159,9 @@ def _overrides(text: str, origin: str) -> list[tuple[str, int]]:
     for entry in filter(None, (part.strip() for part in text.split(","))):
         host, _, count = entry.rpartition(":")
         if not host or not count.strip().isdecimal() or len(count) > _LONGEST_COUNT:
-            raise ConfigError(_OVERRIDES, text, origin, f"address:count,…, which {entry!r} is not")
+            raise ConfigError(
+                _OVERRIDES, text, origin, f"a comma-separated list of address:count entries, not {entry!r}"
+            )
         limits.append((host.strip().removeprefix("[").removesuffix("]"), int(count)))
     return limits
 
@@ -168,4 +170,6 @@ async def _addresses(host: str, origin: str, network: Network) -> set[str]:
     try:
         return set(await network.names.addresses(host))
     except (OSError, ValueError) as error:
-        raise ConfigError(_OVERRIDES, host, origin, f"addresses, or names that can be looked up ({error})") from error
+        raise ConfigError(
+            _OVERRIDES, host, origin, f"a list of IP addresses or resolvable host names ({error})"
+        ) from error

@@ -213,6 +213,6 @@ class Stream:
 
     def _break_off(self, error: SliceLost) -> None:
         if self._parts:
-            _logger.info("a connection is closed while it reads: %s", error)
+            _logger.info("Closing a connection because the records being sent are no longer available: %s", error)
             self.close()
             self._transport.abort()

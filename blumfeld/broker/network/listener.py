@@ -225,7 +225,7 @@ class Listener:
             else:
                 limit = self._admission.admit(connection, self.name, host)
         if limit is not None:
-            self.complaints.add("too many connections", "refusing connection from %s: %s reached", host, limit)
+            self.complaints.add("too many connections", "Rejecting connection from %s: %s reached", host, limit)
         return limit is None
 
     def lets_out(self, connection: Connection | Encrypted) -> None:

@@ -30,7 +30,9 @@ class Complaints:
         started, count = self._window.get(kind, (now, 0))
         if now - started >= INTERVAL_S:
             if count > BURST:
-                _log.warning("%s: %d more like this in the last %.0f s", kind, count - BURST, now - started)
+                _log.warning(
+                    "%s: suppressed %d similar messages in the last %.0f s", kind, count - BURST, now - started
+                )
             started, count = now, 0
         self._window[kind] = (started, count + 1)
         if count < BURST:

@@ -48,7 +48,7 @@ class RequestBudget:
     def give_back(self, size: int) -> None:
         """Release a frame's memory and grant it to waiting connections."""
         self.used_bytes -= size
-        assert self.used_bytes >= 0, "more bytes given back than were taken"
+        assert self.used_bytes >= 0, "released more bytes than were reserved"
         while self._waiting and self.used_bytes < self.max_bytes:
             who = next(iter(self._waiting))
             self.used_bytes += self._waiting.pop(who)

@@ -102,12 +102,12 @@ class Login:
             return
         if self._state is State.FIRST and first.startswith(_TLS_HANDSHAKE):
             raise ProtocolError(
-                f"it speaks TLS, and listener {self._logins.listener} does not:"
-                f" clients need security.protocol={self._logins.security_protocol}"
+                f"the client uses TLS, but listener {self._logins.listener} does not; set "
+                f"security.protocol={self._logins.security_protocol} on the client"
             )
         raise ProtocolError(
-            f"a message of {size} bytes before its login; {most} are allowed"
-            f"{' (sasl.server.max.receive.size)' if most == self._logins.max_bytes else ''}"
+            f"the client sent a message of {size} bytes before authenticating, but the limit is "
+            f"{most}{' (sasl.server.max.receive.size)' if most == self._logins.max_bytes else ''}"
         )
 
     def broken_off(self, why: str) -> None:
@@ -119,9 +119,9 @@ class Login:
         if self._state is State.TOKENS:
             return self._take_bare(bytes(frame)) if self._is_bare else self._take_token(frame)
         if self._state is State.OUT:
-            raise ProtocolError("it sends on after its login has failed")
+            raise ProtocolError("the client kept sending after authentication failed")
         if len(frame) < _KEY_AND_VERSION.size:
-            raise ProtocolError("its first message is no request")
+            raise ProtocolError("the client's first message is too short to be a request")
         key, version = _KEY_AND_VERSION.unpack_from(frame)
         with suppress(ProtocolError):
             self._client = decode_request_header(frame)[0].client_id or ""
@@ -145,10 +145,10 @@ class Login:
         try:
             what = ApiKey(key).title
         except ValueError:
-            return "its first message is no Kafka request"
+            return "the client's first message is not a Kafka request"
         return (
-            f"it asks for {what} and has not logged in: clients of listener {self._logins.listener} need"
-            f" security.protocol={self._logins.security_protocol} and sasl.mechanism={self._enabled}"
+            f"the client sent {what} before authenticating; clients of listener {self._logins.listener} "
+            f"need security.protocol={self._logins.security_protocol} and sasl.mechanism={self._enabled}"
         )
 
     @property
@@ -167,7 +167,10 @@ class Login:
             response.error_code = ErrorCode.UNSUPPORTED_SASL_MECHANISM
             if mechanism == WHICH_ONES:
                 return self._late(header, response)
-            why = f"it wants {mechanism[:50]!r}, and enabled are {self._enabled} (sasl.enabled.mechanisms)"
+            why = (
+                f"the client requested mechanism {mechanism[:50]!r}, but must use {self._enabled} "
+                "(sasl.enabled.mechanisms)"
+            )
             return self._refuse(header, response, why)
         self._mechanism = mechanism
         self._is_bare = header.request_api_version == 0
@@ -183,13 +186,13 @@ class Login:
         key, version = header.request_api_key, header.request_api_version
         if key != ApiKey.SASL_AUTHENTICATE:
             if not _is_known(response_class(ApiKey(key)), version):
-                raise ProtocolError(f"{ApiKey(key).title} version {version} is not served")
+                raise ProtocolError(f"{ApiKey(key).title} version {version} is not supported")
             response = response_class(ApiKey(key))()
             if hasattr(response, "error_code"):
                 response.error_code = ErrorCode.ILLEGAL_SASL_STATE
-            return self._refuse(header, response, f"it asks for {ApiKey(key).title} in the middle of its login")
+            return self._refuse(header, response, f"the client sent {ApiKey(key).title} during authentication")
         if not _is_known(SaslAuthenticateRequest, version):
-            raise ProtocolError(f"SaslAuthenticate version {version} is not served")
+            raise ProtocolError(f"SaslAuthenticate version {version} is not supported")
         token = bytes(SaslAuthenticateRequest.decode(body, version).auth_bytes)
         try:
             step = self._exchanging().step(token)
@@ -251,7 +254,9 @@ class Login:
     def _exchanging(self) -> ServerExchange:
         if self._exchange is None:
             assert self._before is not None
-            raise ProtocolError(f"it logs in anew by {self._mechanism}, after {self._before.mechanism}")
+            raise ProtocolError(
+                f"the client re-authenticated with {self._mechanism} instead of {self._before.mechanism}"
+            )
         return self._exchange
 
     def _finish(self, step: Step) -> int:
@@ -263,7 +268,9 @@ class Login:
         before = self._before
         if before is not None and before.principal != step.principal:
             told = f"Cannot change principals during re-authentication from {before.principal}: {step.principal}"
-            raise LoginRefused(f"it was {before.principal} and logs in anew as {step.principal}", told)
+            raise LoginRefused(
+                f"the client authenticated as {before.principal} but re-authenticated as {step.principal}", told
+            )
         lifetime_ms = self._logins.lifetime_ms(self._mechanism, step.ends_at_ms)
         ends_at = None if lifetime_ms is None else self._logins.clock.monotonic() + lifetime_ms / 1000
         self.session = Session(step.principal, self._mechanism, ends_at)

@@ -90,7 +90,7 @@ class LoginConnection(Connection):
 
     def _answer_versions(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
         answer = self._listener.dispatcher.start(self._peer, frame)
-        assert answer is not None, "ApiVersions is always answered"
+        assert answer is not None, "ApiVersions always has a response"
         return answer if isinstance(answer, list) else _coming(answer)
 
     # Framing.
@@ -113,7 +113,7 @@ class LoginConnection(Connection):
             return
         if self._arrived or self._replies:
             if len(unread) > self._logins.max_bytes:
-                self._refuse(ProtocolError("it sends on and on, and does not wait for its login"))
+                self._refuse(ProtocolError("the client sent too much data without waiting for authentication"))
             return
         if len(unread) < SIZE_BYTES:
             return
@@ -168,7 +168,11 @@ class LoginConnection(Connection):
             self._partial = b""
             self._login = Login(self._logins, self._peer, self._answer_versions, session)
         elif now > ends_at:
-            self._refuse(ProtocolError("its login is over, and it has not logged in anew (connections.max.reauth.ms)"))
+            self._refuse(
+                ProtocolError(
+                    "the SASL session expired and the client did not re-authenticate (connections.max.reauth.ms)"
+                )
+            )
 
     def _take_due(self) -> None:
         super()._take_due()

@@ -69,7 +69,7 @@ class Logins:
 
     def failed(self, host: str, client: str, mechanism: str, why: str) -> None:
         """Log a failed authentication. An identical failure is logged at most once per `REPEAT_INTERVAL_S`."""
-        by, client = f" by {mechanism}" if mechanism else "", client[:100]  # the client controls the length
+        by, client = f" with {mechanism}" if mechanism else "", client[:100]  # the client controls the length
         now = self.clock.monotonic()
         same = (host, client, by, why)
         if now < self._said.get(same, now):
@@ -78,8 +78,8 @@ class Logins:
             self._said.clear()
         self._said[same] = now + SILENCE_S
         self._complaints.add(
-            f"failed login{by}",
-            "%s (client id %r) could not log in%s at listener %s: %s",
+            f"failed authentication{by}",
+            "Client %s (client ID %r) failed to authenticate%s on listener %s: %s",
             host,
             client,
             by,
@@ -93,7 +93,9 @@ class Logins:
         """Start tracking a connection that must authenticate."""
         self._unfinished[connection] = self.clock.monotonic()
         if len(self._unfinished) > MOST_UNFINISHED:
-            self._give_up(next(iter(self._unfinished)), f"{MOST_UNFINISHED} others have not logged in either")
+            self._give_up(
+                next(iter(self._unfinished)), f"more than {MOST_UNFINISHED} connections are waiting to authenticate"
+            )
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(LONGEST_LOGIN_S, self._look)
 
@@ -101,7 +103,9 @@ class Logins:
         """Record that a connection buffers more than `LARGE_BYTES` before authenticating."""
         self._large[connection] = None
         if len(self._large) > MOST_LARGE:
-            self._give_up(next(iter(self._large)), f"{MOST_LARGE} others send messages as large as its own")
+            self._give_up(
+                next(iter(self._large)), f"more than {MOST_LARGE} connections are sending large SASL messages"
+            )
 
     def ended(self, connection: Connection) -> None:
         """Stop tracking a connection that has authenticated or closed."""
@@ -118,14 +122,14 @@ class Logins:
             if now - since < LONGEST_LOGIN_S:
                 self._timer = asyncio.get_running_loop().call_later(since + LONGEST_LOGIN_S - now, self._look)
                 break
-            self._give_up(connection, f"it did not within {LONGEST_LOGIN_S:g} s")
+            self._give_up(connection, f"authentication timed out after {LONGEST_LOGIN_S:g} s")
 
     def _give_up(self, connection: Connection, why: str) -> None:
         peer = connection.peer
         self.ended(connection)
         self._complaints.add(
-            "unfinished login",
-            "closing connection from %s to listener %s, which has not logged in: %s",
+            "incomplete authentication",
+            "Closing unauthenticated connection from %s to listener %s: %s",
             "" if peer is None else peer.host,
             self.listener,
             why,

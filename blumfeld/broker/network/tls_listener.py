@@ -66,7 +66,11 @@ class Encryption:
         self._look_at_certificate()
         if self.credentials.leaves_clients_unasked:
             prefixed = f"listener.name.{name.lower()}.ssl.client.auth"
-            _log.warning("listener %s does not ask for certificates: with SASL_SSL only %s does", name, prefixed)
+            _log.warning(
+                "Listener %s does not request client certificates. A SASL_SSL listener requests them only if %s is set",
+                name,
+                prefixed,
+            )
 
     def around(self, listener: Listener, make: Callable[[], Connection]) -> Callable[[], Encrypted]:
         """Return a factory for TLS transports that each wrap a connection created by `make`."""
@@ -91,15 +95,17 @@ class Encryption:
         try:
             self.credentials = Credentials(self._config, self._name, is_sasl=self._is_sasl)
         except ConfigError as error:
-            _log.warning("listener %s keeps the certificate that it has: %s", self._name, error)
+            _log.warning(
+                "Listener %s is keeping its current certificate because the reload failed: %s", self._name, error
+            )
             return
-        _log.info("listener %s has read its certificate again: %s", self._name, self.credentials.certificate.subject)
+        _log.info("Listener %s reloaded its certificate: %s", self._name, self.credentials.certificate.subject)
         self._look_at_certificate()
 
     def _look_at_certificate(self) -> None:
         trouble = self.credentials.why_not_valid(self._env.clock.time_ms())
         if trouble is not None:
-            _log.warning("the certificate of listener %s %s", self._name, trouble)
+            _log.warning("The certificate of listener %s %s", self._name, trouble)
 
     def _look_at_files(self) -> None:
         stamps = self.credentials.stamps_now()
@@ -129,7 +135,7 @@ class Encryption:
             self._listener.lets_out(connection)
 
     def _give_up(self, connection: Encrypted) -> None:
-        self.complain(connection, f"the handshake was not done within {HANDSHAKE_S:g} s")
+        self.complain(connection, f"the handshake timed out after {HANDSHAKE_S:g} s")
         connection.abort()
 
     def work(self, step: Callable[[], T], done: Callable[[asyncio.Future[T]], None]) -> None:
@@ -150,7 +156,7 @@ class Encryption:
     def complain(self, connection: Encrypted, why: str) -> None:
         """Log a rate-limited warning that explains why a connection is closed."""
         host = connection.get_extra_info("peername", ("?",))[0]
-        self._listener.complaints.add(_KIND, "closing connection from %s to listener %s: %s", host, self._name, why)
+        self._listener.complaints.add(_KIND, "Closing connection from %s to listener %s: %s", host, self._name, why)
 
     def principal_of(self, connection: Encrypted, tls: ssl.SSLObject) -> Principal | None:
         """Return a client's principal after the handshake, or log a warning and return None if mapping fails."""

@@ -21,10 +21,10 @@ from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 from tests.broker.scene import Scene, correlation_ids, heartbeat, is_closed, list_groups, produce
 
 
-@pytest.fixture(params=["alone", "in a crowd"])
+@pytest.fixture(params=["alone", "polled"])
 async def scene(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
     """Yield a listener. In the polled variant, the heartbeat poller reads every connection after its first request."""
-    if request.param == "in a crowd":
+    if request.param == "polled":
         monkeypatch.setattr(listener, "CROWDED", 1)
         monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
         monkeypatch.setattr(heartbeat_poller, "IN_A_ROW", 1)
@@ -190,7 +190,7 @@ async def test_frame_buffer_grows_with_received_bytes_not_the_declared_size(scen
         struct.pack(">hhi", ApiKey.LIST_GROUPS, 4, 1) + b"\x00\x03tes",
         struct.pack(">hhi", ApiKey.LIST_GROUPS, 4, 1) + b"\xff\xff\x00\xff\xff\xff\xff\x0f",
     ],
-    ids=["unknown key", "unknown version", "cut header", "absurd count"],
+    ids=["unknown key", "unknown version", "truncated header", "huge array length"],
 )
 async def test_malformed_request_closes_the_connection(scene: Scene, frame: bytes) -> None:
     reader, writer = await scene.connect()
@@ -294,7 +294,7 @@ async def test_half_closed_client_may_read_slowly(scene: Scene, monkeypatch: pyt
         break_off(writer)
         await scene.until(lambda: scene.listener.connections == 0)
         later[0]()
-        assert len(later) == 1, "nobody looks after one who has gone"
+        assert len(later) == 1, "no check is scheduled after the disconnect"
 
 
 @pytest.mark.parametrize("make_loop", ["asyncio", "uvloop"])
@@ -328,4 +328,4 @@ async def test_tls_handshake_on_a_plaintext_listener_is_logged(scene: Scene, cap
     reader, writer = await scene.connect()
     writer.write(bytes.fromhex("1603010200 010001fc 0303") + bytes(506))
     assert await is_closed(reader)
-    assert "it speaks TLS, and listener PLAINTEXT does not" in caplog.text
+    assert "the client uses TLS, but listener PLAINTEXT does not" in caplog.text

@@ -113,17 +113,17 @@ class Talk:
 
 
 @pytest.fixture
-async def door() -> AsyncIterator[Door]:
-    door = Door()
-    yield door
-    for talk in door.talks:
+async def server() -> AsyncIterator[Door]:
+    server = Door()
+    yield server
+    for talk in server.talks:
         talk.writer.close()
-    for listener in door.listeners:
+    for listener in server.listeners:
         await listener.stop(0)
 
 
-async def test_authenticated_client_gets_its_principal(door: Door) -> None:
-    talk = await door.open()
+async def test_authenticated_client_gets_its_principal(server: Door) -> None:
+    talk = await server.open()
     assert (await talk.ask(VERSIONS, 3)).error_code == 0
     handshake = await talk.ask(PLAIN, 1)
     assert (handshake.error_code, handshake.mechanisms) == (0, ["PLAIN"])
@@ -150,9 +150,9 @@ async def test_authenticated_client_gets_its_principal(door: Door) -> None:
     ],
 )
 async def test_out_of_order_or_failed_authentication_closes_the_connection(
-    door: Door, steps: list[tuple[Any, int]], codes: list[Any]
+    server: Door, steps: list[tuple[Any, int]], codes: list[Any]
 ) -> None:
-    talk = await door.open()
+    talk = await server.open()
     found = []
     for request, version in steps:
         answer = await talk.ask(request, version)
@@ -161,39 +161,39 @@ async def test_out_of_order_or_failed_authentication_closes_the_connection(
 
 
 async def test_unsupported_version_during_authentication_closes_the_connection(
-    door: Door, caplog: pytest.LogCaptureFixture
+    server: Door, caplog: pytest.LogCaptureFixture
 ) -> None:
-    talk = await door.open()
+    talk = await server.open()
     assert (await talk.ask(PLAIN, 1)).error_code == 0
     talk.writer.write(bytes.fromhex("0000000b 003a 0002 00000007 ffff 00"))  # Envelope only has version 0.
     assert await talk.frame() is None
-    assert "Envelope version 2 is not served" in caplog.text
+    assert "Envelope version 2 is not supported" in caplog.text
 
 
-async def test_api_versions_can_be_retried_after_an_unknown_version(door: Door) -> None:
-    talk = await door.open()
+async def test_api_versions_can_be_retried_after_an_unknown_version(server: Door) -> None:
+    talk = await server.open()
     talk.writer.write(framed(VERSIONS, 3, 1).replace(b"\0\x12\0\x03", b"\0\x12\0\x63", 1))
     assert (await talk.frame() or b"")[4:6] == b"\0\x23"
     assert (await talk.ask(VERSIONS, 3)).error_code == 0
     assert (await talk.log_in()).error_code == 0
 
 
-async def test_handshake_v0_is_followed_by_raw_sasl_tokens(door: Door) -> None:
-    talk = await door.open()
+async def test_handshake_v0_is_followed_by_raw_sasl_tokens(server: Door) -> None:
+    talk = await server.open()
     assert (await talk.ask(PLAIN, 0)).error_code == 0
     talk.writer.write(b"\0\0\0\x04\0b\0b" + framed(GROUPS, 4, 9))  # The pipelined request waits for authentication.
     assert await talk.frame() == b""
     assert b"User:b" in (await talk.frame() or b"")
-    again = await door.connect()
+    again = await server.connect()
     assert (await again.ask(PLAIN, 0)).error_code == 0
     again.writer.write(b"\0\0\0\x04\0b\0x")
     assert await again.frame() is None
 
 
 async def test_initial_api_versions_is_size_limited_and_may_be_delayed(
-    door: Door, caplog: pytest.LogCaptureFixture
+    server: Door, caplog: pytest.LogCaptureFixture
 ) -> None:
-    talk = await door.open()
+    talk = await server.open()
     talk.writer.write((100_000).to_bytes(4) + framed(VERSIONS, 3, 7)[4:].ljust(100_000, b"\0"))
     assert await talk.frame() is None
     assert "a message of 100" in caplog.text
@@ -206,48 +206,48 @@ async def test_initial_api_versions_is_size_limited_and_may_be_delayed(
 
             return handle
 
-    door.listeners[0].dispatcher.set_middleware(Layer.FAULTS, Delay())
-    other = await door.connect()
+    server.listeners[0].dispatcher.set_middleware(Layer.FAULTS, Delay())
+    other = await server.connect()
     assert (await other.ask(VERSIONS, 3)).error_code == 0
     assert await other.ask(VERSIONS, 3) is None
-    assert (await (await door.connect()).log_in()).error_code == 0
+    assert (await (await server.connect()).log_in()).error_code == 0
 
 
-async def test_large_requests_require_authentication(door: Door) -> None:
-    talk = await door.open("sasl.server.max.receive.size=200")
+async def test_large_requests_require_authentication(server: Door) -> None:
+    talk = await server.open("sasl.server.max.receive.size=200")
     assert (await talk.log_in()).error_code == 0
     large = ListGroupsRequest(states_filter=["x" * 30_000] * 10)
     assert (await talk.ask(large, 4)).groups
-    other = await door.connect()
+    other = await server.connect()
     assert await other.ask(large, 4) is None
 
 
 @pytest.mark.parametrize(
     ("first", "says"),
     [
-        (b"\x16\x03\x01\x02\x00\x01", "it speaks TLS"),
-        (b"GET / HTTP/1.1\r\n\r\n", "a message of 1195725856 bytes before its login"),
-        (framed(MetadataRequest(topics=[]), 9, 1), "asks for Metadata and has not logged in: clients of"),
-        (framed(SaslHandshakeRequest(mechanism="OTHER"), 1, 1), "it wants 'OTHER', and enabled are PLAIN"),
+        (b"\x16\x03\x01\x02\x00\x01", "the client uses TLS"),
+        (b"GET / HTTP/1.1\r\n\r\n", "a message of 1195725856 bytes before authenticating"),
+        (framed(MetadataRequest(topics=[]), 9, 1), "sent Metadata before authenticating; clients of"),
+        (framed(SaslHandshakeRequest(mechanism="OTHER"), 1, 1), "requested mechanism 'OTHER', but must use PLAIN"),
     ],
 )  # fmt: skip
 async def test_misconfigured_client_is_diagnosed_in_the_log(
-    door: Door, first: bytes, says: str, caplog: pytest.LogCaptureFixture
+    server: Door, first: bytes, says: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    talk = await door.open()
+    talk = await server.open()
     talk.writer.write(first)
     while await talk.frame() is not None:
         pass
     assert says in caplog.text
 
 
-async def test_reauthentication_extends_the_session_for_the_same_principal(door: Door) -> None:
-    talk = await door.open("connections.max.reauth.ms=600000")
+async def test_reauthentication_extends_the_session_for_the_same_principal(server: Door) -> None:
+    talk = await server.open("connections.max.reauth.ms=600000")
     assert (await talk.log_in()).session_lifetime_ms == 600_000
     assert (await talk.log_in()).session_lifetime_ms == 600_000
     assert await talk.who() == "User:alice"
     assert (await talk.ask(PLAIN, 1)).error_code == 34  # within a second
-    other = await door.connect()
+    other = await server.connect()
     assert (await other.log_in(version=0)).error_code == 0
     assert (await other.ask(PLAIN, 1)).error_code == 0
     answer = await other.ask(SaslAuthenticateRequest(auth_bytes=b"\0b\0b"), 2)
@@ -255,35 +255,35 @@ async def test_reauthentication_extends_the_session_for_the_same_principal(door:
     assert await other.who() is None
 
 
-async def test_expired_session_closes_on_the_next_request(door: Door) -> None:
-    talk = await door.open("connections.max.reauth.ms=1")
+async def test_expired_session_closes_on_the_next_request(server: Door) -> None:
+    talk = await server.open("connections.max.reauth.ms=1")
     assert (await talk.log_in()).session_lifetime_ms == 1
     await asyncio.sleep(0.01)
     assert await talk.who() is None
 
 
 async def test_unauthenticated_connections_are_limited_in_number_and_time(
-    door: Door, monkeypatch: pytest.MonkeyPatch
+    server: Door, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(shared, "MOST_UNFINISHED", 2)
-    first = await door.open()
+    first = await server.open()
     assert (await first.ask(VERSIONS, 3)).error_code == 0
-    others = [await door.connect() for _ in range(2)]
+    others = [await server.connect() for _ in range(2)]
     assert await first.frame() is None
     assert (await others[0].log_in()).error_code == 0
     monkeypatch.setattr(shared, "LONGEST_LOGIN_S", 0.0)
-    door.logins._look()
+    server.logins._look()
     assert await others[1].frame() is None
     assert await others[0].who() == "User:alice"
 
 
-async def test_closed_connections_are_freed_without_the_garbage_collector(door: Door) -> None:
+async def test_closed_connections_are_freed_without_the_garbage_collector(server: Door) -> None:
     """Old objects are collected so rarely that connections in reference cycles would accumulate."""
     gc.disable()
     try:
-        first = await door.open()
+        first = await server.open()
         assert (await first.log_in()).error_code == 0
-        other = await door.connect()
+        other = await server.connect()
         assert (await other.ask(PLAIN, 1)).error_code == 0
         assert (await other.ask(SaslAuthenticateRequest(auth_bytes=b"\0alice\0no"), 2)).error_code == 58
         assert await other.frame() is None
@@ -295,17 +295,21 @@ async def test_closed_connections_are_freed_without_the_garbage_collector(door: 
         gc.enable()
 
 
-async def test_node_client_authenticates_and_reauthenticates(door: Door) -> None:
-    await door.open("connections.max.reauth.ms=2000")
+async def test_node_client_authenticates_and_reauthenticates(server: Door) -> None:
+    await server.open("connections.max.reauth.ms=2000")
     for protocol, password, says in (
         ("SASL_PLAINTEXT", "secret", None),
-        ("SASL_PLAINTEXT", "wrong", "refuses the login by PLAIN: Authentication failed: Invalid username or password"),
-        ("PLAINTEXT", "", "the connection broke"),
+        (
+            "SASL_PLAINTEXT",
+            "wrong",
+            "rejected authentication with PLAIN: Authentication failed: Invalid username or password",
+        ),
+        ("PLAINTEXT", "", "the connection was lost"),
     ):
         jaas = f'a.PlainLoginModule required username=alice password="{password}";'
         login = {"sasl.mechanism": "PLAIN", "sasl.jaas.config": jaas} if password else {}
         access = client_access({"security.protocol": protocol, **login}, "a file", Env.real())
-        link = Link(Env.real(), "127.0.0.1", door.listeners[0].port, access=access)
+        link = Link(Env.real(), "127.0.0.1", server.listeners[0].port, access=access)
         if says is None:
             assert (await link.send(GROUPS)).groups[0].group_id == "User:alice"
             conversation, until = link._conversation, link._logs_in_at

@@ -146,7 +146,7 @@ async def test_bytes_after_close_notify_are_not_buffered(scene: Encrypted, certi
     theirs.abort()
 
 
-@pytest.mark.skipif(shutil.which("openssl") is None, reason="needs a client that asks for new keys")
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl to send key updates")
 async def test_client_that_only_sends_key_updates_is_disconnected(
     scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -191,7 +191,7 @@ async def refused(
         assert await is_closed(reader)
     except (ssl.SSLError, ConnectionError):
         pass
-    await scene.until(lambda: "closing connection" in caplog.text)
+    await scene.until(lambda: "Closing connection" in caplog.text)
     assert not scene.started
     return caplog.text
 
@@ -203,8 +203,8 @@ async def test_handshake_failure_is_diagnosed_in_the_log(
     others = Certificates(tmp_path)
     expired = certificates.issue("old-client.pem", "client", valid=-timedelta(days=1))
     for shows, trusts, words in (
-        (None, certificates, "the client shows no certificate"),
-        (others.client, certificates, "the trust store of this listener must have its CA"),
+        (None, certificates, "the client sent no certificate"),
+        (others.client, certificates, "its CA must be in this listener's trust store"),
         (expired, certificates, "certificate has expired"),
         (None, others, "either its trust store lacks the CA"),
     ):
@@ -216,7 +216,7 @@ async def test_plaintext_client_is_diagnosed_in_the_log(
     scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
     await scene.serve(certificates)
-    for first, words in ((list_groups(1), "set security.protocol=SSL"), (b"GET / HTTP/1.1\r\n", "it speaks HTTP")):
+    for first, words in ((list_groups(1), "set security.protocol=SSL"), (b"GET / HTTP/1.1\r\n", "it sent HTTP")):
         reader, writer = await scene.connect()
         writer.write(first)
         assert await is_closed(reader)
@@ -233,7 +233,7 @@ async def test_handshakes_are_bounded_in_time_and_number(
     with monkeypatch.context() as patience:
         patience.setattr(tls_listener, "HANDSHAKE_S", 0.05)
         assert await is_closed((await scene.connect())[0])
-    assert "the handshake was not done within 0.05 s" in caplog.text
+    assert "the handshake timed out after 0.05 s" in caplog.text
     reader, writer = await scene.connect_to(certificates)
     writer.write(list_groups(1))
     assert await correlation_ids(reader, 1) == [1]
@@ -266,7 +266,10 @@ async def test_replaced_certificate_is_used_for_new_connections(
     certificates.write("renewed.pem", "half a fi")
     _, third = await scene.connect_to(certificates)
     assert number(third) == number(second)
-    assert "listener SSL keeps the certificate that it has: ssl.keystore.location" in caplog.text
+    assert (
+        "Listener SSL is keeping its current certificate because the reload failed: ssl.keystore.location"
+        in caplog.text
+    )
     first.write(list_groups(1))
     assert await correlation_ids(reader, 1) == [1]
 
@@ -276,7 +279,7 @@ async def test_expired_certificate_causes_a_warning(
 ) -> None:
     old = certificates.issue("old.pem", "localhost", HERE, valid=-timedelta(days=1))
     await scene.serve(certificates, ssl_keystore_location=old)
-    assert "the certificate of listener SSL has expired on" in caplog.text
+    assert "The certificate of listener SSL expired on" in caplog.text
 
 
 def test_sasl_listener_requires_certificates_only_with_a_prefixed_config(
