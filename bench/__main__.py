@@ -15,8 +15,8 @@ import sys
 
 from bench.options import add_common
 
-BESIDE_KAFKA = ("broker", "tls", "topics", "neighbours", "cluster", "scale", "transactions", "rebalance")
-BY_THEMSELVES = ("protocol", "storage", "overhead", "client", "fixture", "snapshots", "metrics")
+COMPARED_WITH_KAFKA = ("broker", "tls", "topics", "neighbours", "cluster", "scale", "transactions", "rebalance")
+STANDALONE = ("protocol", "storage", "overhead", "client", "fixture", "snapshots", "metrics")
 ONE_BROKER = ("broker", "topics", "protocol")
 ALIASES = {"floor": "overhead", "kit": "snapshots", "meter": "metrics", "settling": "rebalance"}
 """The former names of benchmarks, which still work."""
@@ -34,7 +34,7 @@ def main(arguments: list[str]) -> int:
     """Run the selected benchmarks and return the highest exit code."""
     name, rest = (arguments[0], arguments[1:]) if arguments and not arguments[0].startswith("-") else ("", arguments)
     name = ALIASES.get(name, name)
-    if name in BESIDE_KAFKA + BY_THEMSELVES:
+    if name in COMPARED_WITH_KAFKA + STANDALONE:
         return run(name, rest)
     if name not in ("", "all"):
         print(__doc__, file=sys.stderr)
@@ -42,8 +42,8 @@ def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__)
     add_common(parser)
     parser.parse_args(rest)  # Report invalid options before measuring anything.
-    names = ONE_BROKER if not name else BESIDE_KAFKA + BY_THEMSELVES
-    return max(run(each, rest if each in BESIDE_KAFKA else []) for each in names)
+    names = ONE_BROKER if not name else COMPARED_WITH_KAFKA + STANDALONE
+    return max(run(each, rest if each in COMPARED_WITH_KAFKA else []) for each in names)
 
 
 if __name__ == "__main__":

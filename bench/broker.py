@@ -59,7 +59,7 @@ LOADS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Effort:
+class RunSize:
     """The number of repetitions and the size of the workloads."""
 
     starts: int = 5
@@ -68,7 +68,7 @@ class Effort:
     warm_up_s: float = 15.0
 
 
-def measure(makers: Mapping[str, MakePeer], effort: Effort, machine: Machine) -> Figures:
+def measure(makers: Mapping[str, MakePeer], effort: RunSize, machine: Machine) -> Figures:
     """Run all measurements for all brokers."""
     figures = Figures(list(makers))
     with TemporaryDirectory(prefix="bench-") as directory:
@@ -125,30 +125,30 @@ def measure_loads(
 ) -> None:
     """Run every workload once against every broker."""
     pids = [pid for peer in running.values() for pid in peer.pids]
-    for name, peer in _in_turn(running, repeat):
+    for name, peer in _alternate(running, repeat):
         figures.add_all(name, machine.undisturbed(partial(_latencies, peer, scale), pids))
-    for each in loads:
-        for name, peer in _in_turn(running, repeat):
-            figures.add_all(name, machine.undisturbed(partial(_one_load, peer, each, scale), pids))
+    for workload in loads:
+        for name, peer in _alternate(running, repeat):
+            figures.add_all(name, machine.undisturbed(partial(_one_load, peer, workload, scale), pids))
 
 
-def warm_up(peer: Peer, effort: Effort, loads: Sequence[Load] = LOADS) -> None:
+def warm_up(peer: Peer, effort: RunSize, loads: Sequence[Load] = LOADS) -> None:
     """Repeat all workloads for the warm-up period, and at least once each."""
     servers = peer.bootstrap_servers
     load.create_topic(servers, "latency", 1)
     load.ack_latencies(servers, "latency", count=max(int(3000 * effort.scale), 100))
     ends, number = time.monotonic() + effort.warm_up_s, 0
     while not number or time.monotonic() < ends:
-        for each in loads:
-            topic, count = f"warm-up-{number}", max(int(each.count * effort.scale), 100)
+        for workload in loads:
+            topic, count = f"warm-up-{number}", max(int(workload.count * effort.scale), 100)
             number += 1
-            load.create_topic(servers, topic, each.partitions)
-            load.produce(servers, topic, each.partitions, each.size, count)
-            load.consume(servers, topic, each.partitions, count)
+            load.create_topic(servers, topic, workload.partitions)
+            load.produce(servers, topic, workload.partitions, workload.size, count)
+            load.consume(servers, topic, workload.partitions, count)
             load.delete_topic(servers, topic)
 
 
-def _in_turn(running: Mapping[str, Peer], repeat: int) -> Iterator[tuple[str, Peer]]:
+def _alternate(running: Mapping[str, Peer], repeat: int) -> Iterator[tuple[str, Peer]]:
     """Yield each broker after a short pause, reversing the order on every other repetition."""
     names = list(running)
     for name in names if repeat % 2 == 0 else reversed(names):
@@ -164,25 +164,27 @@ def _latencies(peer: Peer, scale: float) -> list[Value]:
     ]
 
 
-def _one_load(peer: Peer, each: Load, scale: float) -> list[Value]:
-    servers, pid, count = peer.bootstrap_servers, peer.pids[0], max(int(each.count * scale), 100)
+def _one_load(peer: Peer, workload: Load, scale: float) -> list[Value]:
+    servers, pid, count = peer.bootstrap_servers, peer.pids[0], max(int(workload.count * scale), 100)
     topic = f"load-{time.monotonic_ns()}"
-    load.create_topic(servers, topic, each.partitions)
-    mib = count * each.size / MIB
+    load.create_topic(servers, topic, workload.partitions)
+    mib = count * workload.size / MIB
     before = cpu_seconds(pid)
-    produced = load.produce(servers, topic, each.partitions, each.size, count)
+    produced = load.produce(servers, topic, workload.partitions, workload.size, count)
     between = cpu_seconds(pid)
-    consumed = load.consume(servers, topic, each.partitions, count)
+    consumed = load.consume(servers, topic, workload.partitions, count)
     after = cpu_seconds(pid)
     load.delete_topic(servers, topic)
     values = [
-        Value(f"produce {each}, records/s", produced, each.produce_goal),
-        Value(f"consume {each}, records/s", consumed, each.consume_goal),
+        Value(f"produce {workload}, records/s", produced, workload.produce_goal),
+        Value(f"consume {workload}, records/s", consumed, workload.consume_goal),
     ]
-    if each.size == 1024:
+    if workload.size == 1024:
         values += [
-            Value(f"broker CPU, produce {each}, ms/MiB", (between - before) * 1000 / mib, each.produce_cpu_goal),
-            Value(f"broker CPU, consume {each}, ms/MiB", (after - between) * 1000 / mib, each.consume_cpu_goal),
+            Value(
+                f"broker CPU, produce {workload}, ms/MiB", (between - before) * 1000 / mib, workload.produce_cpu_goal
+            ),
+            Value(f"broker CPU, consume {workload}, ms/MiB", (after - between) * 1000 / mib, workload.consume_cpu_goal),
         ]
     return values
 
@@ -193,14 +195,14 @@ def _progress(what: str) -> None:
 
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench broker", description=__doc__)
-    usual = Effort()
-    parser.add_argument("--starts", type=int, default=usual.starts, help="Number of starts per broker")
-    parser.add_argument("--repeats", type=int, default=usual.repeats, help="Number of runs per workload")
-    parser.add_argument("--scale", type=float, default=usual.scale, help="Workload size relative to the default")
-    parser.add_argument("--warm-up", type=float, default=usual.warm_up_s, metavar="SECONDS")
+    defaults = RunSize()
+    parser.add_argument("--starts", type=int, default=defaults.starts, help="Number of starts per broker")
+    parser.add_argument("--repeats", type=int, default=defaults.repeats, help="Number of runs per workload")
+    parser.add_argument("--scale", type=float, default=defaults.scale, help="Workload size relative to the default")
+    parser.add_argument("--warm-up", type=float, default=defaults.warm_up_s, metavar="SECONDS")
     add_common(parser)
     options = parser.parse_args(arguments)
-    effort = Effort(options.starts, options.repeats, options.scale, options.warm_up)
+    effort = RunSize(options.starts, options.repeats, options.scale, options.warm_up)
     machine = Machine(options.patience)
     figures = measure(peers(alone=options.alone), effort, machine)
     print(figures.report(with_range=options.range), machine, sep="\n\n")

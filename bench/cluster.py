@@ -32,7 +32,7 @@ SIZE = 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Effort:
+class RunSize:
     """The number of rounds and the size of the workloads."""
 
     rounds: int = 3
@@ -43,7 +43,7 @@ class Effort:
     """The number of rounds for Apache Kafka, whose failovers take about ten times as long."""
 
 
-def measure(makers: Mapping[str, MakePeer], effort: Effort, machine: Machine) -> Figures:
+def measure(makers: Mapping[str, MakePeer], effort: RunSize, machine: Machine) -> Figures:
     """Run all measurements for all broker implementations, with a fresh cluster in each round."""
     figures = Figures(list(makers))
     for number in range(effort.rounds):
@@ -91,19 +91,19 @@ def _progress(what: str) -> None:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    usual = Effort()
+    defaults = RunSize()
     parser = argparse.ArgumentParser(prog="bench cluster", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=usual.rounds)
-    parser.add_argument("--scale", type=float, default=usual.scale, help="Workload size relative to the default")
+    parser.add_argument("--rounds", type=int, default=defaults.rounds)
+    parser.add_argument("--scale", type=float, default=defaults.scale, help="Workload size relative to the default")
     parser.add_argument(
-        "--kills", type=int, default=usual.kills, help="Rounds per failover scenario for Blumfeld (0 skips them)"
+        "--kills", type=int, default=defaults.kills, help="Rounds per failover scenario for Blumfeld (0 skips them)"
     )
     parser.add_argument(
-        "--other-kills", type=int, default=usual.other_kills, help="Rounds per failover scenario for Apache Kafka"
+        "--other-kills", type=int, default=defaults.other_kills, help="Rounds per failover scenario for Apache Kafka"
     )
     add_common(parser)
     options = parser.parse_args(arguments)
-    effort = Effort(options.rounds, options.scale, options.kills, options.other_kills)
+    effort = RunSize(options.rounds, options.scale, options.kills, options.other_kills)
     machine = Machine(options.patience)
     figures = measure(peers(alone=options.alone), effort, machine)
     print(figures.report(with_range=options.range), machine, sep="\n\n")

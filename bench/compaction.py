@@ -13,12 +13,17 @@ from collections.abc import Callable
 
 from bench import lines
 from bench.figures import at_least, at_most
-from bench.lines import say
+from bench.lines import print_result
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.records import Record, build_batch
-from blumfeld.storage.cleaner.compaction import Limits, Result, Round, assess
-from blumfeld.storage.cleaner.log_cleaner import Pace
+from blumfeld.storage.cleaner.compaction import (
+    CompactionLimits,
+    CompactionResult,
+    CompactionRound,
+    find_cleanable_range,
+)
+from blumfeld.storage.cleaner.log_cleaner import CleanerThrottle
 from blumfeld.storage.directories.log_directory import LogDirectory
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log
@@ -34,11 +39,11 @@ _ROUNDS = 3
 def dirty_log(root: str, record_bytes: int, total_bytes: int, home: LogDirectory | None = None) -> Log:
     """Create a log of `total_bytes` in which most records are superseded by newer ones with the same key."""
     config = LogConfig(cleanup_policy=("compact",), segment_bytes=32 << 20, message_timestamp_type="LogAppendTime")
-    log = Log.open(f"{root}/dirty{record_bytes}-0", config, RealDisk(), CLOCK, home=home)
-    chance = random.Random(1)
+    log = Log.open(f"{root}/dirty{record_bytes}-0", config, RealDisk(), CLOCK, log_dir=home)
+    rng = random.Random(1)
     count = max(1, _BATCH_BYTES // record_bytes)
     batches = [
-        build_batch([Record(i, 0, b"key-%06d" % chance.randrange(_KEYS), bytes(record_bytes)) for i in range(count)])
+        build_batch([Record(i, 0, b"key-%06d" % rng.randrange(_KEYS), bytes(record_bytes)) for i in range(count)])
         for _ in range(50)
     ]
     number = 0
@@ -50,13 +55,13 @@ def dirty_log(root: str, record_bytes: int, total_bytes: int, home: LogDirectory
     return log
 
 
-def compact(log: Log) -> tuple[Result, float]:
+def compact(log: Log) -> tuple[CompactionResult, float]:
     """Run one compaction round as the log cleaner does, and return its result and duration in seconds."""
     now_ms = CLOCK.time_ms()
-    due = assess(log, 0, now_ms)
+    due = find_cleanable_range(log, 0, now_ms)
     assert due is not None
-    pace = Pace(CLOCK, float("inf"), log.home)
-    steps = Round(due, now_ms, Limits(breathe=pace.breathe, throttle=pace.throttle)).steps()
+    pace = CleanerThrottle(CLOCK, float("inf"), log.log_dir)
+    steps = CompactionRound(due, now_ms, CompactionLimits(yield_cpu=pace.yield_cpu, throttle=pace.throttle)).steps()
     begun = lines.timer()
     while True:
         try:
@@ -89,7 +94,7 @@ def alone(other: Log, _: str) -> list[float]:
 
 
 def beside(other: Log, root: str) -> list[float]:
-    log = dirty_log(root, 999, 200 << 20, other.home)
+    log = dirty_log(root, 999, 200 << 20, other.log_dir)
     thread = threading.Thread(target=compact, args=(log,))
     thread.start()
     try:
@@ -113,13 +118,13 @@ def run(root: str) -> None:
             result, seconds = compact(log)
             speeds.append(result.bytes_read / seconds / 1e6)
             discard(log)
-        say(f"compaction, {record_bytes}-byte records", max(speeds), "MB/s", at_least(50))
-    other = Log.open(f"{root}/other-0", LogConfig(), RealDisk(), CLOCK, home=LogDirectory(root, RealDisk(), CLOCK))
+        print_result(f"compaction, {record_bytes}-byte records", max(speeds), "MB/s", at_least(50))
+    other = Log.open(f"{root}/other-0", LogConfig(), RealDisk(), CLOCK, log_dir=LogDirectory(root, RealDisk(), CLOCK))
     p99s = []
     for name, measure in (("alone", alone), ("during compaction", beside)):
         rounds = [measure(other, root) for _ in range(_ROUNDS)]
         for label, share in (("p50", 0.5), ("p99", 0.99), ("max", 1.0)):
-            say(f"append of 16 KiB, {name}, {label}", min(percentile(each, share) for each in rounds), "µs")
+            print_result(f"append of 16 KiB, {name}, {label}", min(percentile(each, share) for each in rounds), "µs")
         p99s.append(min(percentile(each, 0.99) for each in rounds))
-    say("append of 16 KiB, p99 slowdown during compaction", p99s[1] / p99s[0], "times", at_most(3))
+    print_result("append of 16 KiB, p99 slowdown during compaction", p99s[1] / p99s[0], "times", at_most(3))
     other.abandon()

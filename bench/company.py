@@ -37,7 +37,11 @@ SESSION_MS: Final = 60_000
 REBALANCED_EVERY_S: Final = 1.0
 """A fixed rebalance interval, so that a faster broker does not get more work."""
 ALL_TOPICS = framed(MetadataRequest(topics=None, allow_auto_topic_creation=False), 12, 1)
-NOT_YET = {ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.NOT_COORDINATOR}
+COORDINATOR_NOT_READY = {
+    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+    ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.NOT_COORDINATOR,
+}
 
 
 def replay(servers: str, scale: float) -> None:
@@ -56,13 +60,13 @@ def replay(servers: str, scale: float) -> None:
 
 def metadata(servers: str, scale: float) -> None:
     """Make four connections request the metadata of all topics, repeatedly."""
-    _repeat([_asking(Raw(servers, TIMEOUT_S), lambda: ALL_TOPICS) for _ in range(4)])
+    _repeat([_requester(Raw(servers, TIMEOUT_S), lambda: ALL_TOPICS) for _ in range(4)])
 
 
 def storm(servers: str, scale: float) -> None:
     """Make eight connections pipeline 1,000 Metadata requests each and then disconnect."""
     connections = [Raw(servers, TIMEOUT_S) for _ in range(8)]
-    _under_way()
+    _report_started()
     for connection in connections:
         connection.send(ALL_TOPICS * max(int(1000 * scale), 1))
     for connection in connections:
@@ -79,7 +83,7 @@ def greed(servers: str, scale: float) -> None:
     wanted = FetchRequest.Topic(topic=REPLAYED, partitions=partitions)
     request = FetchRequest(max_wait_ms=500, min_bytes=1, max_bytes=size, topics=[wanted], forgotten_topics_data=[])
     connections = [Raw(servers, TIMEOUT_S) for _ in range(32)]
-    _under_way()
+    _report_started()
     for connection in connections:
         connection.send(framed(request, 11, 1) * 16)
     while connections:
@@ -92,10 +96,10 @@ def members(servers: str, scale: float) -> None:
     while connections[0].ask(FindCoordinatorRequest(key=GROUP), 2).error_code:
         time.sleep(0.05)
     ids = [""] * len(connections)
-    while connections[0].ask(_join("nobody", ""), 3).error_code in NOT_YET:
+    while connections[0].ask(_join("nobody", ""), 3).error_code in COORDINATOR_NOT_READY:
         time.sleep(0.05)
     ids = next_generation(connections, ids)  # A new group first waits for members, 3 s in Apache Kafka.
-    _under_way()
+    _report_started()
     due = time.monotonic()
     while True:
         ids = next_generation(connections, ids)
@@ -106,20 +110,20 @@ def members(servers: str, scale: float) -> None:
 def next_generation(connections: list[Raw], ids: list[str]) -> list[str]:
     """Join and sync all members, one per connection, and return their IDs. Pass empty IDs for new members."""
     while True:
-        joined = ask_together(connections, [_join(GROUP, member_id) for member_id in ids], 3)
-        assert not any(answer.error_code for answer in joined), joined[0]
-        ids = [answer.member_id for answer in joined]
+        joined = send_all(connections, [_join(GROUP, member_id) for member_id in ids], 3)
+        assert not any(response.error_code for response in joined), joined[0]
+        ids = [response.member_id for response in joined]
         assignments = [SyncGroupRequest.Assignment(member_id=each, assignment=bytes(100)) for each in ids]
         syncs: list[Request] = [
             SyncGroupRequest(
                 group_id=GROUP,
-                generation_id=answer.generation_id,
-                member_id=answer.member_id,
-                assignments=assignments if answer.member_id == answer.leader else [],
+                generation_id=response.generation_id,
+                member_id=response.member_id,
+                assignments=assignments if response.member_id == response.leader else [],
             )
-            for answer in joined
+            for response in joined
         ]
-        found = [answer.error_code for answer in ask_together(connections, syncs, 2)]
+        found = [response.error_code for response in send_all(connections, syncs, 2)]
         errors = set(found)
         if errors == {ErrorCode.NONE}:
             return ids
@@ -139,7 +143,7 @@ def _join(group: str, member_id: str) -> JoinGroupRequest:
     )
 
 
-def ask_together(connections: list[Raw], requests: list[Request], version: int) -> list[Any]:
+def send_all(connections: list[Raw], requests: list[Request], version: int) -> list[Any]:
     """Send all requests before reading any response, because a group responds to its members together."""
     for connection, request in zip(connections, requests, strict=True):
         connection.send(framed(request, version, 1))
@@ -153,7 +157,7 @@ def topics(servers: str, scale: float) -> None:
         for n in range(max(int(1000 * scale), 1))
     ]
     with Raw(servers, TIMEOUT_S) as connection:
-        _under_way()
+        _report_started()
         for first in range(0, len(wanted), 500):
             some = CreateTopicsRequest(topics=wanted[first : first + 500], timeout_ms=int(TIMEOUT_S * 1000))
             response = connection.ask(some, 5)
@@ -164,18 +168,18 @@ def search(servers: str, scale: float) -> None:
     """Make four connections look up offsets by timestamp in compressed batches."""
     instants = count(1)
 
-    def question() -> bytes:
+    def make_frame() -> bytes:
         instant = FIRST_TIMESTAMP + next(instants) * 7919 % max(int(COMPRESSED_RECORDS * scale), 1)
         partition = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=instant)
         topic = ListOffsetsRequest.Topic(name=COMPRESSED, partitions=[partition])
         return framed(ListOffsetsRequest(replica_id=-1, topics=[topic]), 5, 1)
 
-    _repeat([_asking(Raw(servers, TIMEOUT_S), question) for _ in range(4)])
+    _repeat([_requester(Raw(servers, TIMEOUT_S), make_frame) for _ in range(4)])
 
 
-def _asking(connection: Raw, question: Callable[[], bytes]) -> Callable[[], None]:
+def _requester(connection: Raw, make_frame: Callable[[], bytes]) -> Callable[[], None]:
     def ask() -> None:
-        connection.send(question())
+        connection.send(make_frame())
         connection.receive()
 
     return ask
@@ -191,10 +195,10 @@ def _repeat(acts: list[Callable[[], None]]) -> None:
     threads = [threading.Thread(target=repeat, args=[act]) for act in acts]
     for thread in threads:
         thread.start()
-    _under_way()
+    _report_started()
 
 
-def _under_way() -> None:
+def _report_started() -> None:
     print("started", flush=True)
 
 

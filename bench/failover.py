@@ -35,7 +35,7 @@ LEAD_IN_S = 1.0
 RECOVERED_ACKS = 100
 """The number of acknowledgements after the stop that ends a round."""
 SETTLE_S = 1.0
-GIVE_UP_S = 60.0
+TIMEOUT_S = 60.0
 
 
 class Scenario(NamedTuple):
@@ -91,14 +91,14 @@ def one_round(peer: Peer, scenario: Scenario, topic: str) -> float:
     replicas = [leader, *(node for node in NODES if node != leader)]
     _create(servers, topic, replicas)
     with SteadyProducer(servers, topic) as producer:
-        producer.wait_for_acks(1, GIVE_UP_S)
+        producer.wait_for_acks(1, TIMEOUT_S)
         time.sleep(LEAD_IN_S)
         gone = time.monotonic()
         if scenario.kill:
             peer.kill(victim)
         else:
             peer.stop(victim)
-        producer.wait_for_acks(RECOVERED_ACKS, GIVE_UP_S)
+        producer.wait_for_acks(RECOVERED_ACKS, TIMEOUT_S)
         producer.finish()
         gap = producer.longest_gap(gone)
     assert not producer.failed, producer.failed[:3]
@@ -117,10 +117,10 @@ def _create(servers: str, topic: str, replicas: list[int]) -> None:
     asyncio.run(_ask(servers, lambda client: _in_sync(client, topic)))
 
 
-async def _ask(servers: str, question: Callable[[ClusterClient], Awaitable[T]]) -> T:
+async def _ask(servers: str, operation: Callable[[ClusterClient], Awaitable[T]]) -> T:
     client = ClusterClient(Env.real(), servers, client_id="bench")
     try:
-        return await question(client)
+        return await operation(client)
     finally:
         await client.close()
 
@@ -145,13 +145,13 @@ async def _active_controller(client: ClusterClient) -> int:
     request = DescribeQuorumRequest(
         topics=[asked(topic_name="__cluster_metadata", partitions=[asked.Partition(partition_index=0)])]
     )
-    deadline = time.monotonic() + GIVE_UP_S
+    deadline = time.monotonic() + TIMEOUT_S
     while True:
         try:
-            answer = (await client.any_broker(request)).topics[0].partitions[0]
+            response = (await client.any_broker(request)).topics[0].partitions[0]
         except (LinkError, ClientError):
-            answer = None
-        if answer is not None and answer.error_code == ErrorCode.NONE and answer.leader_id > 0:
-            return int(answer.leader_id)
+            response = None
+        if response is not None and response.error_code == ErrorCode.NONE and response.leader_id > 0:
+            return int(response.leader_id)
         assert time.monotonic() < deadline, "there is no active controller"
         await asyncio.sleep(0.1)

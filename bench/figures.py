@@ -26,7 +26,7 @@ class Goal:
     def __str__(self) -> str:
         return f"{'≤' if self.at_most else '≥'} {self.bound:g}{'×' if self.of_ratio else ''}"
 
-    def judge(self, ours: float, ratio: float | None) -> str:
+    def evaluate(self, ours: float, ratio: float | None) -> str:
         """Return "met" or "missed", or an empty string if the goal needs a ratio and there is none."""
         value = ratio if self.of_ratio else ours
         if value is None:
@@ -100,7 +100,7 @@ class Figures:
     def verdict(self, figure: str) -> str:
         """Return "met" or "missed", or an empty string if the metric has no goal that can be evaluated."""
         goal, ours = self._goals.get(figure), self.median(figure, self._peers[0])
-        return "" if goal is None or ours is None else goal.judge(ours, self.ratio(figure))
+        return "" if goal is None or ours is None else goal.evaluate(ours, self.ratio(figure))
 
     def missed(self) -> list[str]:
         """Return the metrics that miss their goals."""

@@ -24,8 +24,8 @@ from blumfeld.rpc.node_client import LinkError
 
 T = TypeVar("T")
 
-GIVE_UP_S = 120.0
-TRY_AGAIN_S = 0.002
+TIMEOUT_S = 120.0
+RETRY_BACKOFF_S = 0.002
 PRODUCE_TIMEOUT_MS = 10_000
 
 
@@ -41,14 +41,14 @@ def seconds_to_first_ack(peer: Peer, topic: str = "first", acks: int = 1) -> flo
 def wait_for_listener(servers: str) -> None:
     """Wait until the first of `servers` accepts connections."""
     address = parse_servers(servers)[0]
-    deadline = time.monotonic() + GIVE_UP_S
+    deadline = time.monotonic() + TIMEOUT_S
     while True:
         try:
             socket.create_connection(address, timeout=1).close()
         except OSError:
             if time.monotonic() > deadline:
                 raise
-            time.sleep(TRY_AGAIN_S)
+            time.sleep(RETRY_BACKOFF_S)
         else:
             return
 
@@ -57,7 +57,7 @@ async def wait_for_metadata(
     client: ClusterClient, topics: list[str], is_enough: Callable[[MetadataResponse], T | None]
 ) -> T:
     """Poll the metadata of `topics`, auto-creating them, until `is_enough` returns a true value, and return it."""
-    deadline = time.monotonic() + GIVE_UP_S
+    deadline = time.monotonic() + TIMEOUT_S
     while True:
         try:
             found = is_enough(await client.metadata(topics, create=True))
@@ -68,16 +68,16 @@ async def wait_for_metadata(
             if found:
                 return found
         assert time.monotonic() < deadline, f"{topics[:3]} have no leaders"
-        await asyncio.sleep(TRY_AGAIN_S)
+        await asyncio.sleep(RETRY_BACKOFF_S)
 
 
 async def _produce_once(servers: str, topic: str, acks: int) -> None:
     client = ClusterClient(Env.real(), servers, client_id="bench", timeout_s=1.0)
-    deadline = time.monotonic() + GIVE_UP_S
+    deadline = time.monotonic() + TIMEOUT_S
     try:
         while not await _try_to_produce(client, topic, acks):
             assert time.monotonic() < deadline, "no record was acknowledged"
-            await asyncio.sleep(TRY_AGAIN_S)
+            await asyncio.sleep(RETRY_BACKOFF_S)
     finally:
         await client.close()
 

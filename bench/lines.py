@@ -24,9 +24,9 @@ def timed(work: Callable[[], object], repetitions: int = 3) -> float:
     return best
 
 
-def say(name: str, value: float, unit: str, goal: Goal | None = None, note: str = "") -> None:
+def print_result(name: str, value: float, unit: str, goal: Goal | None = None, note: str = "") -> None:
     """Print one result, and record it in `missed` if it misses its goal."""
-    verdict = "" if goal is None else goal.judge(value, None)
+    verdict = "" if goal is None else goal.evaluate(value, None)
     if verdict == MISSED:
         missed.append(name)
     bar = note if goal is None else f"must be {goal}: {verdict}"

@@ -12,10 +12,10 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 QUIET = {"log_level": 2}
 """Hides librdkafka's messages about lost brokers and closing handles. Real failures are asserted."""
-ACCESS: dict[str, str] = {}
+SECURITY_SETTINGS: dict[str, str] = {}
 """The security settings that all clients use, if the brokers require any."""
 PRODUCER = {**QUIET, "linger.ms": 5, "batch.size": 64 << 10, "queue.buffering.max.messages": 500_000}
-ONE_BY_ONE = {**QUIET, "linger.ms": 0, "socket.nagle.disable": True}
+NO_BATCHING = {**QUIET, "linger.ms": 0, "socket.nagle.disable": True}
 CONSUMER = {
     **QUIET,
     "group.id": "bench",
@@ -24,7 +24,7 @@ CONSUMER = {
     "queued.min.messages": 200_000,
 }
 CREATE_TIMEOUT_S = 30.0
-GIVE_UP_S = 120.0
+TIMEOUT_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Latencies:
 
 def create_topic(servers: str, name: str, partitions: int, replicas: int = 1) -> None:
     """Create a topic, retrying until the cluster is ready."""
-    admin = AdminClient({"bootstrap.servers": servers, **ACCESS, **QUIET})
+    admin = AdminClient({"bootstrap.servers": servers, **SECURITY_SETTINGS, **QUIET})
     deadline = time.monotonic() + CREATE_TIMEOUT_S
     while True:
         try:
@@ -52,13 +52,13 @@ def create_topic(servers: str, name: str, partitions: int, replicas: int = 1) ->
 
 def delete_topic(servers: str, name: str) -> None:
     """Delete a topic, so that writeback of its dirty pages does not affect later workloads."""
-    admin = AdminClient({"bootstrap.servers": servers, **ACCESS, **QUIET})
+    admin = AdminClient({"bootstrap.servers": servers, **SECURITY_SETTINGS, **QUIET})
     admin.delete_topics([name])[name].result(30)
 
 
 def produce(servers: str, topic: str, partitions: int, size: int, count: int, acks: str = "1") -> float:
     """Produce `count` records of `size` bytes round-robin, and return the acknowledged records per second."""
-    producer = Producer({"bootstrap.servers": servers, "acks": acks, **ACCESS, **PRODUCER})
+    producer = Producer({"bootstrap.servers": servers, "acks": acks, **SECURITY_SETTINGS, **PRODUCER})
     producer.list_topics(topic, timeout=10)
     value = b"x" * size
     send, poll = producer.produce, producer.poll
@@ -78,7 +78,7 @@ def produce(servers: str, topic: str, partitions: int, size: int, count: int, ac
                 poll(0.01)
         if n % 1000 == 0:
             poll(0)
-    left = producer.flush(GIVE_UP_S)
+    left = producer.flush(TIMEOUT_S)
     elapsed = time.perf_counter() - started
     assert left == 0, f"{left} records are not acknowledged"
     assert not failures, failures[0]
@@ -90,9 +90,9 @@ class TransactionalProducer:
 
     def __init__(self, servers: str, transactional_id: str) -> None:
         self._producer = Producer(
-            {"bootstrap.servers": servers, "transactional.id": transactional_id, **ACCESS, **ONE_BY_ONE}
+            {"bootstrap.servers": servers, "transactional.id": transactional_id, **SECURITY_SETTINGS, **NO_BATCHING}
         )
-        self._producer.init_transactions(GIVE_UP_S)
+        self._producer.init_transactions(TIMEOUT_S)
 
     def transact(self, topic: str, partitions: int, size: int, records: int, seconds: float) -> int:
         """Commit transactions of `records` records each for `seconds`, and return their number."""
@@ -102,17 +102,17 @@ class TransactionalProducer:
             producer.begin_transaction()
             for n in range(records):
                 producer.produce(topic, value, partition=n % partitions)
-            producer.commit_transaction(GIVE_UP_S)
+            producer.commit_transaction(TIMEOUT_S)
             count += 1
         return count
 
 
 def consume(servers: str, topic: str, partitions: int, count: int) -> float:
     """Consume `count` records from the beginning, and return the records per second after the first one."""
-    consumer = Consumer({"bootstrap.servers": servers, **ACCESS, **CONSUMER})
+    consumer = Consumer({"bootstrap.servers": servers, **SECURITY_SETTINGS, **CONSUMER})
     consumer.list_topics(topic, timeout=10)  # Otherwise the topic lookup is retried only after half a second.
     consumer.assign([TopicPartition(topic, p, OFFSET_BEGINNING) for p in range(partitions)])
-    deadline = time.monotonic() + GIVE_UP_S
+    deadline = time.monotonic() + TIMEOUT_S
     while not consumer.consume(1, timeout=0.5):
         assert time.monotonic() < deadline, "timed out waiting for the first record"
     started, seen = time.perf_counter(), 1
@@ -126,7 +126,7 @@ def consume(servers: str, topic: str, partitions: int, count: int) -> float:
 
 def ack_latencies(servers: str, topic: str, count: int = 3000, size: int = 100, acks: str = "1") -> Latencies:
     """Measure acknowledgement latency with one record in flight and no linger, ignoring the first tenth."""
-    producer = Producer({"bootstrap.servers": servers, "acks": acks, **ACCESS, **ONE_BY_ONE})
+    producer = Producer({"bootstrap.servers": servers, "acks": acks, **SECURITY_SETTINGS, **NO_BATCHING})
     producer.list_topics(topic, timeout=10)
     value, times = b"x" * size, []
     for _ in range(count):

@@ -14,11 +14,11 @@ import time
 from typing import Any
 
 from bench.figures import at_most
-from bench.lines import missed, say
+from bench.lines import missed, print_result
 from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.middleware.chain import Layer
-from blumfeld.broker.middleware.request_metrics import RequestMetrics, Requests
+from blumfeld.broker.middleware.request_metrics import RequestMetrics, RequestStats
 from blumfeld.broker.middleware.topic_metrics import Meter
 from blumfeld.broker.network.connection import Connection
 from blumfeld.config.sources import load
@@ -32,11 +32,11 @@ from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
 
 TOPIC = "bench"
-AT_ONCE = 10
+REQUESTS_PER_ITERATION = 10
 """The number of requests per event loop iteration."""
 
 
-class _Nowhere:
+class _NullTransport:
     """A transport that discards all writes."""
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
@@ -56,7 +56,7 @@ def _frame(request: Request, version: int) -> bytes:
     return b"".join(map(bytes, encode_request(type(request).KEY, version, 1, "bench", request)))
 
 
-def _give(connection: Connection, frame: bytes) -> None:
+def _feed(connection: Connection, frame: bytes) -> None:
     connection.get_buffer(-1)[: len(frame)] = frame
     connection.buffer_updated(len(frame))
 
@@ -64,9 +64,9 @@ def _give(connection: Connection, frame: bytes) -> None:
 async def _round(connection: Connection, frame: bytes, requests: int) -> float:
     """Process `requests` requests and return the CPU seconds used."""
     since = time.process_time()
-    for _ in range(requests // AT_ONCE):
-        for _ in range(AT_ONCE):
-            _give(connection, frame)
+    for _ in range(requests // REQUESTS_PER_ITERATION):
+        for _ in range(REQUESTS_PER_ITERATION):
+            _feed(connection, frame)
         await asyncio.sleep(0)
         while connection.is_waiting:  # The scheduler may have queued the connection.
             await asyncio.sleep(0)
@@ -75,24 +75,24 @@ async def _round(connection: Connection, frame: bytes, requests: int) -> float:
 
 async def measure(rounds: int, requests: int) -> tuple[float, float]:
     """Return the microseconds per request without metrics, and the additional microseconds with them."""
-    plan = Plan.make(profile="test")
+    plan = Plan.create(profile="test")
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), print)
     await node.start()
     try:
         assert node.broker is not None
         broker, listener = node.broker.broker, node.broker.serving[0]
         connection = Connection(listener)
-        connection.connection_made(_Nowhere())  # type: ignore[arg-type]
+        connection.connection_made(_NullTransport())  # type: ignore[arg-type]
         wanted = CreateTopicsRequest.Topic(
             name=TOPIC, num_partitions=1, replication_factor=1, assignments=[], configs=[]
         )
-        _give(connection, _frame(CreateTopicsRequest(topics=[wanted], timeout_ms=5000), 5))
+        _feed(connection, _frame(CreateTopicsRequest(topics=[wanted], timeout_ms=5000), 5))
         while not broker.replicas.partitions_of(TOPIC):
             await asyncio.sleep(0.01)
         batch = build_batch([Record(0, 0, None, b"x" * 100)])
         data = ProduceRequest.Topic(name=TOPIC, partition_data=[ProduceRequest.Topic.Partition(index=0, records=batch)])
         frame = _frame(ProduceRequest(acks=1, timeout_ms=1000, topic_data=[data]), 9)
-        counted = Requests(broker.env.clock.monotonic)
+        counted = RequestStats(broker.env.clock.monotonic)
         meter = Meter(lambda: broker.image.topics, counted)
         metered = Dispatcher(broker, SERVED)
         metered.set_middleware(Layer.METRICS, RequestMetrics(counted))
@@ -120,6 +120,6 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--requests", type=int, default=1000, help="Number of requests per round")
     options = parser.parse_args(arguments)
     bare, more = asyncio.run(measure(options.rounds, options.requests))
-    say("produce request, without metrics", bare, "µs of CPU")
-    say("additional cost with metrics", more, "µs of CPU", at_most(2.0))
+    print_result("produce request, without metrics", bare, "µs of CPU")
+    print_result("additional cost with metrics", more, "µs of CPU", at_most(2.0))
     return bool(missed)

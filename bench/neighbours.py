@@ -98,7 +98,10 @@ def measure(
                 print(f"{repeat + 1} of {repeats}: {row.title}", file=sys.stderr, flush=True)
                 for name, peer in running.items():
                     figures.add_all(
-                        name, machine.undisturbed(partial(in_company, peer, row, scale, watch_s, apart=apart), pids)
+                        name,
+                        machine.undisturbed(
+                            partial(measure_with_neighbour, peer, row, scale, watch_s, apart=apart), pids
+                        ),
                     )
     return figures
 
@@ -128,11 +131,11 @@ def fill(servers: str, scale: float) -> None:
         connection.ask(CreateTopicsRequest(topics=wanted, timeout_ms=int(TIMEOUT_S * 1000)), 5)
 
 
-def in_company(peer: Peer, row: Row, scale: float, watch_s: float, *, apart: bool) -> list[Value]:
+def measure_with_neighbour(peer: Peer, row: Row, scale: float, watch_s: float, *, apart: bool) -> list[Value]:
     """Measure the producer's latency, and for some workloads the broker's memory, while one neighbour runs."""
-    client, before = GoodClient(peer.bootstrap_servers), resident_mib(peer.pids[0])
+    client, before = LatencyProbe(peer.bootstrap_servers), resident_mib(peer.pids[0])
     if apart:
-        run_first()
+        use_realtime_priority()
     with neighbour(row.neighbour, peer.bootstrap_servers, scale, apart=apart) as process:
         times = client.ack_times(watch_s, process if row.has_end else None)
         grown = resident_mib(peer.pids[0]) - before
@@ -165,7 +168,7 @@ def neighbour(name: str | None, servers: str, scale: float, *, apart: bool) -> I
     time.sleep(PAUSE_S)
 
 
-def run_first() -> None:
+def use_realtime_priority() -> None:
     """Give this process's threads real-time priority, without passing it on to child processes."""
     try:
         for thread in os.listdir("/proc/self/task"):
@@ -175,11 +178,11 @@ def run_first() -> None:
         print(f"Could not give the producer real-time priority: {error}", file=sys.stderr)
 
 
-class GoodClient:
+class LatencyProbe:
     """A producer that sends a record every 5 ms to its own partition. The constructor connects it."""
 
     def __init__(self, servers: str) -> None:
-        self._producer = Producer({"bootstrap.servers": servers, "acks": 1, **load.ONE_BY_ONE})
+        self._producer = Producer({"bootstrap.servers": servers, "acks": 1, **load.NO_BATCHING})
         self._producer.list_topics(GOOD, timeout=TIMEOUT_S)
         self._times: list[float] = []
         self._send()

@@ -53,7 +53,7 @@ class Exchange(NamedTuple):
     request: Request
     version: int
     count: int
-    brings: int = 0
+    record_bytes: int = 0
     pause_s: float = 0.0
     """The delay between requests, during which the CPU caches go cold."""
 
@@ -91,23 +91,23 @@ def exchange(address: tuple[str, int], frame: bytes, count: int, pause_s: float 
     """Send the frame `count` times, one at a time, and return the response size including its size prefix."""
     with socket.create_connection(address) as channel:
         channel.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        buffer, answer = bytearray(MIB), 0
+        buffer, response_bytes = bytearray(MIB), 0
         for _ in range(count):
             channel.sendall(frame)
-            answer = 4 + int.from_bytes(channel.recv(4, socket.MSG_WAITALL), "big")
-            left = answer - 4
+            response_bytes = 4 + int.from_bytes(channel.recv(4, socket.MSG_WAITALL), "big")
+            left = response_bytes - 4
             while left:
                 left -= channel.recv_into(buffer, min(left, MIB))
             if pause_s:
                 time.sleep(pause_s)
-    return answer
+    return response_bytes
 
 
-def bare_loop(listening: socket.socket, path: Path, size: int, brings: int, answer: int) -> None:
+def bare_loop(listening: socket.socket, path: Path, size: int, record_bytes: int, response_bytes: int) -> None:
     """Serve connections one after another using only the necessary system calls."""
     file = os.open(path, os.O_RDWR | os.O_CREAT)
     buffer = memoryview(bytearray(max(size, 64 << 10)))
-    reply, position = bytes([*(answer - 4).to_bytes(4, "big"), *bytes(min(answer, 100) - 4)]), 0
+    reply, position = bytes([*(response_bytes - 4).to_bytes(4, "big"), *bytes(min(response_bytes, 100) - 4)]), 0
     while True:
         channel, _ = listening.accept()
         channel.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -123,22 +123,24 @@ def bare_loop(listening: socket.socket, path: Path, size: int, brings: int, answ
             if filled < size:
                 continue
             filled = 0
-            if brings:
-                position += os.pwrite(file, buffer[size - brings : size], position)
-            channel.send(reply, socket.MSG_MORE if len(reply) < answer else 0)
+            if record_bytes:
+                position += os.pwrite(file, buffer[size - record_bytes : size], position)
+            channel.send(reply, socket.MSG_MORE if len(reply) < response_bytes else 0)
             sent = len(reply)
-            while sent < answer:
-                sent += os.sendfile(channel.fileno(), file, 0, answer - sent)
+            while sent < response_bytes:
+                sent += os.sendfile(channel.fileno(), file, 0, response_bytes - sent)
 
 
 @contextmanager
-def bare_process(path: Path, size: int, brings: int, answer: int) -> Iterator[tuple[tuple[str, int], int]]:
+def bare_process(
+    path: Path, size: int, record_bytes: int, response_bytes: int
+) -> Iterator[tuple[tuple[str, int], int]]:
     """Run the baseline loop in a child process, and provide its address and process ID."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
         pid = os.fork()
         if not pid:
             try:
-                bare_loop(listening, path, size, brings, answer)
+                bare_loop(listening, path, size, record_bytes, response_bytes)
             finally:
                 os._exit(1)
         try:
@@ -183,13 +185,13 @@ def main() -> int:
             load.create_topic(broker.bootstrap_servers, topic, 1)
         for kind in (*kinds, heartbeat(broker.bootstrap_servers, int(2000 * scale))):
             address, frame = (host, int(port)), kind.frame
-            answer = exchange(address, frame, 200)
+            response_bytes = exchange(address, frame, 200)
             ours = cost(broker.pids[0], lambda: exchange(address, frame, kind.count, kind.pause_s), kind.count)  # noqa: B023
             file = Path(directory) / "bare"
             with file.open("wb", buffering=0) as written:
                 for _ in range(32):
                     written.write(bytes(64 << 10))
-            with bare_process(file, len(frame), kind.brings, answer) as (place, pid):
+            with bare_process(file, len(frame), kind.record_bytes, response_bytes) as (place, pid):
                 bare = cost(pid, lambda: exchange(place, frame, kind.count, kind.pause_s), kind.count)  # noqa: B023
             print(f"| {kind.name} | {ours} | {bare} | {sum(ours) - sum(bare):.0f} |", flush=True)
     return 0

@@ -39,7 +39,7 @@ class Figure(NamedTuple):
     def verdict(self) -> str:
         """The result of the goal: "met", "missed", or empty if there is no goal or no kio result."""
         goal = GOALS.get(self.name)
-        return "" if goal is None else goal.judge(self.ours, self.ours / self.kio if self.kio else None)
+        return "" if goal is None else goal.evaluate(self.ours, self.ours / self.kio if self.kio else None)
 
     def __str__(self) -> str:
         beside = f"{self.kio:10.2f} {self.ours / self.kio:9.2f}×" if self.kio else ""

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 WAIT_MS = 500
 MAX_BYTES = 1 << 20
-AGAIN_S = 0.1
+RETRY_BACKOFF_S = 0.1
 READY_S = 120.0
 
 
@@ -87,7 +87,7 @@ class Reader:
                     pass
             except (LinkError, ClientError):
                 pass
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_BACKOFF_S)
 
     async def _read(self, leader: int, topic_id: bytes) -> bool:
         """Send one Fetch request, and return whether it succeeded."""

@@ -47,7 +47,7 @@ from blumfeld.protocol.schema import Request
 
 TOPIC, PARTITIONS, MEMBERS, IDLE = "rebalance", 30, 10, 1000
 GOAL, IDLE_GOAL = at_most(0.3), at_most(5)
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 PAUSE_S = 1.0
 """The delay between membership changes."""
 CONSUMER_INTERVAL_S, CLASSIC_INTERVAL_S = 5.0, 3.0
@@ -68,12 +68,12 @@ class Member:
         """Join the group, and leave it once `leaves` is set."""
         raise NotImplementedError
 
-    def gains(self, partitions: Iterable[Any]) -> None:
+    def on_assign(self, partitions: Iterable[Any]) -> None:
         with self._changed:
             self.owned |= {each.partition for each in partitions}
             self._changed.notify_all()
 
-    def loses(self, partitions: Iterable[Any]) -> None:
+    def on_revoke(self, partitions: Iterable[Any]) -> None:
         with self._changed:
             self.owned -= {each.partition for each in partitions}
             self._changed.notify_all()
@@ -89,9 +89,9 @@ class ConsumerProtocol(Member):
         consumer = Consumer({**own, **self.settings, **load.QUIET})
         consumer.subscribe(
             [TOPIC],
-            on_assign=lambda _, partitions: self.gains(partitions),
-            on_revoke=lambda _, partitions: self.loses(partitions),
-            on_lost=lambda _, partitions: self.loses(partitions),
+            on_assign=lambda _, partitions: self.on_assign(partitions),
+            on_revoke=lambda _, partitions: self.on_revoke(partitions),
+            on_lost=lambda _, partitions: self.on_revoke(partitions),
         )
         while not self.leaves:
             consumer.poll(0.01)
@@ -115,10 +115,10 @@ class AioKafka(Member):
 
         class Listener(ConsumerRebalanceListener):  # type: ignore[misc]
             def on_partitions_assigned(self, assigned: Iterable[Any]) -> None:
-                member.gains(assigned)
+                member.on_assign(assigned)
 
             def on_partitions_revoked(self, revoked: Iterable[Any]) -> None:
-                member.loses(revoked)
+                member.on_revoke(revoked)
 
         consumer = AIOKafkaConsumer(
             bootstrap_servers=self._servers,
@@ -154,18 +154,18 @@ class Group:
         self._members += [self._make(self._changed) for _ in range(count)]
         return self._settled() - began
 
-    def leave(self) -> float:
+    def remove(self) -> float:
         """Remove one member and return the seconds until the rebalance is complete."""
         began = time.perf_counter()
         leaving = self._members.pop()
         leaving.leaves = True
         settled = self._settled()
-        leaving.thread.join(PATIENCE_S)
+        leaving.thread.join(TIMEOUT_S)
         return settled - began
 
     def _settled(self) -> float:
         with self._changed:
-            assert self._changed.wait_for(self._is_settled, PATIENCE_S), [len(m.owned) for m in self._members]
+            assert self._changed.wait_for(self._is_settled, TIMEOUT_S), [len(m.owned) for m in self._members]
             return time.perf_counter()
 
     def _is_settled(self) -> bool:
@@ -177,17 +177,17 @@ class Group:
         for member in self._members:
             member.leaves = True
         for member in self._members:
-            member.thread.join(PATIENCE_S)
+            member.thread.join(TIMEOUT_S)
 
 
-def come_and_go(servers: str, kind: str) -> list[Value]:
+def time_rebalances(servers: str, kind: str) -> list[Value]:
     """Time the rebalances after all members join, one leaves and one joins."""
     member, goal = KINDS[kind]
     group = Group(servers, str(uuid.uuid4()), member)
     values = []
     changes: tuple[tuple[str, Callable[[], float]], ...] = (
         (f"{MEMBERS} members join", partial(group.join, MEMBERS)),
-        ("1 member leaves", group.leave),
+        ("1 member leaves", group.remove),
         ("1 member joins", partial(group.join, 1)),
     )
     try:
@@ -201,13 +201,13 @@ def come_and_go(servers: str, kind: str) -> list[Value]:
 
 def idle(servers: str, pid: int, members: int, rounds: int) -> list[Value]:
     """Measure the broker's CPU use while `members` members only send heartbeats, for `rounds` intervals."""
-    connections = [Raw(servers, PATIENCE_S) for _ in range(members)]
+    connections = [Raw(servers, TIMEOUT_S) for _ in range(members)]
     try:
         beats = _consumer_beats(connections)
         consumer = _cpu_of(connections, beats, 0, pid, CONSUMER_INTERVAL_S, rounds)
         for beat in beats:
             beat.member_epoch = -1
-        company.ask_together(connections, [*beats], 0)
+        company.send_all(connections, [*beats], 0)
         ids = company.next_generation(connections, company.next_generation(connections, [""] * members))
         classic = _cpu_of(connections, _classic_beats(connections[0], ids), 3, pid, CLASSIC_INTERVAL_S, rounds)
     finally:
@@ -227,19 +227,19 @@ def _consumer_beats(connections: list[Raw]) -> list[ConsumerGroupHeartbeatReques
             group_id="idle",
             member_id=base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("="),
             member_epoch=0,
-            rebalance_timeout_ms=int(PATIENCE_S * 1000),
+            rebalance_timeout_ms=int(TIMEOUT_S * 1000),
             subscribed_topic_names=[TOPIC],
             topic_partitions=[],
         )
         for _ in connections
     ]
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     connections[0].ask(FindCoordinatorRequest(key="idle"), 2)  # Creates the offsets topic.
     while not _is_stable(connections[0]):
         assert time.monotonic() < deadline, "the group of idle members did not become stable"
-        for beat, answer in zip(beats, company.ask_together(connections, [*beats], 0), strict=True):
-            if answer.error_code not in company.NOT_YET:
-                _follow(beat, answer)
+        for beat, response in zip(beats, company.send_all(connections, [*beats], 0), strict=True):
+            if response.error_code not in company.COORDINATOR_NOT_READY:
+                _apply_response(beat, response)
     return beats
 
 
@@ -249,17 +249,17 @@ def _is_stable(connection: Raw) -> bool:
     return bool(group.group_state == "Stable")
 
 
-def _follow(beat: Request, answer: Any) -> None:
+def _apply_response(beat: Request, response: Any) -> None:
     """Apply a heartbeat response to the member's next request."""
-    assert not answer.error_code, answer
+    assert not response.error_code, response
     if not isinstance(beat, ConsumerGroupHeartbeatRequest):
         return
-    beat.member_epoch, beat.subscribed_topic_names, beat.rebalance_timeout_ms = answer.member_epoch, None, -1
+    beat.member_epoch, beat.subscribed_topic_names, beat.rebalance_timeout_ms = response.member_epoch, None, -1
     beat.topic_partitions = None
-    if answer.assignment is not None:
+    if response.assignment is not None:
         owned = ConsumerGroupHeartbeatRequest.TopicPartitions
         beat.topic_partitions = [
-            owned(topic_id=each.topic_id, partitions=each.partitions) for each in answer.assignment.topic_partitions
+            owned(topic_id=each.topic_id, partitions=each.partitions) for each in response.assignment.topic_partitions
         ]
 
 
@@ -281,11 +281,11 @@ def _cpu_of(connections: list[Raw], beats: list[Any], version: int, pid: int, in
         time.sleep(max(due - time.perf_counter(), 0))
         turn, member = divmod(count, len(connections))
         if turn:
-            _follow(beats[member], decoded(connections[member].receive(), beats[member], version, 1))
+            _apply_response(beats[member], decoded(connections[member].receive(), beats[member], version, 1))
         connections[member].send(framed(beats[member], version, 1))
     used, passed = cpu_seconds(pid) - spent, time.perf_counter() - began
     for connection, beat in zip(connections, beats, strict=True):
-        _follow(beat, decoded(connection.receive(), beat, version, 1))
+        _apply_response(beat, decoded(connection.receive(), beat, version, 1))
     return 100 * used / passed
 
 
@@ -299,7 +299,7 @@ def measure(makers: Mapping[str, MakePeer], rounds: int, members: int, machine: 
                 peer.wait_ready()
                 load.create_topic(peer.bootstrap_servers, TOPIC, PARTITIONS)
                 for kind in KINDS:
-                    values = machine.undisturbed(partial(come_and_go, peer.bootstrap_servers, kind), peer.pids)
+                    values = machine.undisturbed(partial(time_rebalances, peer.bootstrap_servers, kind), peer.pids)
                     figures.add_all(name, values)
                     shown = ", ".join(f"{value.value:.3g} s" for value in values)
                     print(f"{name}, {number + 1} of {rounds}: {kind}: {shown}", file=sys.stderr, flush=True)

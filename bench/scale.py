@@ -26,7 +26,7 @@ from bench.figures import Figures, Goal, Value, at_most, number_text, ratio_at_m
 from bench.first_ack import seconds_to_first_ack
 from bench.machine import Machine
 from bench.options import add_common
-from bench.partitions import Partitions, Place, ask
+from bench.partitions import Partitions, TopicPartition, ask
 from bench.peers import OURS, peers
 from bench.peers.peer import MakePeer, Peer
 from bench.peers.processes import cpu_seconds, resident_mib
@@ -35,10 +35,10 @@ from blumfeld.protocol.records import Record, build_batch
 
 NODES = (1, 2, 3)
 SIZES = (1000, 3333, 10_000)
-BESIDE_KAFKA = 1000
+COMPARED_PARTITIONS = 1000
 WIDE = 10
 """The partition count of the multi-partition topics."""
-MADE_AT_ONCE = 1000
+CREATE_BATCH_PARTITIONS = 1000
 LOG_BYTES = 1_000_000
 """The log size per partition, summed over all replicas."""
 RECORD_BYTES = 1000
@@ -51,37 +51,42 @@ KAFKA_GOAL = ratio_at_most(0.4)
 # Comparison with Apache Kafka
 
 
-def make_beside(makers: Mapping[str, MakePeer], count: int, rounds: int, root: str, machine: Machine) -> Figures:
+def compare_creation(makers: Mapping[str, MakePeer], count: int, rounds: int, root: str, machine: Machine) -> Figures:
     """Measure the time until `count` new partitions are in sync, with a fresh cluster in each round."""
     figures = Figures(list(makers))
     for number in range(rounds):
         for name, make in makers.items():
             _progress(f"{count:,} partitions, round {number + 1} of {rounds}: {name}")
             with _started(make, root) as peer:
-                figures.add_all(name, machine.undisturbed(partial(_make_both, peer, count), peer.pids))
+                figures.add_all(name, machine.undisturbed(partial(_time_creation, peer, count), peer.pids))
     return figures
 
 
-def _make_both(peer: Peer, count: int) -> list[Value]:
-    there = len(ask(peer.bootstrap_servers, Partitions.look))
+def _time_creation(peer: Peer, count: int) -> list[Value]:
+    total_partitions = len(ask(peer.bootstrap_servers, Partitions.describe))
     values = []
     for topics, width in ((count, 1), (count // WIDE, WIDE)):
-        there += topics * width
-        known, served = ask(peer.bootstrap_servers, partial(_seconds_to_make, topics=topics, width=width, there=there))
+        total_partitions += topics * width
+        known, served = ask(
+            peer.bootstrap_servers,
+            partial(_seconds_to_create, topics=topics, width=width, total_partitions=total_partitions),
+        )
         what = f"{topics:,} topics × {width} partitions × 3 replicas"
         values.append(Value(f"{what}, in metadata, s", known))
         values.append(Value(f"{what}, served by leaders, s", served, KAFKA_GOAL))
     return values
 
 
-async def _seconds_to_make(partitions: Partitions, topics: int, width: int, there: int) -> tuple[float, float]:
+async def _seconds_to_create(
+    partitions: Partitions, topics: int, width: int, total_partitions: int
+) -> tuple[float, float]:
     """Create topics, and return the seconds until metadata shows them in sync and until their leaders serve them.
 
     Then write to all partitions, so that no deferred work affects the next measurement.
     """
     started = time.perf_counter()
-    await partitions.make(f"{there}-{width}", topics, width)
-    seen = await partitions.until_in_sync(there)
+    await partitions.create(f"{total_partitions}-{width}", topics, width)
+    seen = await partitions.until_in_sync(total_partitions)
     known = time.perf_counter() - started
     await partitions.until_served(seen)
     served = time.perf_counter() - started
@@ -115,7 +120,7 @@ def measure_size(make: MakePeer, count: int, root: str, watch_s: float, log_byte
         def memory() -> float:
             return (_resident(peer) - empty) * 1024 / count
 
-        note("creation until in sync, s", ask(servers, partial(_seconds_to_make_all, count=count)))
+        note("creation until in sync, s", ask(servers, partial(_seconds_to_create_all, count=count)))
         time.sleep(SETTLE_S)
         note("idle CPU of a broker, %", _cpu_percent(peer, watch_s), at_most(2))
         note("memory per empty partition, KiB", memory(), at_most(12))
@@ -125,13 +130,13 @@ def measure_size(make: MakePeer, count: int, root: str, watch_s: float, log_byte
         note("memory per partition with data, KiB", memory(), at_most(12))
 
         def fail_over(when: str = "") -> None:
-            for who, controls in VICTIMS.items():
+            for role, controls in VICTIMS.items():
                 lost, recovered = _fail_over(peer, _victim(servers, controls=controls))
-                note(f"failover of {who}{when}, s", lost, at_most(2))
-                note(f"restart of {who} until in every ISR{when}, s", recovered, at_most(10))
+                note(f"failover of {role}{when}, s", lost, at_most(2))
+                note(f"restart of {role} until in every ISR{when}, s", recovered, at_most(10))
 
         fail_over()
-        with reading(servers, _some(servers, max(count // PARTITIONS_PER_CLIENT, 1))):
+        with reading(servers, _sample_partitions(servers, max(count // PARTITIONS_PER_CLIENT, 1))):
             note("CPU of a broker with idle consumers, %", _cpu_percent(peer, watch_s))
             fail_over(" with consumers")
         peer.stop()
@@ -142,15 +147,15 @@ def measure_size(make: MakePeer, count: int, root: str, watch_s: float, log_byte
     return values
 
 
-async def _seconds_to_make_all(partitions: Partitions, count: int) -> float:
+async def _seconds_to_create_all(partitions: Partitions, count: int) -> float:
     """Create `count` partitions, half in single-partition topics, and return the seconds until all are in sync."""
     started = time.perf_counter()
-    for first in range(0, count, MADE_AT_ONCE):
-        some = min(MADE_AT_ONCE, count - first)
+    for first in range(0, count, CREATE_BATCH_PARTITIONS):
+        some = min(CREATE_BATCH_PARTITIONS, count - first)
         wide = some // 2 // WIDE
-        await partitions.make(f"single-{first}", some - wide * WIDE, 1)
+        await partitions.create(f"single-{first}", some - wide * WIDE, 1)
         if wide:
-            await partitions.make(f"wide-{first}", wide, WIDE)
+            await partitions.create(f"wide-{first}", wide, WIDE)
     await partitions.until_in_sync(count)
     return time.perf_counter() - started
 
@@ -172,8 +177,8 @@ def _batch(values: Sequence[bytes]) -> bytes:
     return build_batch([Record(number, now, None, value) for number, value in enumerate(values)])
 
 
-def _some(servers: str, count: int) -> Sequence[Place]:
-    places = sorted(ask(servers, Partitions.look))
+def _sample_partitions(servers: str, count: int) -> Sequence[TopicPartition]:
+    places = sorted(ask(servers, Partitions.describe))
     return places[:: max(len(places) // count, 1)][:count]
 
 
@@ -232,7 +237,7 @@ def table(measured: Mapping[int, list[Value]]) -> str:
         cells = [number_text(measured[size][number].value) for size in sizes]
         before = measured[first][number].value
         growth = f"{value / before:.2g}" if before else ""
-        judged = "" if goal is None else f"{goal} {goal.judge(value, None)}"
+        judged = "" if goal is None else f"{goal} {goal.evaluate(value, None)}"
         lines.append(f"| {figure} | {' | '.join(cells)} | {growth} | {judged} |")
     return "\n".join(lines)
 
@@ -247,7 +252,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument(
         "--made",
         type=int,
-        default=BESIDE_KAFKA,
+        default=COMPARED_PARTITIONS,
         metavar="PARTITIONS",
         help="Partitions to create in the comparison with Apache Kafka",
     )
@@ -264,7 +269,7 @@ def main(arguments: list[str] | None = None) -> int:
     makers = peers(alone=options.alone)
     with TemporaryDirectory(prefix="bench-") as root:
         if options.rounds:
-            figures = make_beside(makers, options.made, options.rounds, root, machine)
+            figures = compare_creation(makers, options.made, options.rounds, root, machine)
             print(figures.report(with_range=options.range), end="\n\n", flush=True)
         if options.sizes:
             one_size = partial(measure_size, makers[OURS], root=root, watch_s=options.watch, log_bytes=options.log)

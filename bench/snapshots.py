@@ -23,18 +23,18 @@ from blumfeld.testing import Cluster, Kafka
 
 TOPICS: Final = 20
 RECORDS: Final = 500
-START, EMPTY, AGAIN = "broker start to first record", "`reset()`", "`restore()`"
+START, RESET, RESTORE = "broker start to first record", "`reset()`", "`restore()`"
 
 Round = dict[str, float]
-Begins = Callable[[], str]
+StartBroker = Callable[[], str]
 """A function that starts a broker and returns its bootstrap servers."""
 
 
 def timed(found: Round, name: str, call: Callable[[], object]) -> None:
     """Call `call` and store its duration in milliseconds as `found[name]`."""
-    begun = time.perf_counter()
+    started = time.perf_counter()
     call()
-    found[name] = (time.perf_counter() - begun) * 1000
+    found[name] = (time.perf_counter() - started) * 1000
 
 
 def fill(kafka: Kafka) -> None:
@@ -50,7 +50,7 @@ def empty(kafka: Kafka) -> None:
         kafka.delete_topic(topic)
 
 
-def begun(begin: Begins, found: Round) -> Kafka:
+def start_and_time(begin: StartBroker, found: Round) -> Kafka:
     """Start a broker, time its first record round trip, and return a client."""
     since = time.perf_counter()
     kafka = Kafka(begin(), timeout_s=60)
@@ -66,44 +66,44 @@ def ours(rounds: int) -> Iterator[Round]:
         fill(cluster.kafka)
         for _ in range(rounds):
             found: Round = {}
-            with blumfeld() as begin, begun(begin, found):
+            with blumfeld() as begin, start_and_time(begin, found):
                 pass
             timed(found, "`snapshot()`", cluster.snapshot)
-            timed(found, AGAIN, cluster.restore)
-            timed(found, EMPTY, cluster.reset)
+            timed(found, RESTORE, cluster.restore)
+            timed(found, RESET, cluster.reset)
             timed(found, "`reset()` of an empty broker", cluster.reset)
             timed(found, "`clock.advance(1)`", lambda: cluster.clock.advance(1))
             cluster.restore()
             yield found
 
 
-def others(peer: Callable[[], AbstractContextManager[Begins]], rounds: int) -> Iterator[Round]:
+def others(peer: Callable[[], AbstractContextManager[StartBroker]], rounds: int) -> Iterator[Round]:
     """Yield the timings of a broker without snapshots for each round."""
     for _ in range(rounds):
         found: Round = {}
-        with peer() as begin, begun(begin, found) as kafka:
+        with peer() as begin, start_and_time(begin, found) as kafka:
             fill(kafka)
-            timed(found, AGAIN, lambda kafka=kafka: (empty(kafka), fill(kafka)))
-            timed(found, EMPTY, partial(empty, kafka))
+            timed(found, RESTORE, lambda kafka=kafka: (empty(kafka), fill(kafka)))
+            timed(found, RESET, partial(empty, kafka))
             yield found
 
 
 @contextmanager
-def blumfeld() -> Iterator[Begins]:
+def blumfeld() -> Iterator[StartBroker]:
     """Provide a function that starts a Blumfeld broker."""
     with ExitStack() as stack:
         yield lambda: stack.enter_context(Cluster()).bootstrap_servers
 
 
 @contextmanager
-def fake(program: Path) -> Iterator[Begins]:
+def fake(program: Path) -> Iterator[StartBroker]:
     """Provide a function that starts a kfake broker."""
     with ExitStack() as stack:
         yield lambda: stack.enter_context(kfake.running(program))
 
 
 @contextmanager
-def apache_kafka() -> Iterator[Begins]:
+def apache_kafka() -> Iterator[StartBroker]:
     """Provide a function that starts an already formatted Apache Kafka broker."""
     with TemporaryDirectory() as directory, KafkaPeer(Path(directory) / "kafka") as peer:
 
@@ -119,14 +119,14 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=25)
     parser.add_argument("--alone", action="store_true", help="Measure only Blumfeld")
-    asked = parser.parse_args(arguments)
+    options = parser.parse_args(arguments)
     keep_bytecode()
-    measured = {"Blumfeld": list(ours(asked.rounds))}
+    measured = {"Blumfeld": list(ours(options.rounds))}
     with TemporaryDirectory() as directory:
-        program = None if asked.alone else kfake.build(Path(directory))
+        program = None if options.alone else kfake.build(Path(directory))
         if program is not None:
             measured["kfake"] = list(others(partial(fake, program), 5))
-        if not asked.alone and why_unavailable() is None:
+        if not options.alone and why_unavailable() is None:
             measured["Apache Kafka"] = list(others(apache_kafka, 3))
     print(f"| milliseconds | {' | '.join(measured)} |\n|---|{'---:|' * len(measured)}")
     for name in measured["Blumfeld"][0]:

@@ -21,13 +21,13 @@ from typing import Any
 
 from bench import compaction, lines
 from bench.figures import Goal, at_least, at_most
-from bench.lines import say, timed
+from bench.lines import print_result, timed
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import Disk, RealDisk
 from blumfeld.env.entropy import SystemEntropy
 from blumfeld.env.memory_disk import MemoryDisk
-from blumfeld.launch.interpreter import take_short_turns
+from blumfeld.launch.interpreter import shorten_switch_interval
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log
@@ -73,8 +73,8 @@ def appends(
                 append(buffer, 3, now_ms=now)
 
     seconds = timed(work)
-    say(f"append {len(data):,} B batches, {name}", count * len(data) / seconds / 1e6, "MB/s", speed)
-    say("", count / seconds, "batches/s", rate, f"({seconds / count * 1e6:.2f} µs each)")
+    print_result(f"append {len(data):,} B batches, {name}", count * len(data) / seconds / 1e6, "MB/s", speed)
+    print_result("", count / seconds, "batches/s", rate, f"({seconds / count * 1e6:.2f} µs each)")
 
 
 def idempotent_appends(root: str) -> None:
@@ -89,7 +89,7 @@ def idempotent_appends(root: str) -> None:
                 log.append_as_leader(buffer, 3, now_ms=now)
 
     seconds = timed(work)
-    say(
+    print_result(
         "append 200 B batches, idempotent", count / seconds, "batches/s", None, f"({seconds / count * 1e6:.2f} µs each)"
     )
 
@@ -106,7 +106,7 @@ def raw_writes(root: str, size: int, total: int) -> None:
         os.close(fd)
 
     seconds = timed(work)
-    say(f"raw pwrite of {len(data):,} B", count * len(data) / seconds / 1e6, "MB/s")
+    print_result(f"raw pwrite of {len(data):,} B", count * len(data) / seconds / 1e6, "MB/s")
     os.remove(f"{root}/raw")
 
 
@@ -126,18 +126,20 @@ def reads(disk: Disk, name: str, root: str) -> None:
                 offset = 0
                 while offset < log.log_end_offset:
                     result = log.read(offset, wanted)
-                    offset = (result.cold() if result.cold else result).next_offset
+                    offset = (result.blocking_read() if result.blocking_read else result).next_offset
 
-            say(f"sequential read in {wanted >> 10} KiB chunks, {name}", log.size / timed(through) / 1e6, "MB/s")
+            print_result(
+                f"sequential read in {wanted >> 10} KiB chunks, {name}", log.size / timed(through) / 1e6, "MB/s"
+            )
         offsets = [random.randrange(log.log_end_offset) for _ in range(20_000)]
 
         def anywhere() -> None:
             for offset in offsets:
                 result = log.read(offset, 1000)
-                if result.cold:
-                    result.cold()
+                if result.blocking_read:
+                    result.blocking_read()
 
-        say(f"random read of one 16 KiB batch, {name}", timed(anywhere) / len(offsets) * 1e6, "µs")
+        print_result(f"random read of one 16 KiB batch, {name}", timed(anywhere) / len(offsets) * 1e6, "µs")
 
 
 def look_ups(root: str) -> None:
@@ -152,7 +154,7 @@ def look_ups(root: str) -> None:
             for offset in offsets:
                 index.position_for(offset)
 
-        say("index lookup, 262,144 entries", timed(work) / len(offsets) * 1e6, "µs", at_most(5))
+        print_result("index lookup, 262,144 entries", timed(work) / len(offsets) * 1e6, "µs", at_most(5))
 
 
 def recovery(root: str) -> None:
@@ -170,7 +172,9 @@ def recovery(root: str) -> None:
             Log.open(f"{root}/t-0", LogConfig(), disk, CLOCK).abandon()
 
         goal = at_least(500) if size > 1000 else None
-        say(f"recovery, batches of {len(data):,} B ({count} records)", total / timed(work, 2) / 1e6, "MB/s", goal)
+        print_result(
+            f"recovery, batches of {len(data):,} B ({count} records)", total / timed(work, 2) / 1e6, "MB/s", goal
+        )
 
 
 def resident_bytes() -> int:
@@ -193,27 +197,27 @@ def partitions(root: str, count: int = 5_000) -> None:
     begun = lines.timer()
     for number in range(count):
         first.create("t", number, TOPIC_ID)
-    say(f"creating {count:,} partitions", lines.timer() - begun, "s")
+    print_result(f"creating {count:,} partitions", lines.timer() - begun, "s")
     begun = lines.timer()
     first.close()
-    say(f"closing {count:,} empty partitions", lines.timer() - begun, "s")
+    print_result(f"closing {count:,} empty partitions", lines.timer() - begun, "s")
     del first
     gc.collect()
     before = resident_bytes()
     begun = lines.timer()
     again = manager()
-    say(f"opening {count:,} empty partitions, closed cleanly", lines.timer() - begun, "s", at_most(2))
+    print_result(f"opening {count:,} empty partitions, closed cleanly", lines.timer() - begun, "s", at_most(2))
     gc.collect()
-    say("memory per partition", (resident_bytes() - before) / count / 1024, "KiB", at_most(10))
+    print_result("memory per partition", (resident_bytes() - before) / count / 1024, "KiB", at_most(10))
     begun = lines.timer()
     now = CLOCK.time_ms()
     for _ in range(10):
-        again.turn(now)
-    say("idle maintenance pass of the log manager", (lines.timer() - begun) / 10 * 1e6, "µs")
+        again.poll(now)
+    print_result("idle maintenance pass of the log manager", (lines.timer() - begun) / 10 * 1e6, "µs")
     again.release()
     begun = lines.timer()
     manager().release()
-    say(f"opening {count:,} empty partitions after a kill", lines.timer() - begun, "s")
+    print_result(f"opening {count:,} empty partitions after a kill", lines.timer() - begun, "s")
 
 
 def flushes(root: str) -> None:
@@ -225,7 +229,7 @@ def flushes(root: str) -> None:
                 log.append_as_leader(data, 3, now_ms=CLOCK.time_ms())
                 log.flush()
 
-        say("append and flush of one batch", timed(work) / 100 * 1e6, "µs")
+        print_result("append and flush of one batch", timed(work) / 100 * 1e6, "µs")
 
 
 def main() -> int:
@@ -236,7 +240,7 @@ def main() -> int:
     parser.add_argument("--only", help="Run only the parts whose name contains this text")
     parser.add_argument("--cpu", action="store_true", help="Measure CPU time instead of wall-clock time")
     arguments = parser.parse_args()
-    take_short_turns()  # The same interpreter setting as in a broker process.
+    shorten_switch_interval()  # The same interpreter setting as in a broker process.
     if arguments.cpu:
         lines.timer = time.process_time
     root = tempfile.mkdtemp(prefix="blumfeld-bench-", dir=arguments.directory)

@@ -17,7 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench import load
-from bench.broker import Effort, Load, measure_loads, warm_up
+from bench.broker import Load, RunSize, measure_loads, warm_up
 from bench.figures import Figures, Value, ratio_at_least
 from bench.machine import Machine
 from bench.options import add_common
@@ -39,7 +39,7 @@ def properties(directory: Path) -> dict[str, str]:
     issued = authority.issue("localhost", ["localhost", "127.0.0.1"])
     (directory / "ca.pem").write_text(authority.certificate)
     (directory / "server.pem").write_text(issued.key + issued.chain)
-    load.ACCESS.update({"security.protocol": "SSL", "ssl.ca.location": str(directory / "ca.pem")})
+    load.SECURITY_SETTINGS.update({"security.protocol": "SSL", "ssl.ca.location": str(directory / "ca.pem")})
     return {
         "listener.security.protocol.map": "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
         "inter.broker.listener.name": "PLAINTEXT",
@@ -53,7 +53,7 @@ def properties(directory: Path) -> dict[str, str]:
 def connections(peer: Peer, count: int) -> list[Value]:
     """Open `count` TLS connections one at a time, and return their rate and the broker's CPU time per connection."""
     host, _, port = peer.bootstrap_servers.partition(":")
-    context = ssl.create_default_context(cafile=load.ACCESS["ssl.ca.location"])
+    context = ssl.create_default_context(cafile=load.SECURITY_SETTINGS["ssl.ca.location"])
     spent, started = cpu_seconds(peer.pids[0]), time.perf_counter()
     for _ in range(count):
         with context.wrap_socket(socket.create_connection((host, int(port))), server_hostname=host) as connection:
@@ -68,16 +68,16 @@ def connections(peer: Peer, count: int) -> list[Value]:
 
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench tls", description=__doc__)
-    usual = Effort()
-    parser.add_argument("--repeats", type=int, default=usual.repeats, help="Number of runs per workload")
-    parser.add_argument("--scale", type=float, default=usual.scale, help="Workload size relative to the default")
-    parser.add_argument("--warm-up", type=float, default=usual.warm_up_s, metavar="SECONDS")
+    defaults = RunSize()
+    parser.add_argument("--repeats", type=int, default=defaults.repeats, help="Number of runs per workload")
+    parser.add_argument("--scale", type=float, default=defaults.scale, help="Workload size relative to the default")
+    parser.add_argument("--warm-up", type=float, default=defaults.warm_up_s, metavar="SECONDS")
     add_common(parser)
     options = parser.parse_args(arguments)
-    effort = Effort(0, options.repeats, options.scale, options.warm_up)
+    effort = RunSize(0, options.repeats, options.scale, options.warm_up)
     machine = Machine(options.patience)
     with TemporaryDirectory(prefix="bench-") as directory, ExitStack() as stack:
-        stack.callback(load.ACCESS.clear)  # Later benchmarks use plaintext brokers.
+        stack.callback(load.SECURITY_SETTINGS.clear)  # Later benchmarks use plaintext brokers.
         makers = peers(alone=options.alone, properties=properties(Path(directory)))
         figures = Figures(list(makers))
         running = {name: stack.enter_context(make(Path(directory) / name, 1)) for name, make in makers.items()}

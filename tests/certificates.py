@@ -8,7 +8,7 @@ from pathlib import Path
 
 from blumfeld.launch.security.certificate_authority import VALID, Authority
 
-HERE = ("localhost", "127.0.0.1", "::1")
+LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 
 
 class Certificates:
@@ -18,7 +18,7 @@ class Certificates:
         self.directory = directory
         self.authority = Authority()
         self.ca = self.write("ca.pem", self.authority.certificate)
-        self.server = self.issue("server.pem", "localhost", HERE)
+        self.server = self.issue("server.pem", "localhost", LOCAL_HOSTS)
         self.client = self.issue("client.pem", "client")
 
     def write(self, file: str, text: str) -> str:
@@ -31,12 +31,12 @@ class Certificates:
         issued = self.authority.issue(name, hosts, valid=valid)
         return self.write(file, issued.key + issued.chain)
 
-    def server_properties(self, **others: str) -> dict[str, str]:
-        """Return the broker properties of a TLS listener. Underscores in the names of `others` become dots."""
+    def server_properties(self, **overrides: str) -> dict[str, str]:
+        """Return the broker properties of a TLS listener. Underscores in the names of `overrides` become dots."""
         return {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": self.server,
             "ssl.truststore.type": "PEM",
             "ssl.truststore.location": self.ca,
-            **{name.replace("_", "."): value for name, value in others.items()},
+            **{name.replace("_", "."): value for name, value in overrides.items()},
         }

@@ -39,9 +39,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
     Such IDs differ between processes, so xdist workers would disagree on the collected tests.
     """
-    unsteady = [item.nodeid for item in items if " at 0x" in item.nodeid]
-    if unsteady:
-        raise pytest.UsageError(f"Test IDs contain memory addresses; pass ids= to parametrize: {unsteady[:3]}")
+    unstable_ids = [item.nodeid for item in items if " at 0x" in item.nodeid]
+    if unstable_ids:
+        raise pytest.UsageError(f"Test IDs contain memory addresses; pass ids= to parametrize: {unstable_ids[:3]}")
     if config.getoption("--full"):
         return
     long = [item for item in items if item.get_closest_marker("full")]

@@ -11,15 +11,15 @@ from pathlib import Path
 from typing import Any, Final
 
 from blumfeld.launch.ports import free_port
-from blumfeld.security.sasl.jaas import written
+from blumfeld.security.sasl.jaas import format_login_module
 from blumfeld.testing import Cluster
 from tests.certificates import Certificates
 from tests.security.oauth.tokens import key_set, token
 
 HOST: Final = "127.0.0.1"
 USER, PASSWORD = "alice", "open sesame"
-PASSWORDS: Final = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
-MECHANISMS: Final = (*PASSWORDS, "OAUTHBEARER")
+PASSWORD_MECHANISMS: Final = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
+MECHANISMS: Final = (*PASSWORD_MECHANISMS, "OAUTHBEARER")
 LISTENERS: Final = ("PLAINTEXT", "SASL_PLAINTEXT", "SASL_SSL", "SSL")
 _MODULES: Final = {"PLAIN": "plain.PlainLoginModule"}
 
@@ -27,10 +27,10 @@ _MODULES: Final = {"PLAIN": "plain.PlainLoginModule"}
 def jaas(mechanism: str, **options: str) -> str:
     """Return the JAAS configuration of a password-based mechanism."""
     module = _MODULES.get(mechanism, "scram.ScramLoginModule")
-    return written(f"org.apache.kafka.common.security.{module}", list(options.items()))
+    return format_login_module(f"org.apache.kafka.common.security.{module}", list(options.items()))
 
 
-class Guarded:
+class SecuredBroker:
     """A secured, unstarted `cluster` and the `addresses` of its listeners by name."""
 
     def __init__(self, directory: Path, **config: Any) -> None:
@@ -57,7 +57,7 @@ class Guarded:
                 "sasl.oauthbearer.jwks.endpoint.url": f"file://{keys}",
                 "sasl.oauthbearer.expected.audience": "kafka",
                 "blumfeld.create.users": "\n".join(
-                    f"{mechanism}=[name={USER},password={PASSWORD}]" for mechanism in PASSWORDS[1:]
+                    f"{mechanism}=[name={USER},password={PASSWORD}]" for mechanism in PASSWORD_MECHANISMS[1:]
                 ),
                 "connection.failed.authentication.delay.ms": 1,
                 **self.certificates.server_properties(),

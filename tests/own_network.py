@@ -14,13 +14,13 @@ import sys
 UNSHARE = ("unshare", "--user", "--map-root-user", "--net")
 
 
-def in_own_network(*command: str) -> list[str]:
+def in_network_namespace(*command: str) -> list[str]:
     """Return a command line that runs `command` in a new network namespace, if possible."""
-    return [*UNSHARE, sys.executable, "-m", "tests.own_network", *command] if is_possible() else [*command]
+    return [*UNSHARE, sys.executable, "-m", "tests.own_network", *command] if has_network_namespaces() else [*command]
 
 
 @functools.cache
-def is_possible() -> bool:
+def has_network_namespaces() -> bool:
     """Return whether the current user can create network namespaces."""
     if shutil.which(UNSHARE[0]) is None:
         return False

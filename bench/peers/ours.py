@@ -29,7 +29,7 @@ class BlumfeldPeer:
     ) -> None:
         keep_bytecode()
         directory.mkdir(parents=True, exist_ok=True)
-        self._plan = Plan.make(brokers=nodes, data=None if in_memory else str(directory / "data"), profile=profile)
+        self._plan = Plan.create(brokers=nodes, data=None if in_memory else str(directory / "data"), profile=profile)
         plan_file = directory / "data" / PLAN_FILE
         self._plan.save(str(plan_file))
         settings = [word for name, value in (properties or {}).items() for word in ("--set", f"{name}={value}")]

@@ -10,17 +10,17 @@ from collections.abc import Awaitable, Callable, Generator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 
-from blumfeld.broker.metadata.response_cache import Answers
+from blumfeld.broker.metadata.response_cache import ResponseCache
 from blumfeld.concurrency.executor import ThreadPool
-from blumfeld.concurrency.time_slicing import Pace
+from blumfeld.concurrency.time_slicing import TimeSlicer
 
 if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Peer
-    from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
+    from blumfeld.broker.fetch.fetch_session_cache import FetchSessionCache
     from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
     from blumfeld.broker.middleware.topic_metrics import Meter
-    from blumfeld.broker.share.components import Shares
-    from blumfeld.broker.share.share_partition_manager import Sharing
+    from blumfeld.broker.share.components import ShareComponents
+    from blumfeld.broker.share.share_partition_manager import SharePartitionManager
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.replica.partition import Partition
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
     from blumfeld.env.environment import Env
     from blumfeld.protocol.messages.header import RequestHeader
-    from blumfeld.security.authorizer import Access
+    from blumfeld.security.authorizer import Permissions
     from blumfeld.security.principal import Principal
 
 _Response = TypeVar("_Response")
@@ -44,24 +44,24 @@ handler returns None only where Kafka sends no response, which is Produce with a
 """
 
 
-Nearest: TypeAlias = "Callable[[Partition, int, str, str], int]"
+ReplicaSelector: TypeAlias = "Callable[[Partition, int, str, str], int]"
 """A function from (partition, offset, client rack, listener) to the broker to read from, or -1 for the leader."""
 
 
-class InTurn(Generic[_Response]):
+class OrderedResponse(Generic[_Response]):
     """An awaitable response that blocks all later requests on its connection, including Produce requests."""
 
-    __slots__ = ("answer",)
+    __slots__ = ("response",)
 
-    def __init__(self, answer: Awaitable[_Response]) -> None:
-        self.answer = answer
+    def __init__(self, response: Awaitable[_Response]) -> None:
+        self.response = response
 
     def __await__(self) -> Generator[Any, None, _Response]:
-        return self.answer.__await__()
+        return self.response.__await__()
 
 
 @dataclass(slots=True)
-class Member:
+class NodeContext:
     """The state shared by all roles of a node. `image` is replaced whenever committed metadata is applied."""
 
     env: Env
@@ -83,30 +83,30 @@ def _without_transactions() -> TransactionCoordinator:
 
 
 @dataclass(slots=True)
-class Broker(Member):
+class Broker(NodeContext):
     """The components of one broker."""
 
     replicas: ReplicaManager
     groups: GroupCoordinator
     purgatory: Purgatory
-    fetch_sessions: FetchSessions
+    fetch_sessions: FetchSessionCache
     recently_fenced: RecentlyFenced
-    answers: Answers = field(init=False)
-    pace: Pace = field(init=False)
+    response_cache: ResponseCache = field(init=False)
+    pace: TimeSlicer = field(init=False)
     """The time slicer for requests that cover many partitions."""
     open_transactions: Callable[[], TransactionCoordinator] = _without_transactions
     """A function that returns the transaction coordinator, creating it on first use."""
-    shares: Shares | None = None
+    shares: ShareComponents | None = None
     """The share group components, or None if share groups are not served."""
-    nearest: Nearest | None = None
+    replica_selector: ReplicaSelector | None = None
     """The replica selector for follower fetching, or None if consumers always read from the leader."""
     may_accept_writes: Callable[[], bool] = lambda: True
     """A function that returns False while another process may have taken over this broker's ID."""
 
     def __post_init__(self) -> None:
-        Member.__post_init__(self)  # super() does not work in a dataclass with slots
-        self.answers = Answers(self.env.threads)
-        self.pace = Pace(self.env.clock.monotonic)
+        NodeContext.__post_init__(self)  # super() does not work in a dataclass with slots
+        self.response_cache = ResponseCache(self.env.threads)
+        self.pace = TimeSlicer(self.env.clock.monotonic)
 
     @property
     def transactions(self) -> TransactionCoordinator:
@@ -114,7 +114,7 @@ class Broker(Member):
         return self.open_transactions()
 
     @property
-    def sharing(self) -> Sharing:
+    def share_partitions(self) -> SharePartitionManager:
         """The manager of the share-partitions that this broker leads."""
         assert self.shares is not None, "this broker was created without share group support"
         return self.shares.sharing
@@ -131,7 +131,7 @@ class Context:
 
     header: RequestHeader
     peer: Peer
-    access: Access | None = None
+    access: Permissions | None = None
     """The client's permissions, or None if it is unrestricted (no authorizer, or a super user)."""
 
     @classmethod

@@ -12,19 +12,19 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.broker.api.api_versions import add_features, announce
+from blumfeld.broker.api.api_versions import add_features, build_api_versions_response
 from blumfeld.broker.dispatch import Api, Dispatcher
 from blumfeld.broker.middleware.chain import Layer
-from blumfeld.cluster.controller.api_table import SERVED, Answers, ControllerApi
+from blumfeld.cluster.controller.api_table import CONTROLLER_APIS, ControllerApi, HandlerKind
 from blumfeld.cluster.controller.context import ControllerContext
-from blumfeld.cluster.controller.envelope import open_envelope, seal
-from blumfeld.cluster.controller.error_responses import fitted
+from blumfeld.cluster.controller.envelope import unwrap_envelope, wrap_response
+from blumfeld.cluster.controller.error_responses import adapt_to_version
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.envelope import EnvelopeRequest, EnvelopeResponse
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context, Member
+    from blumfeld.broker.context import Context, NodeContext
     from blumfeld.broker.dispatch import Handler
     from blumfeld.cluster.membership.controller_channel import LocalController
     from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
@@ -37,12 +37,12 @@ class ControllerNode:
     """The components of a node that its controller listener uses."""
 
     controller: LocalController
-    member: Member
+    context: NodeContext
 
 
 def controller_dispatcher(node: ControllerNode, authorizer: Authorizer | None) -> Dispatcher:
     """Return the dispatcher of a controller listener. With an authorizer, it checks ACLs."""
-    dispatcher = Dispatcher(node, controller_table(authorizer), node.member.env.threads)
+    dispatcher = Dispatcher(node, controller_table(authorizer), node.context.env.threads)
     if authorizer is not None:
         from blumfeld.broker.middleware.authorization.controller import ControllerAuthorization
 
@@ -54,7 +54,7 @@ def controller_table(authorizer: Authorizer | None = None) -> Mapping[int, Api]:
     """Return the APIs of a controller listener. `authorizer` is used only for log level changes."""
     return {
         int(row.key): Api(row.key, row.first_version, row.last_version, partial(_load, row, authorizer))
-        for row in SERVED.values()
+        for row in CONTROLLER_APIS.values()
     }
 
 
@@ -68,16 +68,16 @@ def _load(row: ControllerApi, authorizer: Authorizer | None) -> Handler:
 
 
 def _handler(row: ControllerApi) -> Handler:
-    match row.answers:
-        case Answers.DECIDER | Answers.RAFT:
-            return _ask
-        case Answers.READING:
-            return _read
-        case Answers.LISTENER:
+    match row.handler_kind:
+        case HandlerKind.DECIDER | HandlerKind.RAFT:
+            return _call_controller
+        case HandlerKind.LOCAL_READ:
+            return _handle_locally
+        case HandlerKind.LISTENER:
             return _api_versions if row.key is ApiKey.API_VERSIONS else _envelope
 
 
-async def _ask(node: ControllerNode, context: Context, request: Request) -> Response:
+async def _call_controller(node: ControllerNode, context: Context, request: Request) -> Response:
     response: Response = await node.controller.handle(
         request,
         ControllerContext(
@@ -89,31 +89,31 @@ async def _ask(node: ControllerNode, context: Context, request: Request) -> Resp
             connection_id=context.connection_id,
         ),
     )
-    return fitted(response, context.api_version)
+    return adapt_to_version(response, context.api_version)
 
 
-def _read(node: ControllerNode, context: Context, request: Request) -> Response | Awaitable[Response]:
+def _handle_locally(node: ControllerNode, context: Context, request: Request) -> Response | Awaitable[Response]:
     name = type(request).KEY.name.lower()
     read = getattr(importlib.import_module(f"blumfeld.broker.api.{name}"), name)
-    answer: Response | Awaitable[Response] = read(node.member, context, request)
-    return answer
+    response: Response | Awaitable[Response] = read(node.context, context, request)
+    return response
 
 
 def _api_versions(node: ControllerNode, context: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
-    response = announce(controller_table().values(), context, request)
+    response = build_api_versions_response(controller_table().values(), context, request)
     if response.error_code == ErrorCode.NONE:
-        add_features(response, node.member, context.api_version)
+        add_features(response, node.context, context.api_version)
     return response
 
 
 async def _envelope(node: ControllerNode, context: Context, request: EnvelopeRequest) -> EnvelopeResponse:
-    enclosed = open_envelope(request)
+    enclosed = unwrap_envelope(request)
     if isinstance(enclosed, ErrorCode):
         return EnvelopeResponse(response_data=None, error_code=enclosed)
-    row = SERVED.get(ApiKey(enclosed.header.request_api_key))
+    row = CONTROLLER_APIS.get(ApiKey(enclosed.header.request_api_key))
     if row is None or not row.forwardable:
         return EnvelopeResponse(response_data=None, error_code=ErrorCode.INVALID_REQUEST)
     if not node.controller.is_active:
         return EnvelopeResponse(response_data=None, error_code=ErrorCode.NOT_CONTROLLER)
     response: Any = await node.controller.handle(enclosed.request, enclosed.context)
-    return seal(enclosed, fitted(response, enclosed.context.api_version))
+    return wrap_response(enclosed, adapt_to_version(response, enclosed.context.api_version))

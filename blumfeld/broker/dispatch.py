@@ -19,8 +19,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
-from blumfeld.broker.context import Context, InTurn
-from blumfeld.broker.network.large_requests import LONG_BYTES, takes_long
+from blumfeld.broker.context import Context, OrderedResponse
+from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES, is_slow_to_decode
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.env.threads import RealThreads, Threads
 from blumfeld.protocol.errors import ProtocolError
@@ -33,17 +33,17 @@ from blumfeld.security.principal import ANONYMOUS, Principal
 if TYPE_CHECKING:
     from blumfeld.broker.middleware.chain import Layer, Middleware
 
-Answer: TypeAlias = Response | EncodedResponse
-_ANSWERS = (EncodedResponse, Response)
-Handler: TypeAlias = Callable[[Any, Context, Any], Answer | Awaitable[Answer | None] | None]
+AnyResponse: TypeAlias = Response | EncodedResponse
+_RESPONSE_TYPES = (EncodedResponse, Response)
+Handler: TypeAlias = Callable[[Any, Context, Any], AnyResponse | Awaitable[AnyResponse | None] | None]
 
-Start: TypeAlias = "Callable[[Peer, bytearray, int, float], list[Buffer] | Started | None]"
+Start: TypeAlias = "Callable[[Peer, bytearray, int, float], list[Buffer] | PendingResponse | None]"
 """`Dispatcher.start` for one API: `start(peer, frame, api_version, waited_s)`."""
 
 _KEY_AND_VERSION = struct.Struct(">hh")
 _PRODUCE = int(ApiKey.PRODUCE)
 
-QUESTIONS = frozenset(
+DROPPABLE_APIS = frozenset(
     key
     for key in ApiKey
     if key.name.startswith(("DESCRIBE_", "LIST_"))
@@ -63,12 +63,12 @@ QUESTIONS = frozenset(
 """The APIs whose requests can be dropped if the client disconnects, because they have no lasting effect."""
 
 
-def _nobody_to_mute(seconds: float) -> None:
+def _no_mute(seconds: float) -> None:
     """Do nothing. This is the `mute` callback of a peer without a connection."""
 
 
 @dataclass(slots=True)
-class Introduction:
+class ClientInformation:
     """The client ID and software that a client reported in its ApiVersions request (KIP-511)."""
 
     client_id: str = ""
@@ -86,11 +86,11 @@ class Peer:
     local_host: str
     local_port: int
     principal: Principal = ANONYMOUS
-    mute: Callable[[float], None] = field(default=_nobody_to_mute, repr=False, compare=False)
+    mute: Callable[[float], None] = field(default=_no_mute, repr=False, compare=False)
     """A callback that delays the connection's next requests by the given number of seconds."""
     port: int = field(default=0, compare=False)
     """The client's source port."""
-    introduction: Introduction = field(default_factory=Introduction, repr=False, compare=False)
+    client_information: ClientInformation = field(default_factory=ClientInformation, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,28 +103,28 @@ class Api:
     load: Callable[[], Handler]
 
 
-class Started:
+class PendingResponse:
     """A response that cannot be sent yet, because it is still being produced or is queued behind earlier ones."""
 
-    __slots__ = ("_correlation_id", "_future", "_parts", "_version", "lets_others_start")
+    __slots__ = ("_correlation_id", "_future", "_parts", "_version", "allows_pipelining")
     is_timed: ClassVar[bool] = False
     """Whether `sent` must be called once the response has been sent."""
 
-    def __init__(self, version: int, correlation_id: int, *, lets_others_start: bool) -> None:
+    def __init__(self, version: int, correlation_id: int, *, allows_pipelining: bool) -> None:
         self._version = version
         self._correlation_id = correlation_id
         self._parts: list[Buffer] | None = None
-        self._future: asyncio.Future[Answer | None] | None = None
-        self.lets_others_start = lets_others_start
+        self._future: asyncio.Future[AnyResponse | None] | None = None
+        self.allows_pipelining = allows_pipelining
 
     @classmethod
-    def before_its_turn(cls, reply: list[Buffer]) -> Started:
+    def completed(cls, reply: list[Buffer]) -> PendingResponse:
         """Wrap an encoded response that must wait for the responses to earlier requests."""
-        started = cls(0, 0, lets_others_start=True)
-        started._parts = reply
-        return started
+        pending = cls(0, 0, allows_pipelining=True)
+        pending._parts = reply
+        return pending
 
-    def wait_for(self, awaitable: Awaitable[Answer | None]) -> None:
+    def wait_for(self, awaitable: Awaitable[AnyResponse | None]) -> None:
         self._future = asyncio.ensure_future(awaitable)
 
     @property
@@ -146,7 +146,7 @@ class Started:
             self._parts = [] if response is None else encode_response(self._correlation_id, self._version, response)
         return self._parts
 
-    def abandon(self) -> None:
+    def cancel(self) -> None:
         """Cancel the handler, because the connection has closed."""
         if self._future is not None and not self._future.done():
             self._future.add_done_callback(_retrieve)
@@ -154,7 +154,7 @@ class Started:
         elif self._future is not None:
             _retrieve(self._future)
 
-    def let_go(self) -> None:
+    def detach(self) -> None:
         """Let the handler finish after the connection has closed, and discard its result."""
         if self._future is not None:
             self._future.add_done_callback(_retrieve)
@@ -163,17 +163,17 @@ class Started:
         """Record that the response has been sent."""
 
 
-class Pause(Started):
+class Pause(PendingResponse):
     """A placeholder in the response queue that delays later requests and sends nothing."""
 
     __slots__ = ()
 
     def __init__(self, seconds: float) -> None:
-        super().__init__(0, 0, lets_others_start=False)
+        super().__init__(0, 0, allows_pipelining=False)
         self.wait_for(asyncio.sleep(seconds))
 
 
-def _retrieve(future: asyncio.Future[Answer | None]) -> None:
+def _retrieve(future: asyncio.Future[AnyResponse | None]) -> None:
     if not future.cancelled():
         future.exception()
 
@@ -205,19 +205,19 @@ class Dispatcher:
             self._middleware[layer] = middleware
         self._routes.clear()
 
-    def may_overtake(self, frame: bytearray) -> bool:
+    def can_pipeline(self, frame: bytearray) -> bool:
         """Return whether a request may start while earlier Produce requests wait for replication."""
         return bool(_KEY_AND_VERSION.unpack_from(frame)[0] == ApiKey.PRODUCE)
 
-    def is_about_records(self, frame: bytearray) -> bool:
+    def is_produce_or_fetch(self, frame: bytearray) -> bool:
         """Return whether a frame is a Produce or Fetch request."""
         return _KEY_AND_VERSION.unpack_from(frame)[0] in (ApiKey.PRODUCE, ApiKey.FETCH)
 
-    def only_asks(self, frame: bytearray) -> bool:
+    def is_droppable(self, frame: bytearray) -> bool:
         """Return whether a request can be dropped if its client has disconnected."""
-        return _KEY_AND_VERSION.unpack_from(frame)[0] in QUESTIONS
+        return _KEY_AND_VERSION.unpack_from(frame)[0] in DROPPABLE_APIS
 
-    def start(self, peer: Peer, frame: bytearray, waited_s: float = 0.0) -> list[Buffer] | Started | None:
+    def start(self, peer: Peer, frame: bytearray, waited_s: float = 0.0) -> list[Buffer] | PendingResponse | None:
         """Decode a request and call its handler.
 
         Return the encoded response, a `PendingResponse`, or None if no response is sent. `waited_s` is the time that
@@ -249,40 +249,44 @@ class Dispatcher:
         """Return the function that checks the version of a request, decodes it and calls `handler`."""
         subject, key, first_version, last_version = self._subject, int(api.key), api.first_version, api.last_version
 
-        def start(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | Started | None:
+        def start(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | PendingResponse | None:
             if not first_version <= version <= last_version:
                 if key != ApiKey.API_VERSIONS:
                     raise _unsupported_version(api, version, frame)
                 return self._unsupported_api_versions(peer, frame, handler)
             header, body = decode_request_header(frame)
-            if len(body) > LONG_BYTES and takes_long(key, version, body):
-                started = Started(version, header.correlation_id, lets_others_start=False)
-                long = self._decode_and_handle(request_type, handler, Context(header, peer), body)
-                started.wait_for(long if self.only_asks(frame) else asyncio.shield(long))
-                return started
-            answer = handler(subject, Context(header, peer), request_type.decode(body, version))
-            if isinstance(answer, _ANSWERS):
-                return encode_response(header.correlation_id, version, answer)
-            return None if answer is None else _wait(answer, version, header.correlation_id, is_produce=key == _PRODUCE)
+            if len(body) > LARGE_REQUEST_BYTES and is_slow_to_decode(key, version, body):
+                pending = PendingResponse(version, header.correlation_id, allows_pipelining=False)
+                handling = self._decode_and_handle(request_type, handler, Context(header, peer), body)
+                pending.wait_for(handling if self.is_droppable(frame) else asyncio.shield(handling))
+                return pending
+            response = handler(subject, Context(header, peer), request_type.decode(body, version))
+            if isinstance(response, _RESPONSE_TYPES):
+                return encode_response(header.correlation_id, version, response)
+            return (
+                None
+                if response is None
+                else _wait(response, version, header.correlation_id, is_produce=key == _PRODUCE)
+            )
 
         return start
 
     async def _decode_and_handle(
         self, request_type: type[Request], handler: Handler, context: Context, body: memoryview
-    ) -> Answer | None:
+    ) -> AnyResponse | None:
         """Decode a large request in a worker thread, call its handler and return the response."""
         request = await self._decoding.do(lambda: request_type.decode(body, context.api_version))
-        answer = handler(self._subject, context, request)
-        return await answer if isinstance(answer, Awaitable) else answer
+        response = handler(self._subject, context, request)
+        return await response if isinstance(response, Awaitable) else response
 
     def _unsupported_api_versions(self, peer: Peer, frame: bytearray, handler: Handler) -> list[Buffer]:
         """Respond to an unsupported ApiVersions version with a version 0 response (KIP-511)."""
         correlation_id = int.from_bytes(frame[4:8], "big", signed=True)
         context = Context.without_header(peer, ApiKey.API_VERSIONS, _KEY_AND_VERSION.unpack_from(frame)[1])
         request = request_class(ApiKey.API_VERSIONS)()
-        answer = handler(self._subject, context, request)
-        assert isinstance(answer, _ANSWERS)
-        return encode_response(correlation_id, 0, answer)
+        response = handler(self._subject, context, request)
+        assert isinstance(response, _RESPONSE_TYPES)
+        return encode_response(correlation_id, 0, response)
 
 
 def _unsupported_version(api: Api, version: int, frame: bytearray) -> ProtocolError:
@@ -300,11 +304,13 @@ def _unsupported_version(api: Api, version: int, frame: bytearray) -> ProtocolEr
     )
 
 
-def _wait(answer: Awaitable[Answer | None], version: int, correlation_id: int, *, is_produce: bool) -> Started:
-    assert inspect.isawaitable(answer)
-    started = Started(version, correlation_id, lets_others_start=is_produce)
-    if isinstance(answer, InTurn):
-        started.lets_others_start = False
-        answer = answer.answer
-    started.wait_for(answer)
-    return started
+def _wait(
+    response: Awaitable[AnyResponse | None], version: int, correlation_id: int, *, is_produce: bool
+) -> PendingResponse:
+    assert inspect.isawaitable(response)
+    pending = PendingResponse(version, correlation_id, allows_pipelining=is_produce)
+    if isinstance(response, OrderedResponse):
+        pending.allows_pipelining = False
+        response = response.response
+    pending.wait_for(response)
+    return pending

@@ -9,9 +9,9 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.cluster.controller.error_responses import refusal
+from blumfeld.cluster.controller.error_responses import error_response
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
-from blumfeld.cluster.membership.envelope import EnvelopeRefused
+from blumfeld.cluster.membership.envelope import EnvelopeRejected
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-LONGEST_MS: Final = 60_000
+MAX_FORWARD_TIMEOUT_MS: Final = 60_000
 
 
-def allowed_ms(broker: Broker, timeout_ms: int | None) -> float:
+def forward_timeout_ms(broker: Broker, timeout_ms: int | None) -> float:
     """Return the time allowed for forwarding: the client's timeout, capped by `request.timeout.ms` and at least 1."""
     limit = broker.config.int("request.timeout.ms")
-    return float(min(limit, LONGEST_MS) if timeout_ms is None else max(min(timeout_ms, limit), 1))
+    return float(min(limit, MAX_FORWARD_TIMEOUT_MS) if timeout_ms is None else max(min(timeout_ms, limit), 1))
 
 
 async def forward(broker: Broker, context: Context, request: Request, timeout_ms: int | None = None) -> Any:
@@ -36,15 +36,15 @@ async def forward(broker: Broker, context: Context, request: Request, timeout_ms
             request,
             context.header,
             client_host=context.client_host,
-            timeout_ms=allowed_ms(broker, timeout_ms),
+            timeout_ms=forward_timeout_ms(broker, timeout_ms),
             principal=context.principal,
         )
     except ControllerUnavailable:
-        return refusal(request, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.REQUEST_TIMED_OUT.text)
-    except EnvelopeRefused as refused:
+        return error_response(request, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.REQUEST_TIMED_OUT.text)
+    except EnvelopeRejected as error:
         _log.warning(
-            "Failed to forward a request: %s (the controller's super.users must include this node's principal)", refused
+            "Failed to forward a request: %s (the controller's super.users must include this node's principal)", error
         )
-        is_old = refused.code == ErrorCode.UNSUPPORTED_VERSION
+        is_old = error.code == ErrorCode.UNSUPPORTED_VERSION
         code = ErrorCode.UNSUPPORTED_VERSION if is_old else ErrorCode.UNKNOWN_SERVER_ERROR
-        return refusal(request, code, code.text)
+        return error_response(request, code, code.text)

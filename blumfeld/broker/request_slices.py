@@ -11,24 +11,24 @@ from blumfeld.concurrency import budgets
 T = TypeVar("T")
 
 
-def are_many(topics: Sequence[object], field: str) -> bool:
+def has_many_partitions(topics: Sequence[object], field: str) -> bool:
     """Return whether the topics have more partitions than fit in one part. `field` names their partition list."""
     return sum(len(getattr(topic, field)) for topic in topics) > budgets.REQUEST_PARTITIONS
 
 
-def in_parts(topics: Sequence[T], field: str) -> Iterator[list[T]]:
+def split_by_partitions(topics: Sequence[T], field: str) -> Iterator[list[T]]:
     """Yield the topics in order, in parts of at most `PARTITIONS_PER_PART` partitions. Large topics are split."""
-    together: list[T] = []
-    room = budgets.REQUEST_PARTITIONS
+    group: list[T] = []
+    remaining = budgets.REQUEST_PARTITIONS
     for topic in topics:
         partitions = getattr(topic, field)
         for first in range(0, len(partitions) or 1, budgets.REQUEST_PARTITIONS):
-            some = partitions[first : first + budgets.REQUEST_PARTITIONS]
-            if together and len(some) > room:
-                yield together
-                together, room = [], budgets.REQUEST_PARTITIONS
+            batch = partitions[first : first + budgets.REQUEST_PARTITIONS]
+            if group and len(batch) > remaining:
+                yield group
+                group, remaining = [], budgets.REQUEST_PARTITIONS
             part = copy(topic)
-            setattr(part, field, some)
-            together.append(part)
-            room -= len(some)
-    yield together
+            setattr(part, field, batch)
+            group.append(part)
+            remaining -= len(batch)
+    yield group

@@ -7,12 +7,12 @@ from typing import Any
 
 import click
 
-from blumfeld.cli.handing_on import HandingOnGroup
+from blumfeld.cli.handing_on import ForwardingGroup
 from blumfeld.cli.session import bootstrap_option, client_command, command_config_option, json_option, show
 from blumfeld.client.admin.acls import create_acls, delete_acls, list_acls
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.launch.security.acl_options import Wanted, acl_options
-from blumfeld.security.acls import Rule
+from blumfeld.launch.security.acl_options import AclSelection, acl_options
+from blumfeld.security.acls import AclBinding
 
 COLUMNS = ("principal", "permission", "operation", "resource", "name", "pattern", "host")
 HEADINGS = {"resource": "resource type", "name": "resource name", "pattern": "pattern type"}
@@ -20,7 +20,7 @@ HEADINGS = {"resource": "resource type", "name": "resource name", "pattern": "pa
 
 @click.group(
     "acls",
-    cls=HandingOnGroup,
+    cls=ForwardingGroup,
     otherwise="use `blumfeld acls list NAME` to list the ACLs of a principal",
     invoke_without_command=True,
 )
@@ -37,11 +37,11 @@ def command(context: click.Context, as_json: bool, bootstrap: str, command_confi
       blumfeld acls add alice --producer --topic orders
     """
     if context.invoked_subcommand is None:
-        words = ["--bootstrap", bootstrap, *(["--json"] if as_json else [])]
+        arguments = ["--bootstrap", bootstrap, *(["--json"] if as_json else [])]
         if command_config is not None:
-            words += ["--command-config", command_config]
-        with list_command.make_context("list", words, parent=context) as listing:
-            list_command.invoke(listing)
+            arguments += ["--command-config", command_config]
+        with list_command.make_context("list", arguments, parent=context) as list_context:
+            list_command.invoke(list_context)
 
 
 @command.command("list")
@@ -56,13 +56,13 @@ async def list_command(cluster: ClusterClient, as_json: bool, **options: Any) ->
       blumfeld acls list alice
       blumfeld acls list --topic orders
     """
-    found: dict[Rule, None] = {}
-    for wanted in Wanted.of(options).filters():
-        found.update(dict.fromkeys(await list_acls(cluster, wanted)))
+    found: dict[AclBinding, None] = {}
+    for selection in AclSelection.of(options).filters():
+        found.update(dict.fromkeys(await list_acls(cluster, selection)))
     _show(
         found,
         as_json=as_json,
-        nothing=(
+        empty_message=(
             "No ACLs found. Without a matching ACL, only super.users have access, unless "
             "allow.everyone.if.no.acl.found is true."
         ),
@@ -82,7 +82,7 @@ async def add(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
       blumfeld acls add bob --consumer --topic orders --group billing
       blumfeld acls add carol --operation describe --topic pay --prefixed
     """
-    rules = Wanted.of(options).rules()
+    rules = AclSelection.of(options).rules()
     await create_acls(cluster, rules)
     _show(rules, as_json=as_json)
 
@@ -98,13 +98,19 @@ async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
     Example:
       blumfeld acls remove alice --topic orders
     """
-    wanted = Wanted.of(options)
-    if not (wanted.allowed or wanted.denied or wanted.resources):
+    selection = AclSelection.of(options)
+    if not (selection.allowed or selection.denied or selection.resources):
         raise click.UsageError(
             "Specify the ACLs to remove: give a PRINCIPAL or a resource, such as --topic or --group."
         )
-    _show(await delete_acls(cluster, wanted.filters()), as_json=as_json, nothing="No matching ACLs found.")
+    _show(await delete_acls(cluster, selection.filters()), as_json=as_json, empty_message="No matching ACLs found.")
 
 
-def _show(rules: Iterable[Rule], *, as_json: bool, nothing: str = "") -> None:
-    show(sorted(rule.words for rule in rules), COLUMNS, as_json=as_json, nothing=nothing, headings=HEADINGS)
+def _show(rules: Iterable[AclBinding], *, as_json: bool, empty_message: str = "") -> None:
+    show(
+        sorted(rule.display_fields for rule in rules),
+        COLUMNS,
+        as_json=as_json,
+        empty_message=empty_message,
+        headings=HEADINGS,
+    )

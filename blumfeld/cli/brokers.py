@@ -10,26 +10,26 @@ import click
 from blumfeld.cli.config_changes import (
     apply_changes,
     change_options,
+    display_value,
     parse_changes,
-    report,
-    shown_value,
+    print_changes,
     warn_of_unknown_names,
 )
-from blumfeld.cli.handing_on import HandingOnGroup
-from blumfeld.cli.session import NOTHING, bootstrap_option, client_command, command_config_option, json_option, show
-from blumfeld.cli.sources import Whole
-from blumfeld.client.admin.configs import EVERY_BROKER, Configs, Owner, Source
+from blumfeld.cli.handing_on import ForwardingGroup
+from blumfeld.cli.session import EMPTY_CELL, bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.cli.sources import Integer
+from blumfeld.client.admin.configs import EVERY_BROKER, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.admin.topology import describe_brokers, describe_partitions
 from blumfeld.client.cluster import ClusterClient
 
 _SOURCES: dict[int, str] = {
-    Source.BROKER: "broker",
-    Source.ALL_BROKERS: "cluster",
-    Source.FILE: "static",
-    Source.DEFAULT: "default",
+    ConfigSource.BROKER: "broker",
+    ConfigSource.ALL_BROKERS: "cluster",
+    ConfigSource.FILE: "static",
+    ConfigSource.DEFAULT: "default",
 }
 
-broker_argument = click.argument("broker", type=Whole(min=0), required=False)
+broker_argument = click.argument("broker", type=Integer(min=0), required=False)
 all_option = click.option(
     "--all", "all_brokers", is_flag=True, help="Use the cluster-wide defaults for all brokers instead of one BROKER."
 )
@@ -37,7 +37,7 @@ all_option = click.option(
 
 @click.group(
     "brokers",
-    cls=HandingOnGroup,
+    cls=ForwardingGroup,
     otherwise="use `blumfeld brokers describe ID` to show one broker",
     invoke_without_command=True,
 )
@@ -73,14 +73,14 @@ async def list_brokers(cluster: ClusterClient, as_json: bool) -> None:
     leaders = Counter(state.leader for state in partitions)
     rows = [
         (
-            each.id,
-            each.address,
-            each.rack if as_json else each.rack or NOTHING,
-            "down" if each.is_fenced else "up",
-            replicas[each.id],
-            leaders[each.id],
+            info.id,
+            info.address,
+            info.rack if as_json else info.rack or EMPTY_CELL,
+            "down" if info.is_fenced else "up",
+            replicas[info.id],
+            leaders[info.id],
         )
-        for each in brokers.values()
+        for info in brokers.values()
     ]
     show(rows, ("broker", "address", "rack", "state", "replicas", "leaders"), as_json=as_json)
 
@@ -100,14 +100,18 @@ async def describe(
     Example:
       blumfeld brokers describe 1 --all-configs
     """
-    name, _ = await _resource(cluster, broker, all_brokers)
-    missing = None if as_json else NOTHING
+    name, _ = await _resolve_resource(cluster, broker, all_brokers)
+    missing = None if as_json else EMPTY_CELL
     rows = [
-        (each.name, missing if (value := shown_value(each)) is None else value, _SOURCES.get(each.source, "unknown"))
-        for each in await Configs(cluster).of(Owner.BROKER, name)
-        if all_configs or each.source != Source.DEFAULT
+        (
+            setting.name,
+            missing if (value := display_value(setting)) is None else value,
+            _SOURCES.get(setting.source, "unknown"),
+        )
+        for setting in await Configs(cluster).describe(ConfigResourceType.BROKER, name)
+        if all_configs or setting.source != ConfigSource.DEFAULT
     ]
-    show(rows, ("name", "value", "source"), as_json=as_json, nothing="No configs are set.")
+    show(rows, ("name", "value", "source"), as_json=as_json, empty_message="No configs are set.")
 
 
 @command.command("alter")
@@ -135,23 +139,23 @@ async def alter(
     changes = parse_changes(configs, deleted)
     if not changes:
         raise click.UsageError("Nothing to change: give --config or --delete-config")
-    name, running = await _resource(cluster, broker, all_brokers)
-    known = [each.name for each in await Configs(cluster).of(Owner.BROKER, str(running))]
-    values = await apply_changes(cluster, Owner.BROKER, name, changes)
-    warn_of_unknown_names(changes, known, Owner.BROKER)
+    name, running = await _resolve_resource(cluster, broker, all_brokers)
+    known = [setting.name for setting in await Configs(cluster).describe(ConfigResourceType.BROKER, str(running))]
+    values = await apply_changes(cluster, ConfigResourceType.BROKER, name, changes)
+    warn_of_unknown_names(changes, known, ConfigResourceType.BROKER)
     if as_json:
         click.echo(json.dumps({"broker": broker, "configs": values}, indent=2))
     else:
-        report("all brokers" if all_brokers else f"broker {broker}", changes, values)
+        print_changes("all brokers" if all_brokers else f"broker {broker}", changes, values)
 
 
-async def _resource(cluster: ClusterClient, broker: int | None, all_brokers: bool) -> tuple[str, int]:
+async def _resolve_resource(cluster: ClusterClient, broker: int | None, all_brokers: bool) -> tuple[str, int]:
     """Return the name of the config resource and the ID of a running broker that it applies to."""
     if all_brokers == (broker is not None):
         raise click.UsageError("Give either a broker ID or --all")
     brokers = await describe_brokers(cluster)
     if broker is None:
-        return EVERY_BROKER, min(brokers, key=lambda each: brokers[each].is_fenced)
+        return EVERY_BROKER, min(brokers, key=lambda broker_id: brokers[broker_id].is_fenced)
     if broker not in brokers:
         raise click.ClickException(f"Broker {broker} is not registered. The brokers are {','.join(map(str, brokers))}.")
     if brokers[broker].is_fenced:

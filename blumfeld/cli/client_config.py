@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from blumfeld.env.environment import Env
-from blumfeld.security.access import OPEN, Access, client_access
+from blumfeld.security.access import PLAINTEXT_SECURITY, ClientSecurity, client_security_from_properties
 
 TOKEN_VARIABLE: Final = "BLUMFELD_TOKEN"  # noqa: S105  a variable name, not a secret
 _PROTOCOL: Final = "security.protocol"
@@ -83,7 +83,7 @@ def bootstrap_servers_in(properties: Mapping[str, str], path: str | None) -> str
     return servers and servers.strip()
 
 
-def access_for(properties: Mapping[str, str], path: str | None) -> Access:
+def build_client_security(properties: Mapping[str, str], path: str | None) -> ClientSecurity:
     """Build the TLS and SASL settings from a client file, `$BLUMFELD_TOKEN` and the JAAS file of `$KAFKA_OPTS`.
 
     Raises:
@@ -91,20 +91,20 @@ def access_for(properties: Mapping[str, str], path: str | None) -> Access:
     """
     token = os.environ.get(TOKEN_VARIABLE)
     if path is None and not token:
-        return OPEN
+        return PLAINTEXT_SECURITY
     origin = path or f"${TOKEN_VARIABLE}"
     # Keep only security settings. Client values can be invalid for a broker, such as `compression.type=none`.
     settings = {name: value for name, value in properties.items() if name.startswith(_SECURITY_PREFIXES)}
     if token:
-        by_token = {_PROTOCOL: "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "blumfeld.oauth.token": token}
-        settings = by_token | settings
+        token_settings = {_PROTOCOL: "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "blumfeld.oauth.token": token}
+        settings = token_settings | settings
     _check_supported({**properties, **settings}, origin, is_protocol_given=_PROTOCOL in properties)
     if settings.get("ssl.protocol", "").strip().upper() in ("SSL", "DEFAULT"):  # Java's aliases for TLS
         settings["ssl.protocol"] = "TLS"
     uses_sasl = settings.get(_PROTOCOL, "").strip().upper().startswith("SASL_")
     if uses_sasl and not token and not settings.get(_JAAS, "").strip():
-        settings |= _login_from_jaas_file()
-    access = client_access(settings, origin, Env.real())
+        settings |= _credentials_from_jaas_file()
+    access = client_security_from_properties(settings, origin, Env.real())
     if access.tls is not None and not _verifies_certificates(properties, origin):
         import ssl
 
@@ -113,7 +113,7 @@ def access_for(properties: Mapping[str, str], path: str | None) -> Access:
     return access
 
 
-def _login_from_jaas_file() -> dict[str, str]:
+def _credentials_from_jaas_file() -> dict[str, str]:
     from blumfeld.launch.container.java_options import jaas_file, jaas_sections
 
     path = jaas_file(os.environ)

@@ -9,11 +9,11 @@ from typing import Any
 import click
 
 from blumfeld.cli.controlling import Controls, control_command
-from blumfeld.cli.handing_on import HandingOnGroup
+from blumfeld.cli.handing_on import ForwardingGroup
 from blumfeld.cli.session import json_option, show
 
 
-@click.group("clock", cls=HandingOnGroup)
+@click.group("clock", cls=ForwardingGroup)
 def command() -> None:
     """Control the broker clocks, which drive session timeouts, transaction timeouts and retention.
 
@@ -36,7 +36,7 @@ def freeze(nodes: Controls, as_json: bool) -> None:
       blumfeld clock freeze --data ./data
     """
     time_ms = next(iter(nodes.values())).ask("clock")["time_ms"]
-    _ask(nodes, "clock/freeze", as_json=as_json, time_ms=time_ms)
+    _call_and_print(nodes, "clock/freeze", as_json=as_json, time_ms=time_ms)
 
 
 @command.command("advance")
@@ -50,7 +50,7 @@ def advance(nodes: Controls, seconds: float, as_json: bool) -> None:
     Example:
       blumfeld clock advance 3600 --data ./data
     """
-    _ask(nodes, "clock/advance", as_json=as_json, seconds=seconds)
+    _call_and_print(nodes, "clock/advance", as_json=as_json, seconds=seconds)
 
 
 @command.command("resume")
@@ -63,7 +63,7 @@ def resume(nodes: Controls, as_json: bool) -> None:
     Example:
       blumfeld clock resume --data ./data
     """
-    _ask(nodes, "clock/resume", as_json=as_json)
+    _call_and_print(nodes, "clock/resume", as_json=as_json)
 
 
 @command.command("show")
@@ -76,21 +76,21 @@ def show_command(nodes: Controls, as_json: bool) -> None:
     Example:
       blumfeld clock show --data ./data
     """
-    _ask(nodes, "clock", as_json=as_json)
+    _call_and_print(nodes, "clock", as_json=as_json)
 
 
-def _ask(nodes: Controls, verb: str, *, as_json: bool, **what: Any) -> None:
-    shown = [{"broker": node, **control.ask(verb, **what)} for node, control in nodes.items()]
+def _call_and_print(nodes: Controls, endpoint: str, *, as_json: bool, **parameters: Any) -> None:
+    clocks = [{"broker": node, **control.ask(endpoint, **parameters)} for node, control in nodes.items()]
     if as_json:
-        click.echo(json.dumps(shown, indent=2))
+        click.echo(json.dumps(clocks, indent=2))
         return
     rows = [
         (
-            each["broker"],
-            datetime.fromtimestamp(each["time_ms"] / 1000, UTC).isoformat(" ", "milliseconds"),
-            f"{each['ahead_ms'] / 1000:+.3f} s",
-            "frozen" if each["frozen"] else "running",
+            clock["broker"],
+            datetime.fromtimestamp(clock["time_ms"] / 1000, UTC).isoformat(" ", "milliseconds"),
+            f"{clock['ahead_ms'] / 1000:+.3f} s",
+            "frozen" if clock["frozen"] else "running",
         )
-        for each in shown
+        for clock in clocks
     ]
-    show(rows, ("broker", "time", "ahead", "state"), as_json=False, nothing="No brokers found.")
+    show(rows, ("broker", "time", "ahead", "state"), as_json=False, empty_message="No brokers found.")

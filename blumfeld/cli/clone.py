@@ -12,7 +12,7 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli import up
-from blumfeld.cli.session import bootstrap_servers_by, client_command, command_config_option
+from blumfeld.cli.session import client_command, command_config_option, read_bootstrap_servers
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.launch.seed.seed_file import Seed
 
-_OF_UP: Final = [option for option in up.command.params if option.name != "seed_file"]
+_UP_OPTIONS: Final = [option for option in up.command.params if option.name != "seed_file"]
 
 
 @click.command("clone")
@@ -67,13 +67,13 @@ def command(
       blumfeld clone kafka.test:9092 --save seed.json
     """
     try:
-        source = source or bootstrap_servers_by(command_config)
+        source = source or read_bootstrap_servers(command_config)
     except ValueError as error:
         raise click.ClickException(str(error)) from error
     if source is None:
         raise click.UsageError("Missing the source cluster: give HOST:PORT, or bootstrap.servers in --command-config.")
     if to is not None or save is not None:
-        for option in _OF_UP:
+        for option in _UP_OPTIONS:
             if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE:
                 raise click.UsageError(
                     f"{option.opts[0]} applies only to a new cluster and cannot be combined with --to or --save."
@@ -81,13 +81,13 @@ def command(
     seeds: list[Seed] = []
     client_command(_read)(bootstrap=source, command_config=command_config, topics=topics, records=records, seeds=seeds)
     (seed,) = seeds
-    many = sum(len(topic.records) for topic in seed.topics)
+    record_count = sum(len(topic.records) for topic in seed.topics)
     hint = "" if records else " (use --records N to copy the last N of each partition)"
-    click.echo(f"{source}: topics {len(seed.topics)}, records {many}{hint}, ACLs {len(seed.acls)}", err=True)
+    click.echo(f"{source}: topics {len(seed.topics)}, records {record_count}{hint}, ACLs {len(seed.acls)}", err=True)
     if to is not None:
         client_command(_write)(bootstrap=to, command_config=to_command_config, seed=seed)
     if save is not None:
-        with _reported(save):
+        with _report_os_errors(save):
             _save(seed, save)
     if to is None and save is None:
         if seed.acls and not (for_up["users"] or for_up["oauth"]):
@@ -97,37 +97,37 @@ def command(
                 err=True,
             )
             seed.acls = []
-        with tempfile.TemporaryDirectory(prefix="blumfeld-") as scratch:
-            file = os.path.join(scratch, "seed.json")
+        with tempfile.TemporaryDirectory(prefix="blumfeld-") as temp_dir:
+            file = os.path.join(temp_dir, "seed.json")
             _save(seed, file)
             context.invoke(up.command, **for_up, seed_file=file)
 
 
-command.params += _OF_UP
+command.params += _UP_OPTIONS
 
 
 async def _read(cluster: ClusterClient, topics: tuple[str, ...], records: int, seeds: list[Seed]) -> None:
-    from blumfeld.launch.seed.cloning import seed_of
+    from blumfeld.launch.seed.cloning import export_seed
 
-    seed, no_acls = await seed_of(cluster, topics, records)
-    if no_acls is not None:
-        click.echo(f"Warning: ACLs were not copied: {no_acls}", err=True)
+    seed, acl_error = await export_seed(cluster, topics, records)
+    if acl_error is not None:
+        click.echo(f"Warning: ACLs were not copied: {acl_error}", err=True)
     seeds.append(seed)
 
 
 async def _write(cluster: ClusterClient, seed: Seed) -> None:
     from blumfeld.client.admin.acls import create_acls
     from blumfeld.client.errors import RequestFailed
-    from blumfeld.launch.security.acl_options import rules_of
-    from blumfeld.launch.seed.seed_file import plant
+    from blumfeld.launch.security.acl_options import parse_rules
+    from blumfeld.launch.seed.seed_file import apply_seed
     from blumfeld.protocol.errors import ErrorCode
 
-    made = await plant(cluster, seed)
+    created = await apply_seed(cluster, seed)
     for topic in seed.topics:
-        click.echo(f"{'Created' if topic.name in made else 'Already exists:'} {topic.name}")
+        click.echo(f"{'Created' if topic.name in created else 'Already exists:'} {topic.name}")
     if seed.acls:
         try:
-            await create_acls(cluster, [rule for text in seed.acls for rule in rules_of(text)])
+            await create_acls(cluster, [rule for text in seed.acls for rule in parse_rules(text)])
         except RequestFailed as error:
             if error.code != ErrorCode.SECURITY_DISABLED:
                 raise
@@ -143,7 +143,7 @@ def _save(seed: Seed, path: str) -> None:
 
 
 @contextmanager
-def _reported(path: str) -> Iterator[None]:
+def _report_os_errors(path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:

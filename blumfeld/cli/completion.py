@@ -10,13 +10,13 @@ from collections.abc import Awaitable, Callable
 
 import click
 
-from blumfeld.cli.session import DEFAULT_BOOTSTRAP, access_by
+from blumfeld.cli.session import DEFAULT_BOOTSTRAP, read_client_security
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.env.environment import Env
 from blumfeld.rpc.node_client import LinkError
 
-ASK_S = 1.0
+TIMEOUT_S = 1.0
 VARIABLE = "_BLUMFELD_COMPLETE"
 SHELLS = {
     "bash": 'eval "$(blumfeld completion bash)"            # in ~/.bashrc',
@@ -37,53 +37,57 @@ def command(context: click.Context, shell: str) -> None:
     """
     from click.shell_completion import get_completion_class
 
-    kind = get_completion_class(shell)
-    assert kind is not None, shell
-    click.echo(kind(context.find_root().command, {}, "blumfeld", VARIABLE).source())
+    completion_class = get_completion_class(shell)
+    assert completion_class is not None, shell
+    click.echo(completion_class(context.find_root().command, {}, "blumfeld", VARIABLE).source())
 
 
-def topics(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
+def complete_topics(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
     """Return the topic names that start with `incomplete`."""
 
-    async def ask(cluster: ClusterClient) -> list[str]:
+    async def list_names(cluster: ClusterClient) -> list[str]:
         return [topic.name or "" for topic in (await cluster.metadata()).topics]
 
-    return _asked(context, ask, incomplete)
+    return _complete(context, list_names, incomplete)
 
 
-def groups(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
+def complete_groups(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
     """Return the group IDs that start with `incomplete`."""
     from blumfeld.client.groups import Groups
 
-    async def ask(cluster: ClusterClient) -> list[str]:
+    async def list_names(cluster: ClusterClient) -> list[str]:
         return [group.group_id for group in await Groups(cluster).listed()]
 
-    return _asked(context, ask, incomplete)
+    return _complete(context, list_names, incomplete)
 
 
-def transactions(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
+def complete_transactions(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
     """Return the transactional IDs that start with `incomplete`."""
     from blumfeld.client.admin.transactions import Transactions
 
-    async def ask(cluster: ClusterClient) -> list[str]:
-        return [transaction.name for transaction in await Transactions(cluster).listed()]
+    async def list_names(cluster: ClusterClient) -> list[str]:
+        return [transaction.name for transaction in await Transactions(cluster).list_all()]
 
-    return _asked(context, ask, incomplete)
+    return _complete(context, list_names, incomplete)
 
 
-def _asked(context: click.Context, ask: Callable[[ClusterClient], Awaitable[list[str]]], incomplete: str) -> list[str]:
-    async def session() -> list[str]:
+def _complete(
+    context: click.Context, list_names: Callable[[ClusterClient], Awaitable[list[str]]], incomplete: str
+) -> list[str]:
+    async def fetch_names() -> list[str]:
         servers = context.params.get("bootstrap") or DEFAULT_BOOTSTRAP
-        access = access_by(context.params.get("command_config"))
-        cluster = ClusterClient(Env.real(), servers, client_id="blumfeld-completion", timeout_s=ASK_S, access=access)
+        access = read_client_security(context.params.get("command_config"))
+        cluster = ClusterClient(
+            Env.real(), servers, client_id="blumfeld-completion", timeout_s=TIMEOUT_S, access=access
+        )
         try:
-            async with asyncio.timeout(ASK_S):
-                return await ask(cluster)
+            async with asyncio.timeout(TIMEOUT_S):
+                return await list_names(cluster)
         finally:
             await cluster.close()
 
     try:
-        found = asyncio.run(session())
+        found = asyncio.run(fetch_names())
     except (ClientError, LinkError, ValueError, TimeoutError):
         return []
     return sorted(name for name in found if name.startswith(incomplete))

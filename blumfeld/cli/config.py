@@ -8,15 +8,15 @@ from difflib import get_close_matches
 import click
 
 from blumfeld.cli import sources
-from blumfeld.cli.refusals import explained
+from blumfeld.cli.refusals import report_startup_errors
 from blumfeld.cli.session import json_option, show
-from blumfeld.cli.sources import properties
+from blumfeld.cli.sources import complete_properties
 
 
 @click.command("config")
-@click.argument("names", nargs=-1, shell_complete=properties)
+@click.argument("names", nargs=-1, shell_complete=complete_properties)
 @click.option("--list", "list_all", is_flag=True, help="List every property with its type, default and description.")
-@sources.start
+@sources.start_options
 @json_option
 @click.option("--ready-file", hidden=True, expose_value=False, help="Accepted for compatibility with `up`; ignored.")
 @click.option(
@@ -50,14 +50,18 @@ def command(
     """
     from blumfeld.config.document import describe_option
     from blumfeld.config.options import BROKER_OPTIONS
-    from blumfeld.config.unserved import advice
+    from blumfeld.config.unserved import config_warnings
     from blumfeld.config.values import format_value
-    from blumfeld.launch.resolution import Request, resolve
+    from blumfeld.launch.resolution import StartOptions, resolve
 
     unknown = [name for name in names if name not in BROKER_OPTIONS]
     if unknown:
-        close = get_close_matches(unknown[0], BROKER_OPTIONS, n=1)
-        hint = f"did you mean {close[0]}?" if close else "use `blumfeld config --list` to list all properties"
+        close_matches = get_close_matches(unknown[0], BROKER_OPTIONS, n=1)
+        hint = (
+            f"did you mean {close_matches[0]}?"
+            if close_matches
+            else "use `blumfeld config --list` to list all properties"
+        )
         raise click.ClickException(f"Unknown property {', '.join(unknown)}: {hint}")
     if list_all:
         show(
@@ -73,10 +77,10 @@ def command(
         return
     settings = sources.with_options(settings, metrics_port, as_version)
     config_file = sources.check_removals(config_file, settings, unset, no_config=no_config)
-    request = Request(brokers, port, data, profile, config_file, settings, unset=unset)
-    with explained():
+    request = StartOptions(brokers, port, data, profile, config_file, settings, unset=unset)
+    with report_startup_errors():
         config = resolve(request, os.environ, node_id=node, dry=True).config
-    for warning in (*config.warnings, *advice(config)):
+    for warning in (*config.warnings, *config_warnings(config)):
         click.echo(f"Warning: {warning}", err=True)
     if names and not as_json:
         for name in names:

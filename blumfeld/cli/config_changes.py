@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from blumfeld.cli.session import pair
-from blumfeld.client.admin.configs import Configs, Owner, Setting, Source
+from blumfeld.cli.session import parse_pair
+from blumfeld.client.admin.configs import ConfigEntry, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 HIDDEN = "[hidden]"
-VISIBLE_S = 2.0
+PROPAGATION_TIMEOUT_S = 2.0
 """The maximum time to wait for a broker to apply a config change from the controller."""
 
 
@@ -35,7 +35,7 @@ def change_options(function: F) -> F:
         "--set",
         "configs",
         multiple=True,
-        type=pair,
+        type=parse_pair,
         metavar="NAME=VALUE",
         help="Set a config; repeatable.",
     )(function)
@@ -51,39 +51,39 @@ def parse_changes(configs: Iterable[tuple[str, str]], deleted: Iterable[str]) ->
 
 
 async def apply_changes(
-    cluster: ClusterClient, owner: Owner, name: str, changes: Mapping[str, str | None]
+    cluster: ClusterClient, owner: ConfigResourceType, name: str, changes: Mapping[str, str | None]
 ) -> dict[str, str | None]:
     """Apply the changes, wait briefly until a broker reports them, and return the resulting value of each config."""
     configs = Configs(cluster)
     await configs.change(owner, name, changes)
-    settings: dict[str, Setting] = {}
+    settings: dict[str, ConfigEntry] = {}
 
     async def attempt() -> None:
         settings.clear()
-        settings.update((each.name, each) for each in await configs.of(owner, name))
+        settings.update((setting.name, setting) for setting in await configs.describe(owner, name))
         for key, value in changes.items():
-            if not _shows(settings.get(key), value):
+            if not _is_applied(settings.get(key), value):
                 raise RequestFailed(ErrorCode.REQUEST_TIMED_OUT, "waiting for the new configs")
 
     with suppress(RequestFailed):  # a broker may normalize the value, so it may never match
-        await cluster.patient(VISIBLE_S).retry(attempt)
-    return {key: shown_value(settings[key]) if key in settings else None for key in changes}
+        await cluster.patient(PROPAGATION_TIMEOUT_S).retry(attempt)
+    return {key: display_value(settings[key]) if key in settings else None for key in changes}
 
 
-def shown_value(setting: Setting) -> str | None:
+def display_value(setting: ConfigEntry) -> str | None:
     """Return the config value to print, or a placeholder for a sensitive value."""
-    return HIDDEN if setting.is_secret and setting.source != Source.DEFAULT else setting.value
+    return HIDDEN if setting.is_secret and setting.source != ConfigSource.DEFAULT else setting.value
 
 
-def warn_of_unknown_names(names: Iterable[str], known: Collection[str], owner: Owner) -> None:
+def warn_of_unknown_names(names: Iterable[str], known: Collection[str], owner: ConfigResourceType) -> None:
     """Warn of likely misspellings. Clusters accept any broker config, and the deletion of any config, without error."""
     for name in names:
         if name not in known and not name.startswith("listener.name.") and ".throttled." not in name:
-            hint = "".join(f" Did you mean {each}?" for each in get_close_matches(name, known, n=1))
+            hint = "".join(f" Did you mean {match}?" for match in get_close_matches(name, known, n=1))
             click.echo(f"Warning: {name} is not a known {owner.name.lower()} config.{hint}", err=True)
 
 
-def report(resource: str, changes: Mapping[str, str | None], values: Mapping[str, str | None]) -> None:
+def print_changes(resource: str, changes: Mapping[str, str | None], values: Mapping[str, str | None]) -> None:
     """Print one line for each changed config."""
     for key, value in changes.items():
         if value is not None:
@@ -92,7 +92,7 @@ def report(resource: str, changes: Mapping[str, str | None], values: Mapping[str
             click.echo(f"{resource}: deleted {key}" + ("" if values[key] is None else f", now {values[key]}"))
 
 
-def _shows(setting: Setting | None, value: str | None) -> bool:
+def _is_applied(setting: ConfigEntry | None, value: str | None) -> bool:
     if setting is None or not setting.is_own:
         return value is None
     return value is not None and setting.value in (None, value)

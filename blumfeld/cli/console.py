@@ -11,13 +11,13 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.session import (
-    UNKNOWN_TOPIC_S,
-    access_by,
+    UNKNOWN_TOPIC_TIMEOUT_S,
     bootstrap_option,
-    bootstrap_servers_by,
     command_config_option,
+    read_bootstrap_servers,
+    read_client_security,
 )
-from blumfeld.cli.sources import Whole
+from blumfeld.cli.sources import Integer
 from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.launch.console import HOST, PASSWORD, is_loopback, open_socket, url_of
 from blumfeld.launch.errors import StartError
@@ -26,7 +26,7 @@ from blumfeld.launch.ready import Ready
 from blumfeld.launch.text_files import read_text_file
 
 if TYPE_CHECKING:
-    from blumfeld.security.access import Access
+    from blumfeld.security.access import ClientSecurity
 
 REQUEST_TIMEOUT_MS = 10_000
 CONNECT_TIMEOUT_MS = 3_000
@@ -38,7 +38,7 @@ CONNECT_TIMEOUT_MS = 3_000
 @command_config_option
 @click.option(
     "--port",
-    type=Whole(0, 65535),
+    type=Integer(0, 65535),
     help="Port of the web console; 0 picks a free port.  [default: 9080, or a free port]",
 )
 @click.option(
@@ -105,29 +105,31 @@ def command(
       blumfeld console localhost:9092 --port 9080 --read-only
     """
     try:
-        is_named = (
+        has_explicit_servers = (
             servers
             or context.get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE
-            or bootstrap_servers_by(command_config)
+            or read_bootstrap_servers(command_config)
         )
         if password_file is not None:
-            password = _first_line(password_file)
-        nodes = [] if is_named else _read(ready_files)
+            password = _read_password(password_file)
+        nodes = [] if has_explicit_servers else _read_ready_files(ready_files)
         if command_config is None:
             command_config = next((node.clients["java"] for node in nodes if "java" in node.clients), None)
-        asked = ",".join(node.bootstrap_servers for node in nodes if node.brokers) or servers or bootstrap
-        access = access_by(command_config)
-        _check(host, password or "", has_login=access.login is not None, no_password=no_password)
-        parse_servers(asked, access)
-        listening = open_socket(host, port) if descriptor is None else socket.socket(fileno=descriptor)
-        click.echo(f"blumfeld console  {url_of(listening)}\n  cluster  {asked}")
-        files = [] if is_named else ready_files
-        _run(asked, access, listening, password or "", schemas, read_only, files, stop_with_stdin)
+        bootstrap_servers = ",".join(node.bootstrap_servers for node in nodes if node.brokers) or servers or bootstrap
+        access = read_client_security(command_config)
+        _check_password_required(
+            host, password or "", has_credentials=access.login is not None, no_password=no_password
+        )
+        parse_servers(bootstrap_servers, access)
+        server_socket = open_socket(host, port) if descriptor is None else socket.socket(fileno=descriptor)
+        click.echo(f"blumfeld console  {url_of(server_socket)}\n  cluster  {bootstrap_servers}")
+        files = [] if has_explicit_servers else ready_files
+        _run(bootstrap_servers, access, server_socket, password or "", schemas, read_only, files, stop_with_stdin)
     except (ValueError, StartError) as error:
         raise click.ClickException(str(error)) from error
 
 
-def _first_line(file: str) -> str:
+def _read_password(file: str) -> str:
     """Return the password in the first line of `file`. Raises StartError if the line is empty."""
     password = read_text_file(file).partition("\n")[0]
     if not password:
@@ -135,21 +137,21 @@ def _first_line(file: str) -> str:
     return password
 
 
-def _check(host: str, password: str, *, has_login: bool, no_password: bool) -> None:
+def _check_password_required(host: str, password: str, *, has_credentials: bool, no_password: bool) -> None:
     """Raise StartError if a password is required but missing. Console users act with the console's credentials."""
     if password:
         return
-    by = f"set ${PASSWORD} or use --password-file"
+    hint = f"set ${PASSWORD} or use --password-file"
     if not is_loopback(host):
-        raise StartError(f"The console needs a password because {host} is reachable from other machines: {by}.")
-    if has_login and not no_password:
+        raise StartError(f"The console needs a password because {host} is reachable from other machines: {hint}.")
+    if has_credentials and not no_password:
         raise StartError(
             "The console needs a password because every local user could otherwise use its cluster "
-            f"credentials: {by}. To accept that risk, use --no-password."
+            f"credentials: {hint}. To accept that risk, use --no-password."
         )
 
 
-def _read(files: Sequence[str]) -> list[Ready]:
+def _read_ready_files(files: Sequence[str]) -> list[Ready]:
     """Read the ready files and skip those of nodes that are not running. Raises ValueError."""
     found = []
     for file in files:
@@ -162,13 +164,13 @@ def _read(files: Sequence[str]) -> list[Ready]:
 
 def _control_ports(files: Sequence[str]) -> Mapping[int, str]:
     """Return the current control port URL of each node, read from the ready files."""
-    return {int(node): url for ready in _read(files) for node, url in ready.control.items()}
+    return {int(node): url for ready in _read_ready_files(files) for node, url in ready.control.items()}
 
 
 def _run(
     servers: str,
-    access: Access,
-    listening: socket.socket,
+    access: ClientSecurity,
+    server_socket: socket.socket,
     password: str,
     schemas: str | None,
     read_only: bool,
@@ -181,11 +183,11 @@ def _run(
 
     from blumfeld.console.console import Console
     from blumfeld.console.control import Controls
-    from blumfeld.console.door import Door
+    from blumfeld.console.door import Authenticator
     from blumfeld.console.schemas import Schemas
     from blumfeld.console.serving import serve
     from blumfeld.env.environment import Env
-    from blumfeld.launch.shutdown_signals import listen_for_the_end
+    from blumfeld.launch.shutdown_signals import install_shutdown_handlers
 
     logging.basicConfig(
         format="console | %(asctime)s.%(msecs)03d %(levelname)s %(message)s", datefmt="%Y-%m-%d %H:%M:%S"
@@ -197,7 +199,7 @@ def _run(
             env,
             servers,
             client_id="blumfeld-console",
-            unknown_topic_s=UNKNOWN_TOPIC_S,
+            unknown_topic_s=UNKNOWN_TOPIC_TIMEOUT_S,
             request_timeout_ms=REQUEST_TIMEOUT_MS,
             connect_timeout_ms=CONNECT_TIMEOUT_MS,
             access=access,
@@ -205,11 +207,11 @@ def _run(
 
     async def main() -> None:
         stopping = asyncio.Event()
-        listen_for_the_end(stopping, stop_with_stdin)
-        door = Door(env, password, listening.getsockname()[1])
+        install_shutdown_handlers(stopping, stop_with_stdin)
+        authenticator = Authenticator(env, password, server_socket.getsockname()[1])
         controls = Controls(partial(_control_ports, ready_files), ready_files)
-        console = Console(connect, door, is_read_only=read_only, controls=controls, schemas=Schemas(schemas))
-        await serve(console, listening, stopping)
+        console = Console(connect, authenticator, is_read_only=read_only, controls=controls, schemas=Schemas(schemas))
+        await serve(console, server_socket, stopping)
 
     try:
         from uvloop import run

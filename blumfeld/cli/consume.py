@@ -10,10 +10,10 @@ from contextlib import aclosing, contextmanager, suppress
 
 import click
 
-from blumfeld.cli.completion import groups, topics
-from blumfeld.cli.progress import Bar
-from blumfeld.cli.session import NOTHING, client_command, escaped
-from blumfeld.cli.sources import Whole
+from blumfeld.cli.completion import complete_groups, complete_topics
+from blumfeld.cli.progress import ProgressBar
+from blumfeld.cli.session import EMPTY_CELL, client_command, parse_escapes
+from blumfeld.cli.sources import Integer
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.consumer.filters import Content, Filter
@@ -24,7 +24,7 @@ FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
 LINE_END = b"\n"
 
 
-def template_of(given: str) -> str:
+def parse_template(given: str) -> str:
     """Validate a `--format` template, which is a Python format string over the fields of a record."""
     try:
         given.format(**to_fields(Consumed("topic", 0, 0, 0, b"key", b"value", ())))
@@ -36,26 +36,26 @@ def template_of(given: str) -> str:
 
 
 @click.command("consume")
-@click.argument("topic", shell_complete=topics)
+@click.argument("topic", shell_complete=complete_topics)
 @click.option(
     "--from-start",
     "--from-beginning",
     is_flag=True,
     help="Start at the earliest offset instead of waiting for new records.",
 )
-@click.option("--offset", type=Whole(min=0), help="Start at this offset in each partition.")
+@click.option("--offset", type=Integer(min=0), help="Start at this offset in each partition.")
 @click.option(
-    "--timestamp", type=Whole(min=0), help="Start at the first record at or after this timestamp (Unix milliseconds)."
+    "--timestamp", type=Integer(min=0), help="Start at the first record at or after this timestamp (Unix milliseconds)."
 )
 @click.option("-p", "--partition", type=int, help="Consume only this partition.")
 @click.option(
     "-g",
     "--group",
     metavar="NAME",
-    shell_complete=groups,
+    shell_complete=complete_groups,
     help="Join this consumer group, resume from its committed offsets, and commit the printed records.",
 )
-@click.option("-n", "--count", type=Whole(min=1), help="Exit after printing this many records.")
+@click.option("-n", "--count", type=Integer(min=1), help="Exit after printing this many records.")
 @click.option(
     "-f",
     "--follow/--no-follow",
@@ -78,7 +78,7 @@ def template_of(given: str) -> str:
 @click.option(
     "--format",
     "template",
-    type=template_of,
+    type=parse_template,
     metavar="TEXT",
     help=f"Python format string for each record, with the fields {FIELDS}.",
 )
@@ -93,7 +93,7 @@ def template_of(given: str) -> str:
 )
 @click.option(
     "--delimiter",
-    type=escaped,
+    type=parse_escapes,
     metavar="TEXT",
     help="Separator printed after each record, such as '\\n' or '\\0'.  [default: newline; none with --raw]",
 )
@@ -147,41 +147,46 @@ async def command(
 
     if group is not None:
         reset = EARLIEST if from_start else LATEST
-        async with aclosing(_shared(cluster, topic, group, reset, count, read_committed=read_committed)) as shared:
-            with _explaining_corruption(group):
-                async for record in shared:
+        async with aclosing(
+            _consume_in_group(cluster, topic, group, reset, count, read_committed=read_committed)
+        ) as group_records:
+            with _explain_corruption(group):
+                async for record in group_records:
                     show(record)
         return
     consumer = Consumer(cluster, read_committed=read_committed)
     partitions = None if partition is None else [partition]
-    from_past = from_start or offset is not None or timestamp is not None
+    reads_existing = from_start or offset is not None or timestamp is not None
     ends = await consumer.offsets(topic, partitions, LATEST)
     positions = dict(ends)
     if timestamp is not None:
         found = await consumer.offsets(topic, partitions, timestamp)
         positions = {p: found[p] if found[p] >= 0 else ends[p] for p in ends}
-    elif from_past:
+    elif reads_existing:
         positions = await consumer.offsets(topic, partitions, EARLIEST)
         if offset is not None:
             positions = {p: max(offset, start) for p, start in positions.items()}
-    stops = from_past and not follow
-    total = _distance(positions, ends)
+    stops_at_end = reads_existing and not follow
+    total = _count_remaining(positions, ends)
     if sys.stdout.isatty() and sys.stderr.isatty():
-        _say_what_to_expect(topic, from_past=from_past, nothing=stops and not total)
-    left = count
-    with _explaining_corruption(), Bar("consuming", total, "records", wanted=stops and not sys.stdout.isatty()) as bar:
-        async for record in consumer.records(topic, positions, stop_at=ends if stops else None):
+        _print_start_hint(topic, reads_existing=reads_existing, is_empty=stops_at_end and not total)
+    remaining = count
+    with (
+        _explain_corruption(),
+        ProgressBar("consuming", total, "records", enabled=stops_at_end and not sys.stdout.isatty()) as bar,
+    ):
+        async for record in consumer.records(topic, positions, stop_at=ends if stops_at_end else None):
             bar.advance()
             if where and not where.matches(Content(record)):
                 continue
             show(record)
-            left = None if left is None else left - 1
-            if left == 0:
+            remaining = None if remaining is None else remaining - 1
+            if remaining == 0:
                 break
 
 
 @contextmanager
-def _explaining_corruption(group: str | None = None) -> Iterator[None]:
+def _explain_corruption(group: str | None = None) -> Iterator[None]:
     """Extend a CorruptRecords error with the command that skips the corrupt batch."""
     try:
         yield
@@ -196,7 +201,7 @@ def _explaining_corruption(group: str | None = None) -> Iterator[None]:
         ) from error
 
 
-async def _shared(
+async def _consume_in_group(
     cluster: ClusterClient, topic: str, group: str, reset: int, count: int | None, *, read_committed: bool
 ) -> AsyncGenerator[Consumed, None]:
     """Consume `topic` as a member of `group` and yield `count` records, or indefinitely if `count` is None.
@@ -209,10 +214,10 @@ async def _shared(
     await cluster.topic(topic, leading=())
     if sys.stdout.isatty() and sys.stderr.isatty():
         click.echo(f"Waiting for records in group {group}. Press Ctrl-C to stop.", err=True)
-    left, committed = count, dict[tuple[str, int], int]()
+    remaining, committed = count, dict[tuple[str, int], int]()
     async with GroupConsumer(cluster, group, [topic], reset=reset, read_committed=read_committed) as consumer:
-        while left is None or left > 0:
-            records = await consumer.poll(max_records=MAX_RECORDS if left is None else min(left, MAX_RECORDS))
+        while remaining is None or remaining > 0:
+            records = await consumer.poll(max_records=MAX_RECORDS if remaining is None else min(remaining, MAX_RECORDS))
             for record in records:
                 yield record
             # Commit even without records, so that the group does not miss records produced later.
@@ -220,17 +225,17 @@ async def _shared(
                 committed = consumer.positions
                 with suppress(Rebalanced):  # the partition's new owner receives these records again
                     await consumer.commit()
-            left = None if left is None else left - len(records)
+            remaining = None if remaining is None else remaining - len(records)
 
 
-def _distance(positions: Mapping[int, int], ends: Mapping[int, int]) -> int:
+def _count_remaining(positions: Mapping[int, int], ends: Mapping[int, int]) -> int:
     return sum(max(ends[partition] - position, 0) for partition, position in positions.items())
 
 
-def _say_what_to_expect(topic: str, *, from_past: bool, nothing: bool) -> None:
-    if nothing:
+def _print_start_hint(topic: str, *, reads_existing: bool, is_empty: bool) -> None:
+    if is_empty:
         click.echo(f"No records found in {topic}. Use --follow to wait for new records.", err=True)
-    elif not from_past:
+    elif not reads_existing:
         click.echo(
             "Waiting for new records. Use --from-start to print existing records. Press Ctrl-C to stop.", err=True
         )
@@ -245,5 +250,5 @@ def _render(record: Consumed, with_headers: bool, template: str | None, as_json:
     line = f"{value}" if record.key is None else f"{text(record.key)}\t{value}"
     if with_headers:
         headers = " ".join(f"{name}={text(content)}" for name, content in record.headers)
-        line = f"{headers or NOTHING}\t{line}"
+        line = f"{headers or EMPTY_CELL}\t{line}"
     return line

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
 
 ENTRY_POINT = "usr/local/bin/container-entrypoint"
-TOOL_PLACES = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
+TOOL_DIRECTORIES = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
 """The directories of Kafka's command-line tools in the Confluent, Apache and Bitnami images."""
 ENTRY_POINTS = (
     ENTRY_POINT,
@@ -71,7 +71,7 @@ def start() -> None:
     arguments = sys.argv[1:]
     if arguments and not arguments[0].startswith("-"):
         if arguments[0] not in COMMANDS:
-            _become(arguments)
+            _exec(arguments)
         if arguments[0] != "up":
             return main(arguments)
         arguments = arguments[1:]
@@ -85,8 +85,8 @@ def start_broker(arguments: Sequence[str]) -> None:
     normalize_listeners(os.environ)
     os.environ.setdefault(READY_MESSAGE, STARTED_LINES)
     ready_file = os.environ.get(READY_FILE, "")
-    is_kept = bool(ready_file) and os.access(os.path.dirname(ready_file), os.W_OK)
-    main(["up", *(("--ready-file", ready_file) if is_kept else ()), *arguments])
+    is_writable = bool(ready_file) and os.access(os.path.dirname(ready_file), os.W_OK)
+    main(["up", *(("--ready-file", ready_file) if is_writable else ()), *arguments])
 
 
 def normalize_listeners(environment: MutableMapping[str, str]) -> None:
@@ -101,7 +101,7 @@ def config_file_of(path: str) -> str | None:
     return None if os.path.abspath(path) in GENERATED_CONFIGS and not os.path.lexists(path) else path
 
 
-def _become(command: Sequence[str]) -> None:
+def _exec(command: Sequence[str]) -> None:
     try:
         os.execvp(command[0], list(command))  # noqa: S606  runs the user's own container command
     except OSError as error:
@@ -136,10 +136,10 @@ def install(root: str) -> None:
 
     for path in ENTRY_POINTS:
         _write(os.path.join(root, path), _python_script("start()"))
-    for place in TOOL_PLACES:
+    for tool_directory in TOOL_DIRECTORIES:
         for tool in TOOLS:
-            for ending in ("", ".sh"):
-                _write(os.path.join(root, place, tool + ending), _python_script(f"run({tool!r})"))
+            for suffix in ("", ".sh"):
+                _write(os.path.join(root, tool_directory, tool + suffix), _python_script(f"run({tool!r})"))
     directory = os.path.abspath(os.path.join(root, CONFLUENT_DIRECTORY))
     entry_point = os.path.abspath(os.path.join(root, ENTRY_POINT))
     for name, text in CONFLUENT_SCRIPTS.items():

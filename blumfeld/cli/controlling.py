@@ -17,7 +17,7 @@ from typing import Any, TypeAlias
 import click
 
 from blumfeld.launch.healthcheck import READY_FILE
-from blumfeld.launch.ready import IN_DATA, Ready
+from blumfeld.launch.ready import DATA_READY_FILE, Ready
 from blumfeld.testing.controlling import Control, ControlRefused
 
 Controls: TypeAlias = dict[int, Control]
@@ -42,10 +42,10 @@ def control_command(function: Callable[..., None]) -> Callable[..., None]:
     )
     @click.option("--broker", type=int, metavar="ID", help="Apply to this broker only.  [default: all brokers]")
     @functools.wraps(function)
-    def body(
+    def wrapper(
         control: str | None, data: str | None, ready_files: tuple[str, ...], broker: int | None, **others: Any
     ) -> None:
-        nodes = _found(control, data, ready_files or tuple(filter(None, (os.environ.get(READY_FILE),))))
+        nodes = _find_control_ports(control, data, ready_files or tuple(filter(None, (os.environ.get(READY_FILE),))))
         if broker is not None and broker not in nodes:
             raise click.ClickException(
                 f"Broker {broker} does not exist. The broker IDs are {', '.join(map(str, nodes))}."
@@ -55,10 +55,10 @@ def control_command(function: Callable[..., None]) -> Callable[..., None]:
         except ControlRefused as error:
             raise click.ClickException(str(error)) from error
 
-    return body
+    return wrapper
 
 
-def _found(control: str | None, data: str | None, ready_files: tuple[str, ...]) -> Controls:
+def _find_control_ports(control: str | None, data: str | None, ready_files: tuple[str, ...]) -> Controls:
     """Return clients for the control ports given by --control, --data or --ready-file."""
     if control is not None:
         node = Control(control if "://" in control else f"http://{control}", control)
@@ -68,7 +68,11 @@ def _found(control: str | None, data: str | None, ready_files: tuple[str, ...]) 
             raise click.ClickException(str(error)) from error
     files = [Path(file) for file in ready_files] if data is None else []
     if data is not None:
-        files = [file for file in (Path(data, IN_DATA), *sorted(Path(data).glob(f"*/{IN_DATA}"))) if file.exists()]
+        files = [
+            file
+            for file in (Path(data, DATA_READY_FILE), *sorted(Path(data).glob(f"*/{DATA_READY_FILE}")))
+            if file.exists()
+        ]
     urls: dict[str, str] = {}
     for file in files:
         try:
@@ -77,12 +81,12 @@ def _found(control: str | None, data: str | None, ready_files: tuple[str, ...]) 
             raise click.ClickException(f"Cannot read the ready file {file}: {error}") from error
         urls |= {} if ready is None else ready.control
     if not urls:
-        where = data or ", ".join(ready_files)
+        location = data or ", ".join(ready_files)
         raise click.ClickException(
-            (f"No control port found in {where}" if where else "No cluster specified")
+            (f"No control port found in {location}" if location else "No cluster specified")
             + (
                 ". Start the cluster with `blumfeld up --set blumfeld.control.port=0` or `--profile test`, and "
                 "select it with --data, --ready-file or --control."
             )
         )
-    return {int(number): Control(url, f"node {number}") for number, url in urls.items()}
+    return {int(node_id): Control(url, f"node {node_id}") for node_id, url in urls.items()}

@@ -13,12 +13,12 @@ from typing import Final
 
 import click
 
-from blumfeld.cli.moves import Plan, execution_options, ids
-from blumfeld.cli.refusals import explained
+from blumfeld.cli.moves import ReassignmentPlan, execution_options, format_ids
+from blumfeld.cli.refusals import report_startup_errors
 from blumfeld.cli.session import client_command, json_option
-from blumfeld.cli.sources import Whole
+from blumfeld.cli.sources import Integer
 from blumfeld.client.admin.elections import elect_leaders
-from blumfeld.client.admin.features import features_of
+from blumfeld.client.admin.features import describe_features
 from blumfeld.client.admin.nodes import quorum
 from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, drain
 from blumfeld.client.admin.reassignments import alter_reassignments
@@ -31,18 +31,18 @@ from blumfeld.launch.shrinking import check_node, remove_node
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 
-FENCING_S: Final = 20.0
+FENCING_TIMEOUT_S: Final = 20.0
 """The maximum wait for the controller to fence an unresponsive broker. The default session timeout is 9 s."""
-POLL_S: Final = 0.2
+POLL_INTERVAL_S: Final = 0.2
 
 
 @click.command("decommission")
-@click.argument("broker", type=Whole(min=0, max=2**31 - 1))
+@click.argument("broker", type=Integer(min=0, max=2**31 - 1))
 @click.option(
     "-r",
     "--replication-factor",
     "factor",
-    type=Whole(min=1),
+    type=Integer(min=1),
     help="Keep at most this many replicas of the broker's partitions, if too few brokers remain.",
 )
 @click.option(
@@ -80,7 +80,7 @@ async def command(
       blumfeld decommission 4 --execute
     """
     if data is not None:
-        with explained():
+        with report_startup_errors():
             check_node(data, broker, (await cluster.retry(lambda: cluster.metadata([]))).cluster_id)
     await _wait_until_fenced_if_stopped(cluster, broker)
     layout = await read_layout(cluster)
@@ -88,7 +88,7 @@ async def command(
     registration = layout.brokers.get(broker)
     if registration is None and not plan.moves and data is None:
         raise click.ClickException(
-            f"Broker {broker} is not registered and holds no replicas. The brokers are {ids(layout.brokers)}."
+            f"Broker {broker} is not registered and holds no replicas. The brokers are {format_ids(layout.brokers)}."
         )
     is_running = registration is not None and not registration.is_fenced
     offline = [key for key in plan.moves if layout.partitions[key].is_offline]
@@ -116,15 +116,21 @@ async def command(
     steps = [] if execute else ["Add --execute to apply this plan."]
     if voter_step is not None:
         steps.append(voter_step)
-    again = f"`blumfeld decommission {broker}{'' if data is None else f' --data {shlex.quote(data)}'} --execute`"
+    rerun_command = (
+        f"`blumfeld decommission {broker}{'' if data is None else f' --data {shlex.quote(data)}'} --execute`"
+    )
     if is_running:
-        steps.append(f"Stop broker {broker}, then run {again} to unregister it.")
+        steps.append(f"Stop broker {broker}, then run {rerun_command} to unregister it.")
     elif data is not None and voter_step is not None:
-        steps.append(f"Run {again} to remove the node from {data}.")
+        steps.append(f"Run {rerun_command} to remove the node from {data}.")
     elif data is not None and execute:
-        with explained():
-            kept = remove_node(data, broker)
-        steps += [] if kept is None else [f"`up` no longer starts node {broker}. Delete its old files in {kept}."]
+        with report_startup_errors():
+            old_directory = remove_node(data, broker)
+        steps += (
+            []
+            if old_directory is None
+            else [f"`up` no longer starts node {broker}. Delete its old files in {old_directory}."]
+        )
     if as_json:
         result = {
             "broker": broker,
@@ -151,7 +157,7 @@ async def command(
 async def _wait_until_fenced_if_stopped(cluster: ClusterClient, broker: int) -> None:
     """Wait while the broker is unreachable but not yet fenced, as in the first seconds after a crash."""
     clock = cluster.env.clock
-    deadline = clock.monotonic() + FENCING_S
+    deadline = clock.monotonic() + FENCING_TIMEOUT_S
     while clock.monotonic() < deadline:
         registration = (await describe_brokers(cluster)).get(broker)
         if registration is None or registration.is_fenced:
@@ -159,10 +165,10 @@ async def _wait_until_fenced_if_stopped(cluster: ClusterClient, broker: int) -> 
         with suppress(ClientError, LinkError):
             await cluster.broker(broker, MetadataRequest(topics=[]), timeout_ms=3000)
             return
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
 
 
-async def _plan(cluster: ClusterClient, layout: Layout, broker: int, factor: int | None) -> Plan:
+async def _plan(cluster: ClusterClient, layout: Layout, broker: int, factor: int | None) -> ReassignmentPlan:
     if not set(layout.destinations) - {broker}:
         raise click.ClickException(f"No other running broker can take the replicas of broker {broker}. Add one first.")
     targets = {key: move.target for key, move in layout.in_progress.items() if broker in move.removing}
@@ -172,7 +178,9 @@ async def _plan(cluster: ClusterClient, layout: Layout, broker: int, factor: int
         raise click.ClickException(
             f"{error}.\nAdd a broker first, or keep fewer replicas with --replication-factor {error.available}."
         ) from error
-    return await Plan.of(cluster, layout, {key: target for key, target in targets.items() if key in layout.partitions})
+    return await ReassignmentPlan.of(
+        cluster, layout, {key: target for key, target in targets.items() if key in layout.partitions}
+    )
 
 
 async def _elect_unclean(cluster: ClusterClient, targets: Assignment) -> None:
@@ -200,7 +208,7 @@ async def _voter_step(cluster: ClusterClient, broker: int) -> str | None:
         )
     else:
         step = f"Node {broker} is also a controller. Remove it from the quorum: {remove}."
-    if not any(each.name == KRAFT_VERSION and each.level for each in await features_of(cluster)):
+    if not any(each.name == KRAFT_VERSION and each.level for each in await describe_features(cluster)):
         step += " The voters are fixed by controller.quorum.voters, so first run"
         step += " `blumfeld features --dynamic-quorum --execute`."
     return step

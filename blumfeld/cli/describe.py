@@ -6,7 +6,7 @@ import json
 
 import click
 
-from blumfeld.cli.completion import topics
+from blumfeld.cli.completion import complete_topics
 from blumfeld.cli.session import client_command, json_option, show
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
@@ -18,7 +18,7 @@ DYNAMIC_TOPIC_CONFIG = 1
 
 
 @click.command("describe")
-@click.argument("topic", shell_complete=topics)
+@click.argument("topic", shell_complete=complete_topics)
 @json_option
 @click.option("--all-configs", is_flag=True, help="Include configs that are not overridden for the topic.")
 @client_command

@@ -27,18 +27,18 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataResponse
-from blumfeld.protocol.messages.sasl_handshake import WHICH_ONES, SaslHandshakeRequest
+from blumfeld.protocol.messages.sasl_handshake import PROBE_MECHANISM, SaslHandshakeRequest
 from blumfeld.rpc.node_client import (
     Closed,
     HandshakeFailed,
-    Link,
     LinkError,
+    NodeClient,
     Refused,
     TimedOut,
     UnsupportedByPeer,
     probe,
 )
-from blumfeld.security.access import OPEN, Access
+from blumfeld.security.access import PLAINTEXT_SECURITY, ClientSecurity
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,10 +46,10 @@ if TYPE_CHECKING:
     from blumfeld.env.environment import Env
 
 CLIENT_ID: Final = "blumfeld-doctor"
-AT_ONCE: Final = 16
+MAX_CONCURRENT_CHECKS: Final = 16
 """The maximum number of brokers that are checked concurrently."""
 KIP_896_FETCH: Final = 4
-RECHECK_S: Final = 0.25
+RECHECK_INTERVAL_S: Final = 0.25
 
 
 class Finding(NamedTuple):
@@ -73,26 +73,26 @@ class Diagnosis:
     def __init__(
         self,
         env: Env,
-        access: Access | None,
+        access: ClientSecurity | None,
         timeout_s: float,
-        tell: Callable[[Finding], object],
+        report: Callable[[Finding], object],
         command_config: str | None = None,
     ) -> None:
         self._command_config = command_config
         self._env = env
         self._access = access
         self._timeout_ms = timeout_s * 1000
-        self._tell = tell
+        self._report = report
         self._cluster_id: str | None = None
 
-    async def examine(self, servers: list[tuple[str, int]]) -> None:
+    async def run(self, servers: list[tuple[str, int]]) -> None:
         """Check each bootstrap server, and the advertised brokers and replication of the first cluster found."""
         for host, port in servers:
-            address = _address(host, port)
-            if not await self._answers(host, port):
+            address = _format_address(host, port)
+            if not await self._check_reachable(host, port):
                 continue
-            access = await self._way_in(host, port)
-            metadata = None if access is None else await self._metadata(host, port, access)
+            access = await self._check_protocol(host, port)
+            metadata = None if access is None else await self._check_metadata(host, port, access)
             if access is None or metadata is None:
                 continue
             if self._cluster_id is None:
@@ -100,7 +100,7 @@ class Diagnosis:
                 await self._check_brokers(address, metadata, access)
                 await self._check_replication(address, access)
             elif self._cluster_id != metadata.cluster_id:
-                self._tell(
+                self._report(
                     Finding(
                         address,
                         "cluster",
@@ -109,27 +109,27 @@ class Diagnosis:
                     )
                 )
 
-    async def _answers(self, host: str, port: int) -> bool:
+    async def _check_reachable(self, host: str, port: int) -> bool:
         """Return whether the host name resolves and the port accepts connections."""
-        address = _address(host, port)
-        found = await self._resolved(host)
+        address = _format_address(host, port)
+        found = await self._resolve(host)
         if isinstance(found, str):
             cure = (
                 f"use a host name or address that this machine can resolve, or add {host} to /etc/hosts; "
                 "container names resolve only inside their network"
             )
-            self._tell(Finding(address, "name", found, cure))
+            self._report(Finding(address, "name", found, cure))
             return False
         if found != [host]:
-            self._tell(Finding(address, "name", f"{host} resolves to {', '.join(found)}"))
-        failures = [await probe(self._env, each, port, timeout_ms=self._timeout_ms) for each in found]
+            self._report(Finding(address, "name", f"{host} resolves to {', '.join(found)}"))
+        failures = [await probe(self._env, ip_address, port, timeout_ms=self._timeout_ms) for ip_address in found]
         if None in failures:
-            self._tell(Finding(address, "port", f"{found[failures.index(None)]} accepts connections on port {port}"))
+            self._report(Finding(address, "port", f"{found[failures.index(None)]} accepts connections on port {port}"))
             return True
-        self._tell(Finding(address, "port", str(failures[0]), _silence_cure(failures[0])))
+        self._report(Finding(address, "port", str(failures[0]), _connection_failure_fix(failures[0])))
         return False
 
-    async def _resolved(self, host: str) -> list[str] | str:
+    async def _resolve(self, host: str) -> list[str] | str:
         """Return the addresses of `host`, or an error message if the lookup fails."""
         try:
             async with asyncio.timeout(self._timeout_ms / 1000):
@@ -139,41 +139,41 @@ class Diagnosis:
         except (OSError, ValueError) as error:
             return str(error)
 
-    async def _way_in(self, host: str, port: int) -> Access | None:
+    async def _check_protocol(self, host: str, port: int) -> ClientSecurity | None:
         """Report the listener's security protocol and return settings that can connect to it, or None."""
-        address = _address(host, port)
-        spoken = await self._spoken(host, port)
-        if isinstance(spoken, Finding):
-            self._tell(spoken)
+        address = _format_address(host, port)
+        detected = await self._detect_protocol(host, port)
+        if isinstance(detected, Finding):
+            self._report(detected)
             return None
-        is_encrypted, mechanisms = spoken
+        is_encrypted, mechanisms = detected
         protocol = f"{'SASL_' if mechanisms else ''}{'SSL' if is_encrypted else 'PLAINTEXT'}"
-        wanted = f"Kafka listener with {protocol.replace('_', ' and ')}"
+        description = f"Kafka listener with {protocol.replace('_', ' and ')}"
         if protocol == "PLAINTEXT":
-            wanted = "Kafka listener without TLS or authentication"
+            description = "Kafka listener without TLS or authentication"
         if mechanisms:
-            wanted += f"; clients authenticate with {' or '.join(mechanisms)}"
+            description += f"; clients authenticate with {' or '.join(mechanisms)}"
         if self._access is not None:
-            self._tell(Finding(address, "protocol", wanted))
-            return await self._let_in(host, port, protocol)
+            self._report(Finding(address, "protocol", description))
+            return await self._check_authentication(host, port, protocol)
         needed = [f"security.protocol={protocol}"]
         if mechanisms:
             needed += [f"sasl.mechanism={mechanisms[0]}", "sasl.jaas.config with a username and password"]
         if is_encrypted:
             needed.append("the broker's CA certificate in ssl.truststore.location, unless the system trusts it")
         cure = f"clients need {', '.join(needed)}; test these settings with --command-config FILE"
-        self._tell(Finding(address, "protocol", wanted, "" if protocol == "PLAINTEXT" else cure))
-        return None if mechanisms else Access(_credulous()) if is_encrypted else OPEN
+        self._report(Finding(address, "protocol", description, "" if protocol == "PLAINTEXT" else cure))
+        return None if mechanisms else ClientSecurity(_unverified_tls_context()) if is_encrypted else PLAINTEXT_SECURITY
 
-    async def _spoken(self, host: str, port: int) -> tuple[bool, tuple[str, ...]] | Finding:
+    async def _detect_protocol(self, host: str, port: int) -> tuple[bool, tuple[str, ...]] | Finding:
         """Return whether the listener uses TLS and its SASL mechanisms, or a finding if detection fails."""
-        address = _address(host, port)
+        address = _format_address(host, port)
         failure: Exception | None = None
-        for access in (OPEN, Access(_credulous())):
-            link = self._link(host, port, access)
+        for access in (PLAINTEXT_SECURITY, ClientSecurity(_unverified_tls_context())):
+            link = self._create_client(host, port, access)
             try:
                 await link.connect()
-                return access.tls is not None, await _mechanisms(link)
+                return access.tls is not None, await _sasl_mechanisms(link)
             except HandshakeFailed as error:
                 if "CERTIFICATE_REQUIRED" in str(error.__cause__) or "HANDSHAKE_FAILURE" in str(error.__cause__):
                     if self._access is not None:
@@ -190,39 +190,39 @@ class Diagnosis:
             return Finding(
                 address, "protocol", f"does not respond: {failure}", "if this is a broker, it may be hung; restart it"
             )
-        what = "uses another protocol" if isinstance(failure, ProtocolError) else "closes the connection"
+        symptom = "uses another protocol" if isinstance(failure, ProtocolError) else "closes the connection"
         cure = "use the port of a broker listener; this port may belong to an HTTP server, a schema registry or a proxy"
-        return Finding(address, "protocol", f"{what}, so it is not a Kafka broker", cure)
+        return Finding(address, "protocol", f"{symptom}, so it is not a Kafka broker", cure)
 
-    async def _let_in(self, host: str, port: int, protocol: str) -> Access | None:
+    async def _check_authentication(self, host: str, port: int, protocol: str) -> ClientSecurity | None:
         """Connect with the client's settings. Return them on success, or None on failure."""
         assert self._access is not None
-        address = _address(host, port)
-        link = self._link(host, port, self._access)
+        address = _format_address(host, port)
+        link = self._create_client(host, port, self._access)
         try:
             await link.connect()
             if protocol.startswith("SASL_") and self._access.login is None:
                 raise Closed("the client properties have no SASL credentials")
         except (LinkError, ProtocolError) as error:
-            has_tls, has_login = self._access.tls is not None, self._access.login is not None
-            if (has_tls, has_login) == ("SSL" in protocol, protocol.startswith("SASL_")):
+            has_tls, has_credentials = self._access.tls is not None, self._access.login is not None
+            if (has_tls, has_credentials) == ("SSL" in protocol, protocol.startswith("SASL_")):
                 cure = (
                     "security.protocol is correct, so check the credentials and certificates; the broker log "
                     "has details"
                 )
             else:
                 cure = f"set security.protocol={protocol} and its related settings in the client properties"
-            self._tell(Finding(address, "login", f"rejects the client: {error}", cure))
+            self._report(Finding(address, "login", f"rejects the client: {error}", cure))
             return None
         finally:
             link.close()
-        self._tell(Finding(address, "login", "accepts the client with these settings"))
+        self._report(Finding(address, "login", "accepts the client with these settings"))
         return self._access
 
-    async def _metadata(self, host: str, port: int, access: Access) -> MetadataResponse | None:
+    async def _check_metadata(self, host: str, port: int, access: ClientSecurity) -> MetadataResponse | None:
         """Fetch and report the API versions and cluster metadata. Return None if no usable metadata is available."""
-        address = _address(host, port)
-        link = self._link(host, port, access)
+        address = _format_address(host, port)
+        link = self._create_client(host, port, access)
         try:
             versions = await link.send(
                 ApiVersionsRequest(client_software_name=CLIENT_ID, client_software_version=__version__)
@@ -230,59 +230,63 @@ class Diagnosis:
             found: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
         except UnsupportedByPeer:
             cure = "use a broker listener, which is on another port or another node"
-            self._tell(Finding(address, "cluster", "is a controller, not a broker", cure))
+            self._report(Finding(address, "cluster", "is a controller, not a broker", cure))
             return None
         except (LinkError, ProtocolError) as error:
-            self._tell(
+            self._report(
                 Finding(address, "cluster", f"does not return cluster metadata: {error}", "check the broker log")
             )
             return None
         finally:
             link.close()
-        self._tell(Finding(address, "versions", _versions(versions)))
+        self._report(Finding(address, "versions", _describe_versions(versions)))
         if not found.brokers:
             cure = "start the brokers; if they are running, check their logs to see why they are fenced"
-            self._tell(Finding(address, "cluster", "reports no active brokers", cure))
+            self._report(Finding(address, "cluster", "reports no active brokers", cure))
             return None
-        many = f"{len(found.brokers)} brokers" if len(found.brokers) > 1 else "1 broker"
-        self._tell(Finding(address, "cluster", f"cluster {found.cluster_id} has {many}"))
+        broker_count = f"{len(found.brokers)} brokers" if len(found.brokers) > 1 else "1 broker"
+        self._report(Finding(address, "cluster", f"cluster {found.cluster_id} has {broker_count}"))
         return found
 
-    async def _check_brokers(self, asked: str, metadata: MetadataResponse, access: Access) -> None:
+    async def _check_brokers(self, bootstrap_address: str, metadata: MetadataResponse, access: ClientSecurity) -> None:
         """Check that each broker is reachable at its advertised address."""
-        left = deque(sorted(metadata.brokers, key=lambda broker: broker.node_id))
-        while left:
-            batch = [left.popleft() for _ in range(min(AT_ONCE, len(left)))]
-            for finding in await asyncio.gather(*(self._broker(asked, broker, access) for broker in batch)):
-                self._tell(finding)
+        remaining = deque(sorted(metadata.brokers, key=lambda broker: broker.node_id))
+        while remaining:
+            batch = [remaining.popleft() for _ in range(min(MAX_CONCURRENT_CHECKS, len(remaining)))]
+            for finding in await asyncio.gather(
+                *(self._check_broker(bootstrap_address, broker, access) for broker in batch)
+            ):
+                self._report(finding)
 
-    async def _broker(self, asked: str, broker: MetadataResponse.Broker, access: Access) -> Finding:
-        address = _address(broker.host, broker.port)
+    async def _check_broker(
+        self, bootstrap_address: str, broker: MetadataResponse.Broker, access: ClientSecurity
+    ) -> Finding:
+        address = _format_address(broker.host, broker.port)
         name = f"broker {broker.node_id}"
         cure = (
-            f"set advertised.listeners of {name} to an address that clients can reach ({asked} is reachable "
+            f"set advertised.listeners of {name} to an address that clients can reach ({bootstrap_address} is reachable "
             "from here); clients inside and outside a container network need separate listeners"
         )
-        resolved = await self._resolved(broker.host)
+        resolved = await self._resolve(broker.host)
         if isinstance(resolved, str):
             return Finding(address, "broker", f"{name} advertises this address, but {resolved}", cure)
-        link = self._link(broker.host, broker.port, access)
+        link = self._create_client(broker.host, broker.port, access)
         try:
-            own: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
+            response: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
         except (LinkError, ProtocolError) as error:
-            if address != asked and isinstance(error, Refused | TimedOut):
+            if address != bootstrap_address and isinstance(error, Refused | TimedOut):
                 cure = f"start or restart {name} if it has stopped; otherwise {cure}"
             return Finding(
                 address, "broker", f"{name} advertises this address, but the connection failed: {error}", cure
             )
         finally:
             link.close()
-        if own.cluster_id != self._cluster_id:
-            other = f"{name} advertises this address, but it belongs to another cluster ({own.cluster_id})"
+        if response.cluster_id != self._cluster_id:
+            other = f"{name} advertises this address, but it belongs to another cluster ({response.cluster_id})"
             return Finding(address, "broker", other, cure)
         return Finding(address, "broker", f"{name} is reachable")
 
-    async def _check_replication(self, address: str, access: Access) -> None:
+    async def _check_replication(self, address: str, access: ClientSecurity) -> None:
         """Report problems of the quorum, the brokers and the partitions. A healthy cluster adds no finding."""
         timeout_s = self._timeout_ms / 1000
         options = f"-b {shlex.quote(address)}"
@@ -305,7 +309,7 @@ class Diagnosis:
             while found := await _replication_problems(cluster, options, has_quorum=has_quorum):
                 if self._env.clock.monotonic() >= deadline:
                     break
-                await asyncio.sleep(RECHECK_S)
+                await asyncio.sleep(RECHECK_INTERVAL_S)
             problems += found
         except (ClientError, LinkError, ProtocolError) as error:
             cure = "check the log of this broker, or allow more time with --timeout"
@@ -313,10 +317,10 @@ class Diagnosis:
         finally:
             await cluster.close()
         for problem in problems:
-            self._tell(Finding(problem.address or address, problem.check, problem.found, problem.cure))
+            self._report(Finding(problem.address or address, problem.check, problem.found, problem.fix))
 
-    def _link(self, host: str, port: int, access: Access) -> Link:
-        return Link(
+    def _create_client(self, host: str, port: int, access: ClientSecurity) -> NodeClient:
+        return NodeClient(
             self._env,
             host,
             port,
@@ -354,16 +358,16 @@ async def _replication_problems(cluster: ClusterClient, options: str, *, has_quo
     return problems
 
 
-async def _mechanisms(link: Link) -> tuple[str, ...]:
+async def _sasl_mechanisms(link: NodeClient) -> tuple[str, ...]:
     """Return the listener's SASL mechanisms, or an empty tuple if it does not use SASL."""
     with suppress(UnsupportedByPeer):
-        answer = await link.send(SaslHandshakeRequest(mechanism=WHICH_ONES))
-        if answer.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
-            return tuple(answer.mechanisms)
+        response = await link.send(SaslHandshakeRequest(mechanism=PROBE_MECHANISM))
+        if response.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
+            return tuple(response.mechanisms)
     return ()
 
 
-def _credulous() -> ssl.SSLContext:
+def _unverified_tls_context() -> ssl.SSLContext:
     """Return a TLS context that skips certificate verification. Never send credentials over it."""
     context = ssl.create_default_context()
     context.check_hostname = False
@@ -371,15 +375,15 @@ def _credulous() -> ssl.SSLContext:
     return context
 
 
-def _silence_cure(failure: Exception | None) -> str:
+def _connection_failure_fix(failure: Exception | None) -> str:
     if isinstance(failure, Refused):
         return "start the broker or correct the port; a container must publish the port (docker run -p 9092:9092)"
     return "check that no firewall, VPN or network boundary blocks this address"
 
 
-def _versions(answer: ApiVersionsResponse) -> str:
-    level = next((f.max_version_level for f in answer.finalized_features if f.name == "metadata.version"), None)
-    fetch = next((api.min_version for api in answer.api_keys if api.api_key == ApiKey.FETCH), 0)
+def _describe_versions(response: ApiVersionsResponse) -> str:
+    level = next((f.max_version_level for f in response.finalized_features if f.name == "metadata.version"), None)
+    fetch = next((api.min_version for api in response.api_keys if api.api_key == ApiKey.FETCH), 0)
     if level is None:
         release = "feature level of Apache Kafka before 3.3, or a ZooKeeper cluster"
     else:
@@ -387,5 +391,5 @@ def _versions(answer: ApiVersionsResponse) -> str:
     return f"{release}; supports clients {'2.1' if fetch >= KIP_896_FETCH else '0.10'} and newer"
 
 
-def _address(host: str, port: int) -> str:
+def _format_address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

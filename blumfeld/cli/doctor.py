@@ -8,7 +8,7 @@ import re
 
 import click
 
-from blumfeld.cli.session import access_by, bootstrap_option, command_config_option, json_option
+from blumfeld.cli.session import bootstrap_option, command_config_option, json_option, read_client_security
 
 
 @click.command("doctor")
@@ -38,11 +38,11 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     from blumfeld.cli.diagnosis import Diagnosis, Finding
     from blumfeld.client.cluster import parse_servers
     from blumfeld.env.environment import Env
-    from blumfeld.security.access import OPEN
+    from blumfeld.security.access import PLAINTEXT_SECURITY
 
     findings: list[Finding] = []
 
-    def tell(finding: Finding) -> None:
+    def report(finding: Finding) -> None:
         findings.append(finding)
         if not as_json:
             click.echo(f"{'PROBLEM' if finding.cure else 'ok':8}{finding.address}  {finding.found}")
@@ -50,12 +50,14 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
                 click.echo(f"{'':8}-> {finding.cure}")
 
     try:
-        named = parse_servers(re.sub(r"\b(?:SASL_)?(?:SSL|PLAINTEXT)://", "", servers or bootstrap))
-        access = access_by(command_config)
+        addresses = parse_servers(re.sub(r"\b(?:SASL_)?(?:SSL|PLAINTEXT)://", "", servers or bootstrap))
+        access = read_client_security(command_config)
     except ValueError as error:
         raise click.ClickException(str(error)) from error
     asyncio.run(
-        Diagnosis(Env.real(), None if access is OPEN else access, timeout_s, tell, command_config).examine(named)
+        Diagnosis(Env.real(), None if access is PLAINTEXT_SECURITY else access, timeout_s, report, command_config).run(
+            addresses
+        )
     )
     if as_json:
         click.echo(json.dumps([{**finding._asdict(), "ok": not finding.cure} for finding in findings], indent=2))

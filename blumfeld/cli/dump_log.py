@@ -10,13 +10,13 @@ from typing import Any
 
 import click
 
-from blumfeld.cli.log_files import Item, NoLogFile, Unreadable, read
-from blumfeld.cli.progress import BYTES, Bar
+from blumfeld.cli.log_files import Item, NotALogFileError, UnreadableFileError, read
+from blumfeld.cli.progress import BYTES, ProgressBar
 from blumfeld.env import paths
 from blumfeld.env.disk import RealDisk
 
-_SHOWN_BYTES = 200
-_NAMED = 8
+_MAX_SHOWN_BYTES = 200
+_MAX_NAMED_DIRECTORIES = 8
 
 
 @click.command("dump-log")
@@ -53,7 +53,7 @@ def command(files: tuple[str, ...], records: bool, values: str, verifying: bool,
                 _dump_directory(path, records, values, as_json)
             else:
                 _dump(path, records, values, as_json)
-    except Unreadable as error:
+    except UnreadableFileError as error:
         raise click.ClickException(str(error)) from error
     except BrokenPipeError:
         sys.stderr.close()
@@ -74,12 +74,16 @@ def _dump_directory(directory: str, records: bool, values: str, as_json: bool) -
         elif not disk.size(path):
             found = True
         else:
-            with suppress(NoLogFile):
+            with suppress(NotALogFileError):
                 _dump(path, records, values, as_json)
                 found = True
     if not found:
-        below = f". Its subdirectories include {', '.join(sorted(directories)[:_NAMED])}" if directories else ""
-        raise Unreadable(f"No log files found in {directory}{below}")
+        hint = (
+            f". Its subdirectories include {', '.join(sorted(directories)[:_MAX_NAMED_DIRECTORIES])}"
+            if directories
+            else ""
+        )
+        raise UnreadableFileError(f"No log files found in {directory}{hint}")
 
 
 def _dump(path: str, records: bool, values: str, as_json: bool) -> None:
@@ -91,20 +95,20 @@ def _dump(path: str, records: bool, values: str, as_json: bool) -> None:
         return
     for item in (first, *items):
         if as_json:
-            click.echo(json.dumps({"file": path, **_plain(item, values)}, ensure_ascii=False))
+            click.echo(json.dumps({"file": path, **_to_json(item, values)}, ensure_ascii=False))
         else:
-            click.echo(_line(item, values))
+            click.echo(_format_item(item, values))
 
 
 def _verify(files: list[str], as_json: bool) -> None:
     from blumfeld.cli.log_verification import data_bytes, verify
 
     problems = 0
-    with Bar("verifying", data_bytes(files), BYTES) as bar:
+    with ProgressBar("verifying", data_bytes(files), BYTES) as bar:
         for problem in verify(files, bar.advance):
             problems += 1
-            shown = json.dumps(problem._asdict(), ensure_ascii=False)
-            click.echo(shown if as_json else f"{problem.path}: {problem.what}")
+            problem_json = json.dumps(problem._asdict(), ensure_ascii=False)
+            click.echo(problem_json if as_json else f"{problem.path}: {problem.what}")
     if problems:
         if not as_json:
             click.echo(f"{problems} problem{'s' if problems > 1 else ''}", err=True)
@@ -114,12 +118,12 @@ def _verify(files: list[str], as_json: bool) -> None:
 
 
 # Text output.
-def _line(item: Item, values: str) -> str:
+def _format_item(item: Item, values: str) -> str:
     match item["kind"]:
         case "batch":
-            return _batch_line(item)
+            return _format_batch(item)
         case "record":
-            return _record_line(item, values)
+            return _format_record(item, values)
         case "damage":
             return f"DAMAGED at byte {item['position']}: {item['reason']}"
         case "offset":
@@ -131,36 +135,36 @@ def _line(item: Item, values: str) -> str:
             return fields if fields.startswith(f"{kind} ") else f"{kind}  {fields}"
 
 
-def _batch_line(item: Item) -> str:
-    words = [
+def _format_batch(item: Item) -> str:
+    parts = [
         f"offsets {item['base_offset']}…{item['last_offset']}",
         f"{item['records']} records",
         f"{item['size']} bytes at {item['position']}",
-        f"{item['timestamp_type']} {_time(item['max_timestamp'])}",
+        f"{item['timestamp_type']} {_format_time(item['max_timestamp'])}",
         f"epoch {item['leader_epoch']}",
         item["codec"],
     ]
     if item["producer_id"] >= 0:
-        words.append(f"producer {item['producer_id']}/{item['producer_epoch']} from {item['base_sequence']}")
-    words += [name for name in ("transactional", "control") if item[name]]
+        parts.append(f"producer {item['producer_id']}/{item['producer_epoch']} from {item['base_sequence']}")
+    parts += [name for name in ("transactional", "control") if item[name]]
     if item["delete_horizon"] is not None:
-        words.append(f"delete horizon {_time(item['delete_horizon'])}")
+        parts.append(f"delete horizon {_format_time(item['delete_horizon'])}")
     if not item["valid"]:
-        words.append("CRC MISMATCH")
-    return "  ".join(words)
+        parts.append("CRC MISMATCH")
+    return "  ".join(parts)
 
 
-def _record_line(item: Item, values: str) -> str:
-    words = [f"  {item['offset']}", _time(item["timestamp"])]
+def _format_record(item: Item, values: str) -> str:
+    parts = [f"  {item['offset']}", _format_time(item["timestamp"])]
     if "means" in item:
-        words.append(item["means"])
+        parts.append(item["means"])
     else:
-        words += [f"key {_shown(item['key'], values)}", f"value {_shown(item['value'], values)}"]
-    words += [f"header {name}={_shown(value, values)}" for name, value in item["headers"]]
-    return "  ".join(words)
+        parts += [f"key {_format_bytes(item['key'], values)}", f"value {_format_bytes(item['value'], values)}"]
+    parts += [f"header {name}={_format_bytes(value, values)}" for name, value in item["headers"]]
+    return "  ".join(parts)
 
 
-def _time(milliseconds: int) -> str:
+def _format_time(milliseconds: int) -> str:
     if milliseconds < 0:
         return "-"
     try:
@@ -169,7 +173,7 @@ def _time(milliseconds: int) -> str:
         return str(milliseconds)
 
 
-def _shown(data: bytes | None, values: str) -> str:
+def _format_bytes(data: bytes | None, values: str) -> str:
     if data is None:
         return "null"
     if values == "hex":
@@ -179,18 +183,18 @@ def _shown(data: bytes | None, values: str) -> str:
             return json.dumps(json.loads(data), ensure_ascii=False)
         except ValueError:
             return data.hex()
-    text = data[:_SHOWN_BYTES].decode("utf-8", "backslashreplace")
-    return repr(text) + (f"… {len(data)} bytes" if len(data) > _SHOWN_BYTES else "")
+    text = data[:_MAX_SHOWN_BYTES].decode("utf-8", "backslashreplace")
+    return repr(text) + (f"… {len(data)} bytes" if len(data) > _MAX_SHOWN_BYTES else "")
 
 
 # JSON output.
-def _plain(item: Item, values: str) -> dict[str, Any]:
-    plain = dict(item)
+def _to_json(item: Item, values: str) -> dict[str, Any]:
+    result = dict(item)
     if item["kind"] == "record":
-        plain["key"] = _json_value(item["key"], values)
-        plain["value"] = _json_value(item["value"], values)
-        plain["headers"] = [[name, _json_value(value, values)] for name, value in item["headers"]]
-    return plain
+        result["key"] = _json_value(item["key"], values)
+        result["value"] = _json_value(item["value"], values)
+        result["headers"] = [[name, _json_value(value, values)] for name, value in item["headers"]]
+    return result
 
 
 def _json_value(data: bytes | None, values: str) -> Any:

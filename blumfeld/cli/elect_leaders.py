@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import click
 
-from blumfeld.cli.completion import topics as complete_topics
-from blumfeld.cli.session import NOTHING, client_command, json_option, show
-from blumfeld.cli.sources import Whole
+from blumfeld.cli.completion import complete_topics as complete_topics
+from blumfeld.cli.session import EMPTY_CELL, client_command, json_option, show
+from blumfeld.cli.sources import Integer
 from blumfeld.client.admin.elections import ElectionResult, elect_leaders
 from blumfeld.client.admin.topology import (
     PartitionState,
@@ -31,7 +31,7 @@ from blumfeld.protocol.errors import ErrorCode
     shell_complete=complete_topics,
     help="Elect leaders for this topic; repeatable.",
 )
-@click.option("-p", "--partition", type=Whole(min=0), help="Select only this partition of the --topic.")
+@click.option("-p", "--partition", type=Integer(min=0), help="Select only this partition of the --topic.")
 @click.option("--all", "all_topics", is_flag=True, help="Select all topics, including internal topics.")
 @click.option(
     "--unclean/--preferred",
@@ -76,7 +76,7 @@ async def command(
         for key, result in results.items()
     ]
     if rows or as_json:
-        rows = rows if as_json else [(*row[:-1], row[-1] or NOTHING) for row in rows]
+        rows = rows if as_json else [(*row[:-1], row[-1] or EMPTY_CELL) for row in rows]
         show(rows, ("topic", "partition", "old leader", "leader", "error"), as_json=as_json)
     else:
         click.echo(f"No election is needed: every selected partition has {'a' if unclean else 'its preferred'} leader.")

@@ -9,13 +9,13 @@ from typing import Any
 import click
 
 from blumfeld.cli.controlling import Controls, control_command
-from blumfeld.cli.handing_on import HandingOnGroup
+from blumfeld.cli.handing_on import ForwardingGroup
 from blumfeld.cli.session import json_option, show
 
-LOST = click.Choice(["request", "reply"])
+FAULT_STAGE = click.Choice(["request", "reply"])
 
 
-@click.group("fault", cls=HandingOnGroup)
+@click.group("fault", cls=ForwardingGroup)
 def command() -> None:
     """Inject faults into client requests: errors, delays, lost messages and disconnects.
 
@@ -34,9 +34,13 @@ def command() -> None:
     "--applied", is_flag=True, default=None, help="With --error, apply the request and still return the error."
 )
 @click.option("--delay", type=float, metavar="SECONDS", help="Delay each request before it is handled.")
-@click.option("--drop", type=LOST, help="Drop the request, or apply it and drop the reply. The connection stays open.")
 @click.option(
-    "--close", type=LOST, help="Close the connection before the request is applied, or afterwards instead of replying."
+    "--drop", type=FAULT_STAGE, help="Drop the request, or apply it and drop the reply. The connection stays open."
+)
+@click.option(
+    "--close",
+    type=FAULT_STAGE,
+    help="Close the connection before the request is applied, or afterwards instead of replying.",
 )
 @click.option(
     "--throttle",
@@ -63,8 +67,10 @@ def add(nodes: Controls, api: str, as_json: bool, **what: Any) -> None:
       blumfeld fault add EndTxn --close reply --nth 1 --control localhost:9999
       blumfeld fault add --client-id billing --drop request --ready-file ready.json
     """
-    asked = {name: value for name, value in what.items() if value is not None}
-    _show(((node, [control.ask("faults/add", api=api, **asked)]) for node, control in nodes.items()), as_json=as_json)
+    parameters = {name: value for name, value in what.items() if value is not None}
+    _show(
+        ((node, [control.ask("faults/add", api=api, **parameters)]) for node, control in nodes.items()), as_json=as_json
+    )
 
 
 @command.command("list")
@@ -91,24 +97,24 @@ def remove(nodes: Controls, fault: str | None, as_json: bool) -> None:
     Example:
       blumfeld fault remove --data ./data
     """
-    found = [(node, control.ask("faults/remove", id=fault)) for node, control in nodes.items()]
-    if fault is not None and not any(taken for _, taken in found):
+    faults_by_node = [(node, control.ask("faults/remove", id=fault)) for node, control in nodes.items()]
+    if fault is not None and not any(removed for _, removed in faults_by_node):
         raise click.ClickException(f"Fault {fault} does not exist. Use `blumfeld fault list` to list the faults.")
-    _show(found, as_json=as_json)
+    _show(faults_by_node, as_json=as_json)
 
 
-def _show(found: Iterable[tuple[int, Iterable[Mapping[str, Any]]]], *, as_json: bool) -> None:
-    faults = [{"broker": node, **fault} for node, some in found for fault in some]
+def _show(faults_by_node: Iterable[tuple[int, Iterable[Mapping[str, Any]]]], *, as_json: bool) -> None:
+    faults = [{"broker": node, **fault} for node, node_faults in faults_by_node for fault in node_faults]
     if as_json:
         click.echo(json.dumps(faults, indent=2))
         return
-    known = ("broker", "id", "api", "done")
+    fixed_columns = ("broker", "id", "api", "done")
     rows = [
         (
             fault["broker"],
             fault["id"],
             fault.get("api", "all"),
-            " ".join(f"{name}={value}" for name, value in fault.items() if name not in known),
+            " ".join(f"{name}={value}" for name, value in fault.items() if name not in fixed_columns),
             fault["done"],
         )
         for fault in faults
@@ -118,5 +124,5 @@ def _show(found: Iterable[tuple[int, Iterable[Mapping[str, Any]]]], *, as_json: 
         ("broker", "fault", "api", "what", "done"),
         as_json=False,
         headings={"what": "settings", "done": "times injected"},
-        nothing="No faults configured.",
+        empty_message="No faults configured.",
     )

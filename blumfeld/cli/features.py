@@ -5,9 +5,15 @@ from __future__ import annotations
 import click
 
 from blumfeld.cli.session import client_command, json_option, show
-from blumfeld.client.admin.features import Feature, features_of, move_features
+from blumfeld.client.admin.features import Feature, describe_features, update_features
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.cluster.metadata.features import CHANGED_RECORDS, KRAFT_VERSION, LEVELS, METADATA_VERSION, first_levels
+from blumfeld.cluster.metadata.features import (
+    FORMAT_CHANGE_VERSIONS,
+    KRAFT_VERSION,
+    LEVELS,
+    METADATA_VERSION,
+    default_levels,
+)
 from blumfeld.cluster.metadata.releases import level_of, release_of
 
 
@@ -35,17 +41,17 @@ async def command(
       blumfeld features
       blumfeld features --release 4.3 --execute
     """
-    present = await features_of(cluster)
+    current = await describe_features(cluster)
     if dynamic_quorum:
         if release is not None:
             raise click.UsageError("--dynamic-quorum cannot be combined with --release")
-        await _enable_dynamic_quorum(cluster, present, execute=execute, as_json=as_json)
+        await _enable_dynamic_quorum(cluster, current, execute=execute, as_json=as_json)
         return
     if release is None:
         if execute:
             raise click.UsageError("--execute requires --release or --dynamic-quorum.")
         show(
-            present,
+            current,
             ("feature", "level", "lowest", "highest"),
             as_json=as_json,
             headings={"level": "finalized level", "lowest": "min supported", "highest": "max supported"},
@@ -54,40 +60,42 @@ async def command(
     metadata_version = level_of(release)
     if metadata_version is None:
         raise click.UsageError(f"--release {release} is not a known Apache Kafka release. Use a version such as 4.3.")
-    wanted = {**dict.fromkeys(LEVELS, 0), **first_levels(metadata_version)}
-    levels = {feature.name: feature.level for feature in present}
-    moves = {name: level for name, level in wanted.items() if level != levels.get(name, 0)}
-    if moves:
-        await move_features(cluster, moves, validate_only=not execute)
+    target_levels = {**dict.fromkeys(LEVELS, 0), **default_levels(metadata_version)}
+    levels = {feature.name: feature.level for feature in current}
+    updates = {name: level for name, level in target_levels.items() if level != levels.get(name, 0)}
+    if updates:
+        await update_features(cluster, updates, validate_only=not execute)
     show(
-        [(name, levels.get(name, 0), level) for name, level in moves.items()],
+        [(name, levels.get(name, 0), level) for name, level in updates.items()],
         ("feature", "level", "new level"),
         as_json=as_json,
-        nothing=f"The cluster already has the feature levels of Apache Kafka {release}.",
+        empty_message=f"The cluster already has the feature levels of Apache Kafka {release}.",
     )
-    passed = [level for level in CHANGED_RECORDS if levels.get(METADATA_VERSION, 0) < level <= metadata_version]
-    if passed and not as_json:
-        said = (
+    irreversible = [
+        level for level in FORMAT_CHANGE_VERSIONS if levels.get(METADATA_VERSION, 0) < level <= metadata_version
+    ]
+    if irreversible and not as_json:
+        warning = (
             "The cluster can no longer be downgraded"
             if execute
             else "After this change, the cluster cannot be downgraded"
         )
         click.echo(
-            f"{said} below Apache Kafka {release_of(passed[-1])}, because earlier releases cannot read the "
+            f"{warning} below Apache Kafka {release_of(irreversible[-1])}, because earlier releases cannot read the "
             "new metadata.",
             err=True,
         )
-    if moves and not execute and not as_json:
+    if updates and not execute and not as_json:
         click.echo("Nothing was changed. Once all brokers are upgraded, add --execute to apply this.", err=True)
 
 
 async def _enable_dynamic_quorum(
-    cluster: ClusterClient, present: list[Feature], *, execute: bool, as_json: bool
+    cluster: ClusterClient, current: list[Feature], *, execute: bool, as_json: bool
 ) -> None:
-    is_static = not any(feature.name == KRAFT_VERSION and feature.level for feature in present)
+    is_static = not any(feature.name == KRAFT_VERSION and feature.level for feature in current)
     if is_static:
-        await move_features(cluster, {KRAFT_VERSION: 1}, validate_only=not execute)
+        await update_features(cluster, {KRAFT_VERSION: 1}, validate_only=not execute)
     rows = [(KRAFT_VERSION, 0, 1)] if is_static else []
-    show(rows, ("feature", "level", "new level"), as_json=as_json, nothing="The quorum is already dynamic.")
+    show(rows, ("feature", "level", "new level"), as_json=as_json, empty_message="The quorum is already dynamic.")
     if is_static and not execute and not as_json:
         click.echo("Nothing was changed. Add --execute to apply this; it cannot be undone.", err=True)

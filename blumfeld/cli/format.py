@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import click
 
 from blumfeld.cli import sources
-from blumfeld.cli.refusals import explained
+from blumfeld.cli.refusals import report_startup_errors
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 
 def check_cluster_id(context: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
-    from blumfeld.launch.plan import CLUSTER_IDS, is_cluster_id
+    from blumfeld.launch.plan import CLUSTER_ID_RULE, is_cluster_id
 
     if value is not None and not is_cluster_id(value):
-        raise click.BadParameter(f"must be {CLUSTER_IDS}")
+        raise click.BadParameter(f"must be {CLUSTER_ID_RULE}")
     return value
 
 
@@ -49,11 +49,11 @@ def _credentials(users: Sequence[str], env: Env) -> Sequence[Record]:
     help="Cluster ID.  [default: $CLUSTER_ID, or a new base64 UUID]",
 )
 @click.option(
-    "--brokers", type=sources.Whole(1, 50), help="Format a cluster with this many brokers in --data.  [default: 1]"
+    "--brokers", type=sources.Integer(1, 50), help="Format a cluster with this many brokers in --data.  [default: 1]"
 )
 @click.option(
     "--port",
-    type=sources.Whole(0, 65535),
+    type=sources.Integer(0, 65535),
     default=0,
     help="Port of the first broker in --data; 0 picks a free port.  [default: 0]",
 )
@@ -133,7 +133,7 @@ def command(
     from blumfeld.env.environment import Env
     from blumfeld.launch.errors import StartError
     from blumfeld.launch.formatting import format_node, parse_initial_controllers, require_unformatted
-    from blumfeld.launch.resolution import Request, resolve, resolve_planned
+    from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
 
     if (initial_controllers is not None) + no_initial_controllers + standalone > 1:
         raise click.UsageError(
@@ -141,13 +141,13 @@ def command(
         )
     if data is None and (brokers is not None or port):
         raise click.UsageError("--brokers and --port require --data.")
-    with explained():
+    with report_startup_errors():
         voters = NO_VOTERS if no_initial_controllers else None
         env = Env.real()
         credentials = _credentials(users, env) if users else ()
         levels = _levels(release_version, features) if release_version or features else None
-        port_of_plan = None if data is None else port
-        request = Request(brokers, port_of_plan, data, profile, config_file, settings, cluster_id)
+        plan_port = None if data is None else port
+        request = StartOptions(brokers, plan_port, data, profile, config_file, settings, cluster_id)
         resolved = resolve(request, os.environ)
         if initial_controllers is not None:
             voters = parse_initial_controllers(initial_controllers, controllers_listener(resolved.config)[0])
@@ -161,14 +161,14 @@ def command(
         if resolved.home is not None:
             if not ignore_formatted:  # check first, because saving the plan changes the saved settings
                 require_unformatted(env.disk, [node.directory for node in plan.nodes if node.directory])
-            plan.keep(resolved.home)
+            plan.save_in(resolved.home)
         for node in plan.nodes:
             config = resolved.config
             if len(plan.nodes) > 1:
-                config = resolve_planned(plan, node.id, Request(), os.environ).config
+                config = resolve_planned(plan, node.id, StartOptions(), os.environ).config
             if not config.keeps_data:
                 raise StartError("Nothing to format: set log.dirs or use --data.")
-            made = format_node(
+            formatted = format_node(
                 plan,
                 node.id,
                 config,
@@ -179,7 +179,7 @@ def command(
                 users=credentials,
                 levels=levels,
             )
-            for path in made:
+            for path in formatted:
                 click.echo(f"Formatted {path} for node {node.id} of cluster {plan.cluster_id}")
         # Start scripts often format a node with a temporary file, which a later start must not depend on.
         if resolved.kept is not None and (config_file is None or resolved.home is not None):

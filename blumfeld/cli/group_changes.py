@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from blumfeld.cli.session import NOTHING, show
+from blumfeld.cli.session import EMPTY_CELL, show
 from blumfeld.client.admin.group_members import group as found_group
 from blumfeld.client.admin.group_members import remove_member
 from blumfeld.client.admin.group_offsets import (
     AsCommitted,
     AtOffset,
     AtTime,
-    Destination,
     GroupOffsets,
+    ResetTarget,
     ShiftedBy,
-    places,
+    parse_topic_partitions,
 )
 from blumfeld.client.admin.streams_groups import topics_of
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
@@ -37,20 +37,20 @@ F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 
 
-def _written(read: Callable[[str], T]) -> Callable[[str], T]:
+def _option_type(parse: Callable[[str], T]) -> Callable[[str], T]:
     """Wrap a parser as a click option type that reports a ValueError as a usage error."""
 
     def convert(text: str) -> T:
         try:
-            return read(text)
+            return parse(text)
         except ValueError as error:
             raise click.BadParameter(str(error)) from error
 
     return convert
 
 
-moment = _written(times.moment)
-duration = _written(durations.duration)
+moment = _option_type(times.parse_timestamp_ms)
+duration = _option_type(durations.duration)
 
 _OPTIONS = (
     click.option(
@@ -88,7 +88,7 @@ _OPTIONS = (
     click.option(
         "--topic",
         "topics",
-        type=_written(places),
+        type=_option_type(parse_topic_partitions),
         multiple=True,
         metavar="TOPIC[:0,2]",
         help="Apply only to this topic or these partitions; repeatable.  [default: all with committed offsets]",
@@ -115,7 +115,7 @@ _OPTIONS = (
 )
 
 
-_DESTINATIONS: dict[str, Callable[[Any, int], Destination]] = {
+_DESTINATIONS: dict[str, Callable[[Any, int], ResetTarget]] = {
     "to_earliest": lambda _, now_ms: AtTime(EARLIEST),
     "to_latest": lambda _, now_ms: AtTime(LATEST),
     "to_datetime": lambda since_ms, now_ms: AtTime(since_ms),
@@ -131,28 +131,30 @@ def change_options(command: F) -> F:
     return reduce(lambda decorated, option: option(decorated), reversed(_OPTIONS), command)
 
 
-def given(changes: dict[str, Any]) -> list[str]:
+def given_options(changes: dict[str, Any]) -> list[str]:
     """Return the names of the change options that the user gave."""
     return [name for name, value in changes.items() if value is not None and value is not False and value != ()]
 
 
 def check_options(changes: dict[str, Any]) -> None:
     """Raise UsageError if the options cannot be combined."""
-    names = given(changes)
+    names = given_options(changes)
     if changes["remove_member"]:
-        if others := [_option(name) for name in names if name != "remove_member"]:
+        if others := [_option_flag(name) for name in names if name != "remove_member"]:
             raise click.UsageError(f"--remove-member cannot be combined with {' and '.join(others)}")
         return
-    wheres = [_option(name) for name in names if name in _DESTINATIONS]
+    targets = [_option_flag(name) for name in names if name in _DESTINATIONS]
     if changes["delete"]:
-        if others := [_option(name) for name in names if name not in ("delete", "topics", "internal", "execute")]:
+        if others := [_option_flag(name) for name in names if name not in ("delete", "topics", "internal", "execute")]:
             raise click.UsageError(f"--delete cannot be combined with {' and '.join(others)}")
         if changes["internal"] and changes["topics"]:
             raise click.UsageError(
                 "--delete-internal-topics applies to the whole group and cannot be combined with --topic"
             )
-    elif len(wheres) != 1:
-        choice = f"{' or '.join(wheres)}, not both" if wheres else f"one of {', '.join(map(_option, _DESTINATIONS))}"
+    elif len(targets) != 1:
+        choice = (
+            f"{' or '.join(targets)}, not both" if targets else f"one of {', '.join(map(_option_flag, _DESTINATIONS))}"
+        )
         raise click.UsageError(f"--reset requires exactly one target: {choice}")
     if changes["execute"] and changes["dry_run"]:
         raise click.UsageError("--execute cannot be combined with --dry-run")
@@ -160,11 +162,13 @@ def check_options(changes: dict[str, Any]) -> None:
         raise click.UsageError("--topic names the same topic twice. List its partitions together, as in TOPIC:0,2")
 
 
-def _option(name: str) -> str:
+def _option_flag(name: str) -> str:
     return f"--{name.replace('_', '-')}"
 
 
-async def change(cluster: ClusterClient, group: str, kind: str, changes: dict[str, Any], *, as_json: bool) -> None:
+async def change_group(
+    cluster: ClusterClient, group: str, kind: str, changes: dict[str, Any], *, as_json: bool
+) -> None:
     """Apply the requested change to a group. `kind` is the group type, or empty if the group does not exist yet."""
     if changes["remove_member"]:
         await _remove_member(cluster, group, changes["remove_member"])
@@ -177,7 +181,7 @@ async def change(cluster: ClusterClient, group: str, kind: str, changes: dict[st
     offsets, topics = GroupOffsets(cluster, group, kind), dict(changes["topics"]) or None
     internal = (await topics_of(cluster, group)).internal if changes["internal"] and kind == STREAMS else frozenset()
     if changes["delete"]:
-        await (offsets.delete() if topics is None else offsets.forget(topics))
+        await (offsets.delete() if topics is None else offsets.delete_offsets(topics))
         await _delete_topics(cluster, internal)
         if as_json:
             show([(group, list(topics or ()))], ("deleted", "topics"), as_json=True)
@@ -189,20 +193,20 @@ async def change(cluster: ClusterClient, group: str, kind: str, changes: dict[st
             )
         return
     await offsets.check_empty()
-    (where,) = (name for name in given(changes) if name in _DESTINATIONS)
-    moves = await offsets.plan(_DESTINATIONS[where](changes[where], cluster.env.clock.time_ms()), topics)
+    (target,) = (name for name in given_options(changes) if name in _DESTINATIONS)
+    moves = await offsets.plan(_DESTINATIONS[target](changes[target], cluster.env.clock.time_ms()), topics)
     if changes["execute"]:
-        await offsets.move(moves)
+        await offsets.reset(moves)
         await _delete_topics(cluster, internal)
     show(
         [
-            (move.topic, move.partition, move.committed if move.committed >= 0 else NOTHING, move.offset, move.lag)
+            (move.topic, move.partition, move.committed if move.committed >= 0 else EMPTY_CELL, move.offset, move.lag)
             for move in moves
         ],
         ("topic", "partition", "committed", "new offset", "lag"),
         headings={"committed": "committed offset"},
         as_json=as_json,
-        nothing=f"Group {group} has no committed offsets. Select a topic with --topic.",
+        empty_message=f"Group {group} has no committed offsets. Select a topic with --topic.",
     )
     if moves and not changes["execute"]:
         click.echo("Nothing was changed. Add --execute to reset the offsets.", err=True)
@@ -212,8 +216,8 @@ async def _remove_member(cluster: ClusterClient, group: str, name: str) -> None:
     members = (await found_group(cluster, group)).members
     member = next((member for member in members if name in (member.id, member.instance_id)), None)
     if member is None:
-        there = ", ".join(member.instance_id or member.id for member in members) or "none"
-        raise click.ClickException(f"{name} is not a member of group {group}. Members: {there}")
+        member_names = ", ".join(member.instance_id or member.id for member in members) or "none"
+        raise click.ClickException(f"{name} is not a member of group {group}. Members: {member_names}")
     await remove_member(cluster, group, member)
 
 

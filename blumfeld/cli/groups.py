@@ -8,9 +8,9 @@ from typing import Any
 
 import click
 
-from blumfeld.cli.completion import groups as groups_like
-from blumfeld.cli.group_changes import change, change_options, check_options, given
-from blumfeld.cli.session import NOTHING, client_command, json_option, show
+from blumfeld.cli.completion import complete_groups as groups_like
+from blumfeld.cli.group_changes import change_group, change_options, check_options, given_options
+from blumfeld.cli.session import EMPTY_CELL, client_command, json_option, show
 from blumfeld.client.admin.share_groups import positions
 from blumfeld.client.admin.streams_groups import NO_TASK, tasks
 from blumfeld.client.cluster import ClusterClient
@@ -42,7 +42,7 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
       blumfeld groups billing
       blumfeld groups billing --reset --to-earliest --execute
     """
-    if names := given(changes):
+    if names := given_options(changes):
         if group is None:
             raise click.UsageError("Missing GROUP: specify the group to change.")
         check_options(changes)
@@ -50,59 +50,63 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
     if group is None:
         rows = sorted((g.group_id, g.state, g.protocol, g.kind, g.members, g.lag) for g in await groups.summaries())
         columns = ("group", "state", "protocol", "kind", "members", "lag")
-        show(rows, columns, as_json=as_json, headings=_HEADINGS, nothing="No groups found.")
+        show(rows, columns, as_json=as_json, headings=_HEADINGS, empty_message="No groups found.")
         return
     listed = {g.group_id: g for g in await groups.listed()}
     if names and (group in listed or (changes["topics"] and not changes["delete"])):
         kind = (listed[group].group_type or CLASSIC) if group in listed else ""
-        await change(cluster, group, kind, changes, as_json=as_json)
+        await change_group(cluster, group, kind, changes, as_json=as_json)
         return
     if group not in listed:
-        close = get_close_matches(group, listed, n=3)
-        hint = f"Did you mean {' or '.join(close)}?" if close else "Use `blumfeld groups` to list the groups."
+        close_matches = get_close_matches(group, listed, n=3)
+        hint = (
+            f"Did you mean {' or '.join(close_matches)}?"
+            if close_matches
+            else "Use `blumfeld groups` to list the groups."
+        )
         raise click.ClickException(f"Group {group} does not exist.\n{hint}")
     if sys.stdout.isatty() and not as_json:
         click.echo(f"{group}  {listed[group].group_state}\n")
     if listed[group].group_type == SHARE:
         show(
             [
-                tuple(NOTHING if part == -1 else part for part in position)
+                tuple(EMPTY_CELL if part == -1 else part for part in position)
                 for position in await positions(cluster, group)
             ],
             ("topic", "partition", "start", "lag", "delivering"),
             headings=_HEADINGS,
             as_json=as_json,
-            nothing="The share group has not consumed any partition yet.",
+            empty_message="The share group has not consumed any partition yet.",
         )
         return
     if listed[group].group_type == STREAMS:
-        known = await tasks(cluster, group)
+        task_by_partition = await tasks(cluster, group)
         show(
             [
                 (
-                    *(part or NOTHING for part in known.get((lag.topic, lag.partition), NO_TASK)[:2]),
-                    known.get((lag.topic, lag.partition), NO_TASK).standbys,
+                    *(part or EMPTY_CELL for part in task_by_partition.get((lag.topic, lag.partition), NO_TASK)[:2]),
+                    task_by_partition.get((lag.topic, lag.partition), NO_TASK).standbys,
                     lag.topic,
                     lag.partition,
-                    lag.committed if lag.committed >= 0 else NOTHING,
+                    lag.committed if lag.committed >= 0 else EMPTY_CELL,
                     lag.end,
-                    NOTHING if lag.lag is None else lag.lag,
+                    EMPTY_CELL if lag.lag is None else lag.lag,
                 )
-                for lag in await groups.lags(group, known)
+                for lag in await groups.lags(group, task_by_partition)
             ],
             ("task", "thread", "standbys", "topic", "partition", "committed", "end", "lag"),
             headings=_HEADINGS,
             as_json=as_json,
-            nothing="The streams group has no tasks or committed offsets yet.",
+            empty_message="The streams group has no tasks or committed offsets yet.",
         )
         return
     show(
         [
-            (lag.topic, lag.partition, lag.committed if lag.committed >= 0 else NOTHING, lag.end, lag.lag)
+            (lag.topic, lag.partition, lag.committed if lag.committed >= 0 else EMPTY_CELL, lag.end, lag.lag)
             for lag in await groups.lags(group)
         ],
         ("topic", "partition", "committed", "end", "lag"),
         headings=_HEADINGS,
         as_json=as_json,
-        nothing="The group has no committed offsets.",
+        empty_message="The group has no committed offsets.",
     )

@@ -12,24 +12,24 @@ import click
 from click.core import ParameterSource
 
 
-class HandingOnGroup(click.Group):
+class ForwardingGroup(click.Group):
     """A command group that forwards its own options to its subcommands.
 
-    `otherwise` is the hint shown for an unknown subcommand, which the user may have meant as a resource name.
+    `unknown_command_hint` is the hint shown for an unknown subcommand, which the user may have meant as a resource name.
     """
 
-    def __init__(self, *args: Any, otherwise: str = "", **attributes: Any) -> None:
+    def __init__(self, *args: Any, unknown_command_hint: str = "", **attributes: Any) -> None:
         super().__init__(*args, **attributes)
-        self._otherwise = otherwise
+        self._unknown_command_hint = unknown_command_hint
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
-            meant = _command_called(error.option_name.lstrip("-"), ctx)
-            if meant is None:
+            suggestion = _find_command(error.option_name.lstrip("-"), ctx)
+            if suggestion is None:
                 raise
-            ctx.fail(f"No such option {error.option_name!r}. Use the command `{meant}`.")
+            ctx.fail(f"No such option {error.option_name!r}. Use the command `{suggestion}`.")
 
     def invoke(self, ctx: click.Context) -> Any:
         try:
@@ -44,16 +44,16 @@ class HandingOnGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        if self._otherwise and args[0] not in self.commands and not ctx.resilient_parsing:
+        if self._unknown_command_hint and args[0] not in self.commands and not ctx.resilient_parsing:
             ctx.fail(
                 f"`{self.name}` has no subcommand {args[0]!r}. Choose from {', '.join(self.commands)}, or "
-                f"{self._otherwise}."
+                f"{self._unknown_command_hint}."
             )
-        name, found, rest = super().resolve_command(ctx, args)
-        return name, found, rest if found is None else [*_handed_on(ctx, found), *rest]
+        name, subcommand, rest = super().resolve_command(ctx, args)
+        return name, subcommand, rest if subcommand is None else [*_forwarded_arguments(ctx, subcommand), *rest]
 
 
-def _command_called(word: str, context: click.Context | None) -> str | None:
+def _find_command(word: str, context: click.Context | None) -> str | None:
     """Return the full command named `word` in this group or a parent. Kafka's tools spell commands like `--create`."""
     while context is not None:
         if isinstance(context.command, click.Group) and word in context.command.list_commands(context):
@@ -62,32 +62,34 @@ def _command_called(word: str, context: click.Context | None) -> str | None:
     return None
 
 
-def _handed_on(context: click.Context, to: click.Command) -> list[str]:
-    """Return the options given to the group as command-line arguments for the subcommand `to`."""
-    words = []
+def _forwarded_arguments(context: click.Context, subcommand: click.Command) -> list[str]:
+    """Return the options given to the group as command-line arguments for the subcommand `subcommand`."""
+    arguments = []
     for option in context.command.params:
         if not isinstance(option, click.Option) or option.name not in context.params:
             continue
         if context.get_parameter_source(option.name) is not ParameterSource.COMMANDLINE:
             continue
-        same = next((parameter for parameter in to.params if parameter.name == option.name), None)
-        if same is not None:
-            words.append(_long(same) if option.is_flag else f"{_long(same)}={context.params[option.name]}")
+        matching = next((parameter for parameter in subcommand.params if parameter.name == option.name), None)
+        if matching is not None:
+            arguments.append(
+                _long_name(matching) if option.is_flag else f"{_long_name(matching)}={context.params[option.name]}"
+            )
         elif not context.resilient_parsing:
-            _say_unused(context, option, to)
-    return words
+            _report_unused(context, option, subcommand)
+    return arguments
 
 
-def _say_unused(context: click.Context, option: click.Option, to: click.Command) -> None:
+def _report_unused(context: click.Context, option: click.Option, subcommand: click.Command) -> None:
     """Report an option that the subcommand does not accept.
 
     A flag affects only the output format, so it causes a warning. Any other option causes a usage error.
     """
-    what = f"{_long(option)} does not apply to `{to.name}`"
+    message = f"{_long_name(option)} does not apply to `{subcommand.name}`"
     if not option.is_flag:
-        context.fail(what)
-    click.echo(f"Warning: {what}", err=True)
+        context.fail(message)
+    click.echo(f"Warning: {message}", err=True)
 
 
-def _long(option: click.Parameter) -> str:
+def _long_name(option: click.Parameter) -> str:
     return next(spelling for spelling in option.opts if spelling.startswith("--"))

@@ -11,7 +11,7 @@ import os
 import click
 
 from blumfeld.cli import sources
-from blumfeld.cli.refusals import explained
+from blumfeld.cli.refusals import report_startup_errors
 
 
 @click.command("health")
@@ -42,16 +42,16 @@ def command(profile: str, config_file: str | None, settings: tuple[str, ...], ti
       blumfeld health --config server.properties
     """
     from blumfeld.config.listeners import parse_listeners
-    from blumfeld.launch.healthcheck import Silent, ask
-    from blumfeld.launch.resolution import Request, resolve
+    from blumfeld.launch.healthcheck import HealthCheckError, check_nodes
+    from blumfeld.launch.resolution import StartOptions, resolve
 
-    with explained():
-        request = Request(profile=profile, config_file=config_file, settings=settings)
+    with report_startup_errors():
+        request = StartOptions(profile=profile, config_file=config_file, settings=settings)
         config = resolve(request, os.environ, dry=True).config
         listeners = parse_listeners(config)
     endpoint = (listeners.broker or listeners.controller)[0]
     try:
-        where = ask([(endpoint.host, endpoint.port, endpoint.security_protocol.endswith("SSL"))], timeout_s)
-    except Silent as error:
+        address = check_nodes([(endpoint.host, endpoint.port, endpoint.security_protocol.endswith("SSL"))], timeout_s)
+    except HealthCheckError as error:
         raise click.ClickException(f"Node {config.node_id} is not healthy: {error}") from error
-    click.echo(f"Node {config.node_id} is healthy at {where}")
+    click.echo(f"Node {config.node_id} is healthy at {address}")

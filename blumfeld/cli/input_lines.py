@@ -1,7 +1,7 @@
 """Splitting of standard input into lines, including text saved by Windows tools and spreadsheets.
 
 Input that starts with a byte order mark (BOM) is converted to UTF-8. Without a BOM, the bytes are unchanged. Ambiguous
-input raises `Unclear`, whose message names the options that resolve it. This module does no I/O and buffers at most one
+input raises `AmbiguousInputError`, whose message names the options that resolve it. This module does no I/O and buffers at most one
 line.
 """
 
@@ -13,29 +13,29 @@ from typing import Final, NamedTuple
 
 BYTES: Final = "bytes"
 """The pseudo-encoding that passes input through without converting or stripping anything."""
-LARGEST_LINE_BYTES: Final = 100 << 20
+MAX_LINE_BYTES: Final = 100 << 20
 """The maximum line length, equal to the default `socket.request.max.bytes` of a broker."""
 
-_MARKS: Final = (codecs.BOM_UTF8, codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+_BOMS: Final = (codecs.BOM_UTF8, codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _TEXT_CONTROLS: Final = "\t\n\v\f\r"
-_NO_TEXT: Final = re.compile(rb"[\x00-\x08\x0e-\x1a\x1c-\x1f\x7f\xfe\xff]")
-_SEEN: Final = 16
-_LOST: Final = "\udfff"
+_BINARY_BYTES: Final = re.compile(rb"[\x00-\x08\x0e-\x1a\x1c-\x1f\x7f\xfe\xff]")
+_SNIFF_BYTES: Final = 16
+_UNDECODABLE: Final = "\udfff"
 """The placeholder for undecodable bytes: a lone surrogate, which valid text never contains."""
-_LOST_BYTES: Final = _LOST.encode("utf-8", "surrogatepass")
+_UNDECODABLE_BYTES: Final = _UNDECODABLE.encode("utf-8", "surrogatepass")
 
 
-class Unclear(ValueError):
+class AmbiguousInputError(ValueError):
     """The encoding or line ending of the input is ambiguous. The message names the options that resolve it."""
 
 
-class Unusable(NamedTuple):
+class InvalidLine(NamedTuple):
     """An input line that cannot be converted to a record."""
 
     reason: str
 
 
-Line = bytes | Unusable
+Line = bytes | InvalidLine
 
 
 class InputLines:
@@ -44,21 +44,21 @@ class InputLines:
     Args:
         encoding: A codec name, `BYTES`, or None to detect the encoding from the byte order mark.
         delimiter: The line terminator. None means LF or CRLF. If it is empty, the whole input is one line.
-        max_line_bytes: The maximum line length. A longer line is discarded and reported as `Unusable`.
+        max_line_bytes: The maximum line length. A longer line is discarded and reported as `InvalidLine`.
     """
 
     def __init__(
         self,
         encoding: str | None = None,
         delimiter: bytes | None = None,
-        largest_bytes: int = LARGEST_LINE_BYTES,
+        max_line_bytes: int = MAX_LINE_BYTES,
     ) -> None:
         self.encoding = encoding
         """The given or detected encoding, or None until it has been detected."""
-        self._are_lines = delimiter is None
+        self._splits_on_newline = delimiter is None
         self._delimiter = b"\n" if delimiter is None else delimiter
-        self._drops_returns = self._are_lines and encoding != BYTES
-        self._largest_bytes = largest_bytes
+        self._strips_carriage_returns = self._splits_on_newline and encoding != BYTES
+        self._max_line_bytes = max_line_bytes
         self._start: bytes | None = b""
         self._decoder: codecs.IncrementalDecoder | None = None
         self._rest = bytearray()
@@ -66,19 +66,19 @@ class InputLines:
         self._count = 0
 
     def feed(self, data: bytes) -> list[Line]:
-        """Add input and return the lines that it completes. Raises `Unclear`."""
+        """Add input and return the lines that it completes. Raises `AmbiguousInputError`."""
         if self._start is None:
-            return self._cut(self._converted(data))
+            return self._split(self._to_utf8(data))
         self._start += data
-        return self._begin(self._start, whole=False)
+        return self._begin(self._start, at_eof=False)
 
     def end(self) -> list[Line]:
-        """Return the remaining lines at the end of the input. Raises `Unclear`."""
-        lines = [] if self._start is None else self._begin(self._start, whole=True)
+        """Return the remaining lines at the end of the input. Raises `AmbiguousInputError`."""
+        lines = [] if self._start is None else self._begin(self._start, at_eof=True)
         if self._decoder is not None:
-            lines += self._cut(self._converted(b"", final=True))
-        if self._drops_returns and not self._count and b"\r" in self._rest.rstrip(b"\r"):
-            raise Unclear(
+            lines += self._split(self._to_utf8(b"", final=True))
+        if self._strips_carriage_returns and not self._count and b"\r" in self._rest.rstrip(b"\r"):
+            raise AmbiguousInputError(
                 "Standard input contains carriage returns but no newline. Use --delimiter '\\r' to split "
                 "records at each one, or --raw to send everything as one record."
             )
@@ -86,32 +86,32 @@ class InputLines:
             lines.append(self._line(bytes(self._rest)))
         return lines
 
-    def _begin(self, start: bytes, *, whole: bool) -> list[Line]:
+    def _begin(self, start: bytes, *, at_eof: bool) -> list[Line]:
         """Detect the encoding from the first bytes and return their lines, or nothing if more input is needed."""
         if self.encoding != BYTES:
-            if not whole and any(mark.startswith(start) for mark in _MARKS):
+            if not at_eof and any(bom.startswith(start) for bom in _BOMS):
                 return []
-            found = self.encoding or recognised(start, whole=whole, may_be_unmarked=self._are_lines)
+            found = self.encoding or detect_encoding(start, at_eof=at_eof, check_missing_bom=self._splits_on_newline)
             if found is None:
                 return []
             self.encoding = found
             if found != BYTES:
-                codecs.register_error("blumfeld.lost", _lost)
+                codecs.register_error("blumfeld.lost", _replace_undecodable)
                 self._decoder = codecs.getincrementaldecoder(found)("blumfeld.lost")
-            start = self._converted(start).removeprefix(codecs.BOM_UTF8)
+            start = self._to_utf8(start).removeprefix(codecs.BOM_UTF8)
         self._start = None
-        return self._cut(start)
+        return self._split(start)
 
-    def _converted(self, data: bytes, *, final: bool = False) -> bytes:
+    def _to_utf8(self, data: bytes, *, final: bool = False) -> bytes:
         if self._decoder is None:
             return data
         return self._decoder.decode(data, final).encode("utf-8", "surrogatepass")
 
-    def _cut(self, data: bytes) -> list[Line]:
+    def _split(self, data: bytes) -> list[Line]:
         searched = max(len(self._rest) - len(self._delimiter) + 1, 0)
         self._rest += data
         if not self._delimiter or self._rest.find(self._delimiter, searched) < 0:
-            if len(self._rest) > self._largest_bytes:
+            if len(self._rest) > self._max_line_bytes:
                 self._is_too_long = True
                 del self._rest[: len(self._rest) - len(self._delimiter) + 1]
             return []
@@ -123,54 +123,54 @@ class InputLines:
     def _line(self, line: bytes) -> Line:
         if self._is_too_long:
             self._is_too_long = False
-            return Unusable(f"the line is longer than {self._largest_bytes} bytes")
-        if self._decoder is not None and _LOST_BYTES in line:
-            return Unusable(f"the line is not valid {self.encoding}")
-        return line.removesuffix(b"\r") if self._drops_returns else line
+            return InvalidLine(f"the line is longer than {self._max_line_bytes} bytes")
+        if self._decoder is not None and _UNDECODABLE_BYTES in line:
+            return InvalidLine(f"the line is not valid {self.encoding}")
+        return line.removesuffix(b"\r") if self._strips_carriage_returns else line
 
 
-def _lost(error: UnicodeError) -> tuple[str, int]:
+def _replace_undecodable(error: UnicodeError) -> tuple[str, int]:
     assert isinstance(error, UnicodeDecodeError)
-    return _LOST, error.end
+    return _UNDECODABLE, error.end
 
 
-def is_foreign_text(line: bytes) -> bool:
+def is_legacy_text(line: bytes) -> bool:
     """Return whether `line` looks like text in a legacy code page: invalid UTF-8, but without binary control bytes."""
     if line.isascii():
         return False
     try:
         line.decode("utf-8")
     except UnicodeDecodeError:
-        return not _NO_TEXT.search(line)
+        return not _BINARY_BYTES.search(line)
     return False
 
 
-def recognised(start: bytes, *, whole: bool, may_be_unmarked: bool = True) -> str | None:
+def detect_encoding(start: bytes, *, at_eof: bool, check_missing_bom: bool = True) -> str | None:
     """Detect the encoding from the first bytes of the input.
 
-    Returns `BYTES` if no conversion is needed, or None if more input is needed. Raises `Unclear` if the input could be
+    Returns `BYTES` if no conversion is needed, or None if more input is needed. Raises `AmbiguousInputError` if the input could be
     either UTF-16 text or binary data.
     """
     if start.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
         return "utf-32"
     if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return _utf16_or_bytes(start, whole=whole)
-    if may_be_unmarked:
-        _refuse_unmarked_utf16(start[:_SEEN])
+        return _utf16_or_bytes(start, at_eof=at_eof)
+    if check_missing_bom:
+        _reject_utf16_without_bom(start[:_SNIFF_BYTES])
     return BYTES
 
 
-def _refuse_unmarked_utf16(start: bytes) -> None:
-    """Raise `Unclear` if the input looks like UTF-16 without a BOM: characters alternating with zero bytes."""
+def _reject_utf16_without_bom(start: bytes) -> None:
+    """Raise `AmbiguousInputError` if the input looks like UTF-16 without a BOM: characters alternating with zero bytes."""
     for encoding, letters, zeros in (("utf-16-le", start[::2], start[1::2]), ("utf-16-be", start[1::2], start[::2])):
         if len(start) >= 4 and not any(zeros) and all(byte >= 0x20 or chr(byte) in _TEXT_CONTROLS for byte in letters):
-            raise Unclear(
+            raise AmbiguousInputError(
                 f"Standard input looks like UTF-16 without a byte order mark. Use --encoding {encoding} to "
                 "convert it, or --encoding bytes to send it unchanged."
             )
 
 
-def _utf16_or_bytes(start: bytes, *, whole: bool) -> str | None:
+def _utf16_or_bytes(start: bytes, *, at_eof: bool) -> str | None:
     """Classify input that starts with a UTF-16 BOM. It is text if it has Latin-1 characters and no binary controls."""
     try:
         text = codecs.getincrementaldecoder("utf-16")().decode(start)
@@ -180,11 +180,11 @@ def _utf16_or_bytes(start: bytes, *, whole: bool) -> str | None:
         return BYTES
     if any(letter <= "\xff" for letter in text):
         return "utf-16"
-    if not whole and b"\n" not in start:
+    if not at_eof and b"\n" not in start:
         return None
     if len(start) % 2:
         return BYTES
-    raise Unclear(
+    raise AmbiguousInputError(
         "Standard input starts with a UTF-16 byte order mark but may be binary. Use --encoding utf-16 to "
         "convert it, or --encoding bytes to send it unchanged."
     )

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from blumfeld.launch.text_files import read_text_file
-from blumfeld.security.sasl.jaas import JaasError, parse_jaas, written
+from blumfeld.security.sasl.jaas import JaasError, format_login_module, parse_jaas
 
 _RENAMED: Final = {
     "metadata.broker.list": "bootstrap.servers",
@@ -92,7 +92,7 @@ def _login_module(properties: Mapping[str, str], path: str) -> str:
     if _JAAS not in properties:
         is_plain = properties.get("sasl.mechanism", "").strip() == "PLAIN"
         module = "plain.PlainLoginModule" if is_plain else "scram.ScramLoginModule"
-        return written(f"org.apache.kafka.common.security.{module}", list(credentials.items()))
+        return format_login_module(f"org.apache.kafka.common.security.{module}", list(credentials.items()))
     try:
         modules = parse_jaas(properties[_JAAS])
     except JaasError as error:

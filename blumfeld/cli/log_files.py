@@ -1,7 +1,7 @@
 """Parsing of the files in a log directory into plain values for `blumfeld dump-log`.
 
 The file name determines the format. Each item is a dict with a `kind` key. This module only detects files that cannot
-be parsed (`Unreadable`); consistency checks are in `log_verification`.
+be parsed (`UnreadableFileError`); consistency checks are in `log_verification`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 Item = dict[str, Any]
 
-_LEFT_OVER = (".deleted", ".cleaned", ".swap", ".part")
+_TEMPORARY_SUFFIXES = (".deleted", ".cleaned", ".swap", ".part")
 _OFFSET_ENTRY_BYTES, _TIME_ENTRY_BYTES, _TRANSACTION_ENTRY_BYTES = 8, 12, 34
 _CHECKPOINTS = {
     checkpoint.RECOVERY_POINTS,
@@ -52,23 +52,29 @@ _SMALL_FILES = {
     _QUORUM_STATE,
 }
 _HEAD_BYTES = 512
-_WANTED = "\nLog segments are files such as 00000000000000000000.log, in one directory per partition."
-_PACKED = {b"\x1f\x8b": "gzip", b"PK\x03\x04": "zip", b"\x28\xb5\x2f\xfd": "zstd", b"BZh": "bzip2", b"\xfd7zXZ": "xz"}
+_SEGMENT_HINT = "\nLog segments are files such as 00000000000000000000.log, in one directory per partition."
+_COMPRESSION_MAGIC = {
+    b"\x1f\x8b": "gzip",
+    b"PK\x03\x04": "zip",
+    b"\x28\xb5\x2f\xfd": "zstd",
+    b"BZh": "bzip2",
+    b"\xfd7zXZ": "xz",
+}
 
 
-class Unreadable(Exception):
+class UnreadableFileError(Exception):
     """A file is corrupt as a whole, or is not one of the file types of a log directory."""
 
 
-class NoLogFile(Unreadable):
+class NotALogFileError(UnreadableFileError):
     """Neither the name nor the content of a file is that of a log file. The message describes the file."""
 
 
 def suffix_of(path: str) -> str:
     """Return the file type: a suffix such as `.log`, or the whole name. Suffixes such as `.deleted` are ignored."""
     name = paths.name(path)
-    for left_over in _LEFT_OVER:
-        name = name.removesuffix(left_over)
+    for temporary_suffix in _TEMPORARY_SUFFIXES:
+        name = name.removesuffix(temporary_suffix)
     head, dot, tail = name.rpartition(".")
     return dot + tail if head[:20].isdigit() else name
 
@@ -87,13 +93,13 @@ def topic_of(path: str) -> str:
 def read(path: str, *, records: bool = False) -> Iterator[Item]:
     """Yield the items in a file. A segment with another name, such as a copy, is recognized by its content.
 
-    Corruption within a segment is yielded as an item of kind `damage`. Raises `Unreadable` and OSError.
+    Corruption within a segment is yielded as an item of kind `damage`. Raises `UnreadableFileError` and OSError.
     """
     suffix = suffix_of(path)
     try:
         if suffix in (".log", ".checkpoint"):
-            if other := _other_kind(_head(path)):
-                raise Unreadable(f"{path} {other}")
+            if other := _describe_non_log(_head(path)):
+                raise UnreadableFileError(f"{path} {other}")
             yield from _batches(path, records)
         elif suffix == ".index":
             yield from _offset_entries(path)
@@ -104,13 +110,13 @@ def read(path: str, *, records: bool = False) -> Iterator[Item]:
         else:
             head = _head(path)
             if not _begins_with_batch(head):
-                raise NoLogFile(
+                raise NotALogFileError(
                     f"{path} "
-                    f"{_other_kind(head) or 'is not a log segment: it does not start with a record batch'}{_WANTED}"
+                    f"{_describe_non_log(head) or 'is not a log segment: it does not start with a record batch'}{_SEGMENT_HINT}"
                 )
             yield from _batches(path, records)
     except (MalformedCheckpoint, CorruptSnapshot, UnicodeDecodeError) as error:
-        raise Unreadable(f"{path}: {error}") from error
+        raise UnreadableFileError(f"{path}: {error}") from error
 
 
 def _head(path: str) -> bytes:
@@ -128,11 +134,11 @@ def _begins_with_batch(head: bytes) -> bool:
     return bool(base_offset >= 0 and length >= HEADER_SIZE - PREFIX_SIZE and magic == MAGIC)
 
 
-def _other_kind(head: bytes) -> str | None:
+def _describe_non_log(head: bytes) -> str | None:
     """Describe a file that is clearly a compressed archive or text, or return None for any other file."""
-    for begin, packer in _PACKED.items():
-        if head.startswith(begin):
-            return f"is compressed with {packer}: decompress it first"
+    for magic_bytes, compression in _COMPRESSION_MAGIC.items():
+        if head.startswith(magic_bytes):
+            return f"is compressed with {compression}: decompress it first"
     text = head.decode("utf-8", "ignore")
     if text and len(text.encode()) > len(head) - 4 and all(c.isprintable() or c.isspace() for c in text):
         return f"is a text file, not a log segment: it starts with {text.strip()[:40]!r}"
@@ -159,19 +165,19 @@ def _small_file(path: str, suffix: str, data: bytes) -> Iterator[Item]:
         yield {"kind": "topic id", "topic_id": None if topic_id is None else uuid_to_text(topic_id)}
     elif suffix == checkpoint.CLEAN_SHUTDOWN:
         if data.strip():  # empty before Kafka 4
-            _must_be_json(path, data)
+            _require_json(path, data)
         yield {"kind": "clean shutdown", "broker_epoch": checkpoint.decode_clean_shutdown(data)}
     else:
         if suffix == _QUORUM_STATE:
-            _must_be_json(path, data)
+            _require_json(path, data)
         yield {"kind": "text", "text": data.decode("utf-8", "backslashreplace").rstrip()}
 
 
-def _must_be_json(path: str, data: bytes) -> None:
+def _require_json(path: str, data: bytes) -> None:
     try:
         json.loads(data)
     except ValueError as error:
-        raise Unreadable(f"{path} is not valid JSON: {error}") from error
+        raise UnreadableFileError(f"{path} is not valid JSON: {error}") from error
 
 
 # Batches and records.
@@ -230,17 +236,17 @@ def _record(record: Record, batch: RecordBatch, topic: str) -> Item:
     }
     try:
         if batch.is_control:
-            item["means"] = _control(record)
+            item["means"] = _describe_control_record(record)
         elif topic == _METADATA:
-            item["value"], item["means"] = _metadata(record)
+            item["value"], item["means"] = _describe_metadata_record(record)
         elif topic in (_OFFSETS, _TRANSACTIONS):
-            item["means"] = _coordinated(record, topic)
+            item["means"] = _describe_coordinator_record(record, topic)
     except ProtocolError as error:
         item["means"] = f"cannot be decoded: {error}"
     return item
 
 
-def _control(record: Record) -> str:
+def _describe_control_record(record: Record) -> str:
     from blumfeld.protocol.messages import control_records
 
     kind = control_type_of(record)
@@ -261,21 +267,21 @@ def _control(record: Record) -> str:
     return f"{kind.name} {declaration.decode(body, version if body is not record.value else 0)!r}"
 
 
-def _metadata(record: Record) -> tuple[Buffer | None, str]:
+def _describe_metadata_record(record: Record) -> tuple[Buffer | None, str]:
     """Return a metadata record's value and its description, with passwords and keys redacted."""
     from blumfeld.protocol.messages.metadata_log import decode_versioned_metadata_record, encode_metadata_record
 
     if record.value is None:
         return None, "a metadata record without a value"
     decoded, version = decode_versioned_metadata_record(record.value)
-    value = encode_metadata_record(decoded, version) if _hide_secrets(decoded) else record.value
+    value = encode_metadata_record(decoded, version) if _redact_secrets(decoded) else record.value
     return value, f"v{version} {decoded!r}"
 
 
-def _hide_secrets(record: Any) -> bool:
+def _redact_secrets(record: Any) -> bool:
     """Redact the secrets in a metadata record in place, and return whether it had any."""
     from blumfeld.cluster.metadata.configs import ConfigResourceType
-    from blumfeld.config.options import option_behind
+    from blumfeld.config.options import find_option
     from blumfeld.config.values import HIDDEN
     from blumfeld.protocol.messages.metadata_log import ConfigRecord, UserScramCredentialRecord
 
@@ -284,14 +290,14 @@ def _hide_secrets(record: Any) -> bool:
         return True
     if not isinstance(record, ConfigRecord) or record.resource_type != ConfigResourceType.BROKER or not record.value:
         return False
-    option = option_behind(record.name)
+    option = find_option(record.name)
     if option is None or option.sensitive:
         record.value = HIDDEN
         return True
     return False
 
 
-def _coordinated(record: Record, topic: str) -> str:
+def _describe_coordinator_record(record: Record, topic: str) -> str:
     if topic == _OFFSETS:
         from blumfeld.protocol.messages.offsets_log import RECORD_TYPES
     else:
@@ -309,7 +315,7 @@ def _entries(path: str, size: int) -> bytes:
         data = data.rstrip(b"\0")
         data += bytes(-len(data) % size)
     if len(data) % size:
-        raise Unreadable(f"{path} has {len(data)} bytes, which is not a multiple of the entry size {size}")
+        raise UnreadableFileError(f"{path} has {len(data)} bytes, which is not a multiple of the entry size {size}")
     return data
 
 
@@ -333,12 +339,12 @@ def _aborted(path: str, data: bytes) -> Iterator[Item]:
     from blumfeld.storage.formats import TransactionIndex
 
     if len(data) % _TRANSACTION_ENTRY_BYTES:
-        raise Unreadable(
+        raise UnreadableFileError(
             f"{path} has {len(data)} bytes, which is not a multiple of the entry size {_TRANSACTION_ENTRY_BYTES}"
         )
     for entry in TransactionIndex.parse(data):
         if entry.version:
-            raise Unreadable(f"{path} has an entry of version {entry.version}; expected version 0")
+            raise UnreadableFileError(f"{path} has an entry of version {entry.version}; expected version 0")
         yield {
             "kind": "aborted",
             "producer_id": entry.producer_id,

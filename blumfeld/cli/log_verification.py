@@ -10,7 +10,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from blumfeld.cli.log_files import Item, NoLogFile, Unreadable, base_offset_of, read, suffix_of
+from blumfeld.cli.log_files import Item, NotALogFileError, UnreadableFileError, base_offset_of, read, suffix_of
 from blumfeld.env import paths
 from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch
@@ -22,10 +22,10 @@ from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.producer_state.state_manager import ProducerStates, replay
 from blumfeld.storage.segment.scan import BadBatch, scan
 
-_DATA, _SNAPSHOT = ".log", ".checkpoint"
-_UNNEEDED = (".deleted", ".cleaned", ".part")
+_LOG_SUFFIX, _SNAPSHOT_SUFFIX = ".log", ".checkpoint"
+_LEFTOVER_SUFFIXES = (".deleted", ".cleaned", ".part")
 """Suffixes of files left by an interrupted deletion, compaction or snapshot. The next start removes these files."""
-_MAX_UNPACKED_BYTES = 256 << 20
+_MAX_DECOMPRESSED_BYTES = 256 << 20
 _DEFAULTS = LogConfig()
 
 
@@ -36,72 +36,74 @@ class Problem(NamedTuple):
     what: str
 
 
-class Segment:
+class SegmentSummary:
     """The facts collected from one log segment, against which the other files are checked."""
 
     def __init__(self, path: str) -> None:
         self.path = path
         self.base_offset = base_offset_of(path)
         self.end_offset = self.base_offset
-        self.starts: dict[int, int] = {}
+        self.last_offset_by_position: dict[int, int] = {}
         """The last offset of each batch, by file position."""
-        self.largest: dict[int, int] = {}
+        self.max_timestamp_by_offset: dict[int, int] = {}
         """The largest timestamp up to and including each batch, by the batch's last offset."""
         self.epochs: list[tuple[int, int]] = []
         """The (leader epoch, base offset) of the first batch of each leader epoch."""
         self.aborted: list[tuple[int, int, int]] = []
-        self.aborting: set[tuple[int, int]] = set()
+        self.abort_markers: set[tuple[int, int]] = set()
         """The (producer ID, offset) of each abort marker."""
         self.has_gaps = False
         """Whether the segment has offset gaps, as it does after compaction."""
-        self.is_whole = False
+        self.is_complete = False
         """Whether the segment could be read to its end."""
 
 
-Read = Callable[[int], object]
+ProgressCallback = Callable[[int], object]
 """A progress callback, called with the size of each batch that was read."""
 
 
-def verify(given: Sequence[str], on_read: Read) -> Iterator[Problem]:
+def verify(targets: Sequence[str], on_read: ProgressCallback) -> Iterator[Problem]:
     """Yield the problems in the given files and directories. Directories are verified recursively."""
     disk = RealDisk()
-    for path in given:
+    for path in targets:
         if disk.is_directory(path):
             yield from _verify_directory(disk, path, on_read)
-        elif suffix_of(path) == _DATA:
-            yield from _verify_data(Segment(path), ProducerStates(), on_read)
+        elif suffix_of(path) == _LOG_SUFFIX:
+            yield from _verify_segment(SegmentSummary(path), ProducerStates(), on_read)
         else:
-            yield from _verify_alone(path)
+            yield from _verify_file(path)
 
 
-def data_bytes(given: Sequence[str]) -> int:
+def data_bytes(targets: Sequence[str]) -> int:
     """Return the total size of the log segments that `verify` would read."""
     disk = RealDisk()
     total = 0
-    for path in given:
+    for path in targets:
         if disk.is_directory(path):
-            total += data_bytes([paths.join(path, name) for name in disk.list(path) if not name.endswith(_UNNEEDED)])
-        elif suffix_of(path) == _DATA:
+            total += data_bytes(
+                [paths.join(path, name) for name in disk.list(path) if not name.endswith(_LEFTOVER_SUFFIXES)]
+            )
+        elif suffix_of(path) == _LOG_SUFFIX:
             total += disk.size(path)
     return total
 
 
-def _verify_alone(path: str) -> Iterator[Problem]:
-    if path.endswith(_UNNEEDED):
+def _verify_file(path: str) -> Iterator[Problem]:
+    if path.endswith(_LEFTOVER_SUFFIXES):
         return
-    is_snapshot = suffix_of(path) == _SNAPSHOT
+    is_snapshot = suffix_of(path) == _SNAPSHOT_SUFFIX
     try:
         entries = list(read(path, records=is_snapshot))
-    except (Unreadable, OSError) as error:
+    except (UnreadableFileError, OSError) as error:
         yield Problem(path, str(error).removeprefix(f"{path}: "))
         return
     if is_snapshot:
         yield from _verify_metadata_snapshot(path, entries)
     if suffix_of(path) == checkpoint.META_PROPERTIES:
-        yield from _verify_identity(path)
+        yield from _verify_meta_properties(path)
     for first, second in pairwise(entries):
-        if first["kind"] in ("index entry", "time entry") and not _ascend(first, second):
-            yield Problem(path, f"entries are not in ascending order: {_short(first)}, {_short(second)}")
+        if first["kind"] in ("index entry", "time entry") and not _is_ascending(first, second):
+            yield Problem(path, f"entries are not in ascending order: {_format_entry(first)}, {_format_entry(second)}")
     for item in entries:
         if item["kind"] == "damage":
             yield Problem(path, f"at byte {item['position']}: {item['reason']}")
@@ -112,14 +114,14 @@ def _verify_metadata_snapshot(path: str, entries: list[Item]) -> Iterator[Proble
     for item in entries:
         if item["kind"] == "batch" and not item["valid"]:
             yield Problem(path, f"batch {item['base_offset']} at byte {item['position']}: CRC mismatch")
-    told = [item.get("means", "") for item in entries if item["kind"] == "record"]
-    if not told or not told[0].startswith(ControlType.SNAPSHOT_HEADER.name):
+    descriptions = [item.get("means", "") for item in entries if item["kind"] == "record"]
+    if not descriptions or not descriptions[0].startswith(ControlType.SNAPSHOT_HEADER.name):
         yield Problem(path, "the snapshot does not start with a header record")
-    if not told or not told[-1].startswith(ControlType.SNAPSHOT_FOOTER.name):
+    if not descriptions or not descriptions[-1].startswith(ControlType.SNAPSHOT_FOOTER.name):
         yield Problem(path, "the snapshot does not end with a footer record")
 
 
-def _verify_identity(path: str) -> Iterator[Problem]:
+def _verify_meta_properties(path: str) -> Iterator[Problem]:
     values = checkpoint.decode_properties(RealDisk().read_file(path))
     node_id = values.get("node.id", values.get("broker.id", ""))
     if not node_id.isdigit():
@@ -131,43 +133,45 @@ def _verify_identity(path: str) -> Iterator[Problem]:
             yield Problem(path, f"directory.id {values['directory.id']!r} is not a valid UUID: {error}")
 
 
-def _ascend(first: Item, second: Item) -> bool:
+def _is_ascending(first: Item, second: Item) -> bool:
     if first["kind"] == "index entry":
         return bool(first["offset"] < second["offset"] and first["position"] < second["position"])
     return bool(first["timestamp"] < second["timestamp"] and first["offset"] <= second["offset"])
 
 
-def _short(item: Item) -> str:
+def _format_entry(item: Item) -> str:
     return ", ".join(f"{name} {value}" for name, value in item.items() if name != "kind")
 
 
-def _verify_directory(disk: RealDisk, directory: str, on_read: Read) -> Generator[Problem, None, int | None]:
+def _verify_directory(
+    disk: RealDisk, directory: str, on_read: ProgressCallback
+) -> Generator[Problem, None, int | None]:
     """Yield the problems in a directory tree, and return the directory's log end offset, or None if it has no log."""
     names = disk.list(directory)
     ends: dict[str, int] = {}
-    data = sorted(name for name in names if name.endswith(_DATA) and name[:20].isdigit())
+    data = sorted(name for name in names if name.endswith(_LOG_SUFFIX) and name[:20].isdigit())
     for name in names:
         path = paths.join(directory, name)
         if disk.is_directory(path):
             end = yield from _verify_directory(disk, path, on_read)
             if end is not None:
                 ends[name] = end
-        elif name not in data and not name.endswith(_UNNEEDED):
+        elif name not in data and not name.endswith(_LEFTOVER_SUFFIXES):
             try:
                 next(read(path), None)
-            except NoLogFile:
+            except NotALogFileError:
                 continue
-            except Unreadable as error:
+            except UnreadableFileError as error:
                 yield Problem(path, str(error).removeprefix(f"{path}: "))
                 continue
-            yield from _verify_alone(path)
-    yield from _verify_claims(disk, directory, ends)
+            yield from _verify_file(path)
+    yield from _verify_checkpoints(disk, directory, ends)
     if not data:
         return None
     states = ProducerStates(base_offset_of(data[0]))
-    segments: list[Segment] = []
+    segments: list[SegmentSummary] = []
     for name in data:
-        segment = Segment(paths.join(directory, name))
+        segment = SegmentSummary(paths.join(directory, name))
         if segments and segment.base_offset < segments[-1].end_offset:
             yield Problem(
                 segment.path,
@@ -176,7 +180,7 @@ def _verify_directory(disk: RealDisk, directory: str, on_read: Read) -> Generato
             )
         segments.append(segment)
         yield from _verify_snapshot(disk, directory, segment.base_offset, states, complete=segments[0].base_offset == 0)
-        yield from _verify_data(segment, states, on_read)
+        yield from _verify_segment(segment, states, on_read)
         yield from _verify_indexes(disk, segment)
     complete = segments[0].base_offset == 0
     yield from _verify_snapshot(disk, directory, segments[-1].end_offset, states, complete=complete)
@@ -185,7 +189,7 @@ def _verify_directory(disk: RealDisk, directory: str, on_read: Read) -> Generato
     return segments[-1].end_offset
 
 
-def _verify_gaps(disk: RealDisk, directory: str, segments: list[Segment]) -> Iterator[Problem]:
+def _verify_gaps(disk: RealDisk, directory: str, segments: list[SegmentSummary]) -> Iterator[Problem]:
     """Check that, in a log that was never compacted, each segment starts where the previous one ends."""
     name = paths.name(directory)
     compacted = _items(disk, paths.join(paths.parent(directory), checkpoint.CLEANER_OFFSETS))
@@ -194,16 +198,16 @@ def _verify_gaps(disk: RealDisk, directory: str, segments: list[Segment]) -> Ite
     if any(f"{item['topic']}-{item['partition']}" == name for item in compacted):
         return
     for before, after in pairwise(segments):
-        if before.is_whole and before.end_offset < after.base_offset:
+        if before.is_complete and before.end_offset < after.base_offset:
             missing = f"offsets {before.end_offset} to {after.base_offset - 1}"
             yield Problem(
                 after.path, f"{missing} are missing before this segment; a segment file may have been deleted"
             )
 
 
-def _verify_claims(disk: RealDisk, directory: str, ends: dict[str, int]) -> Iterator[Problem]:
+def _verify_checkpoints(disk: RealDisk, directory: str, ends: dict[str, int]) -> Iterator[Problem]:
     """Check that no offset in the checkpoint files of a log directory is beyond the end of its log."""
-    for name, what in (
+    for name, action in (
         (checkpoint.RECOVERY_POINTS, "was flushed"),
         (checkpoint.LOG_START_OFFSETS, "was deleted"),
         (checkpoint.CLEANER_OFFSETS, "was compacted"),
@@ -212,33 +216,33 @@ def _verify_claims(disk: RealDisk, directory: str, ends: dict[str, int]) -> Iter
         for item in _items(disk, path):
             log = f"{item['topic']}-{item['partition']}"
             if ends.get(log, item["offset"]) < item["offset"]:
-                yield Problem(path, f"{log} {what} up to {item['offset']}, but ends at {ends[log]}")
+                yield Problem(path, f"{log} {action} up to {item['offset']}, but ends at {ends[log]}")
 
 
-def _verify_data(segment: Segment, states: ProducerStates, on_read: Read) -> Iterator[Problem]:
+def _verify_segment(segment: SegmentSummary, states: ProducerStates, on_read: ProgressCallback) -> Iterator[Problem]:
     """Check each batch of a segment and their order, and collect the facts needed to check the other files."""
     file = RealDisk().open(segment.path, read_only=True)
     largest = -1
     try:
         for position, _, data in scan(file, 0, file.size):
             batch = RecordBatch(data)
-            for what in _batch_problems(batch, segment):
-                yield Problem(segment.path, f"batch {batch.base_offset} at byte {position}: {what}")
+            for problem in _batch_problems(batch, segment):
+                yield Problem(segment.path, f"batch {batch.base_offset} at byte {position}: {problem}")
             on_read(len(data))
             segment.has_gaps = segment.has_gaps or batch.base_offset > segment.end_offset
             segment.end_offset = batch.next_offset
             largest = max(largest, max_timestamps.of_batch(batch, _DEFAULTS))
-            segment.starts[position] = batch.last_offset
-            segment.largest[batch.last_offset] = largest
+            segment.last_offset_by_position[position] = batch.last_offset
+            segment.max_timestamp_by_offset[batch.last_offset] = largest
             if not segment.epochs or batch.leader_epoch > segment.epochs[-1][0]:
                 segment.epochs.append((batch.leader_epoch, batch.base_offset))
             if batch.is_control and batch.record_count and control_type(batch) is ControlType.ABORT:
-                segment.aborting.add((batch.producer_id, batch.last_offset))
+                segment.abort_markers.add((batch.producer_id, batch.last_offset))
             completed = replay(states, batch)
             if completed is not None and completed[0].aborted:
                 transaction = completed[0]
                 segment.aborted.append((transaction.producer_id, transaction.first_offset, transaction.last_offset))
-        segment.is_whole = True
+        segment.is_complete = True
     except BadBatch as error:
         yield Problem(segment.path, f"at byte {error.position}: {error.reason}")
     except CorruptBatch as error:
@@ -247,7 +251,7 @@ def _verify_data(segment: Segment, states: ProducerStates, on_read: Read) -> Ite
         file.close()
 
 
-def _batch_problems(batch: RecordBatch, segment: Segment) -> Iterator[str]:
+def _batch_problems(batch: RecordBatch, segment: SegmentSummary) -> Iterator[str]:
     if not batch.is_valid_crc():
         yield "CRC mismatch"
         return
@@ -256,7 +260,7 @@ def _batch_problems(batch: RecordBatch, segment: Segment) -> Iterator[str]:
     if segment.epochs and batch.leader_epoch < segment.epochs[-1][0]:
         yield f"leader epoch {batch.leader_epoch} follows the higher epoch {segment.epochs[-1][0]}"
     try:
-        records = list(read_records(batch, _MAX_UNPACKED_BYTES))
+        records = list(read_records(batch, _MAX_DECOMPRESSED_BYTES))
     except CorruptBatch as error:
         yield str(error)
         return
@@ -269,20 +273,20 @@ def _batch_problems(batch: RecordBatch, segment: Segment) -> Iterator[str]:
         yield f"the largest timestamp of the records is not {batch.max_timestamp}, as the batch header states"
 
 
-def _verify_indexes(disk: RealDisk, segment: Segment) -> Iterator[Problem]:
-    stem = segment.path.removesuffix(_DATA)
+def _verify_indexes(disk: RealDisk, segment: SegmentSummary) -> Iterator[Problem]:
+    stem = segment.path.removesuffix(_LOG_SUFFIX)
     for item in _items(disk, stem + ".index"):
-        if segment.starts.get(item["position"]) != item["offset"]:
+        if segment.last_offset_by_position.get(item["position"]) != item["offset"]:
             yield Problem(stem + ".index", f"no batch that ends at {item['offset']} starts at byte {item['position']}")
     for item in _items(disk, stem + ".timeindex"):
-        if segment.largest.get(item["offset"]) != item["timestamp"]:
+        if segment.max_timestamp_by_offset.get(item["offset"]) != item["timestamp"]:
             yield Problem(
                 stem + ".timeindex", f"{item['timestamp']} is not the largest timestamp up to {item['offset']}"
             )
     yield from _verify_aborted(disk, segment, stem + ".txnindex")
 
 
-def _verify_aborted(disk: RealDisk, segment: Segment, path: str) -> Iterator[Problem]:
+def _verify_aborted(disk: RealDisk, segment: SegmentSummary, path: str) -> Iterator[Problem]:
     """Check that the transaction index lists exactly the aborted transactions.
 
     An entry may start before the transaction's first remaining batch, because compaction can remove earlier batches.
@@ -292,14 +296,14 @@ def _verify_aborted(disk: RealDisk, segment: Segment, path: str) -> Iterator[Pro
         if listed.get((producer_id, last), last) > first:
             yield Problem(path, f"producer {producer_id}: offsets {first} to {last} were aborted, but are not listed")
     for (producer_id, last), first in sorted(listed.items()):
-        if (producer_id, last) not in segment.aborting:
+        if (producer_id, last) not in segment.abort_markers:
             yield Problem(path, f"producer {producer_id}: no marker at {last} aborts offsets {first} to {last}")
 
 
 def _items(disk: RealDisk, path: str) -> list[Item]:
     try:
         return list(read(path)) if disk.exists(path) else []
-    except Unreadable:
+    except UnreadableFileError:
         return []  # already reported
 
 
@@ -325,7 +329,7 @@ def _verify_snapshot(
                 )
 
 
-def _verify_epochs(disk: RealDisk, directory: str, segments: list[Segment]) -> Iterator[Problem]:
+def _verify_epochs(disk: RealDisk, directory: str, segments: list[SegmentSummary]) -> Iterator[Problem]:
     path = paths.join(directory, "leader-epoch-checkpoint")
     entries = {item["epoch"]: item["start_offset"] for item in _items(disk, path)}
     if not entries:

@@ -16,7 +16,7 @@ from typing import cast
 import click
 
 import blumfeld
-from blumfeld.cli.handing_on import HandingOnGroup
+from blumfeld.cli.handing_on import ForwardingGroup
 
 COMMAND_GROUPS = {
     "Run a cluster": {
@@ -68,7 +68,7 @@ COMMAND_GROUPS = {
 
 COMMANDS = {name: entry for commands in COMMAND_GROUPS.values() for name, entry in commands.items()}
 
-OTHER_WORDS = {
+COMMAND_SUGGESTIONS = {
     "list": "topics",
     "create": "topics create",
     "alter": "topics alter",
@@ -80,7 +80,7 @@ OTHER_WORDS = {
 """Commonly guessed command names, and the command to suggest for each."""
 
 
-class Commands(HandingOnGroup):
+class LazyGroup(ForwardingGroup):
     """The top-level command group, which imports each subcommand on first use."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -96,8 +96,8 @@ class Commands(HandingOnGroup):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in COMMANDS and not ctx.resilient_parsing:
-            meant = OTHER_WORDS.get(args[0]) or next(iter(get_close_matches(args[0], COMMANDS, n=1)), None)
-            hint = f"Did you mean {meant}?" if meant else "Use `blumfeld --help` to list the commands."
+            suggestion = COMMAND_SUGGESTIONS.get(args[0]) or next(iter(get_close_matches(args[0], COMMANDS, n=1)), None)
+            hint = f"Did you mean {suggestion}?" if suggestion else "Use `blumfeld --help` to list the commands."
             ctx.fail(f"No such command {args[0]!r}. {hint}")
         return super().resolve_command(ctx, args)
 
@@ -108,7 +108,7 @@ class Commands(HandingOnGroup):
                 formatter.write_dl([(name.ljust(width), summary) for name, (_, summary) in commands.items()])
 
 
-@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(blumfeld.__version__, prog_name="blumfeld")
 @click.option(
     "-b",

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
-from blumfeld.cli.progress import BYTES, Bar
-from blumfeld.cli.session import NOTHING, show
+from blumfeld.cli.progress import BYTES, ProgressBar
+from blumfeld.cli.session import EMPTY_CELL, show
 from blumfeld.client.admin.elections import elect_leaders
 from blumfeld.client.admin.reassignments import Move, alter_reassignments, remove_throttle, set_throttle
 from blumfeld.client.admin.rebalancing import (
@@ -37,7 +37,7 @@ _STILL_RUNNING: Final = (
 )
 
 
-def rate(text: str) -> int:
+def parse_rate(text: str) -> int:
     """Parse a number of bytes per second, such as `500000` or `10M`."""
     found = re.fullmatch(r"([0-9]{1,9}|[0-9]{1,18}$)(?:([KMG])I?B?)?", text.upper())
     if found is None or int(found[1]) == 0:
@@ -56,19 +56,19 @@ def execution_options(function: F) -> F:
     )(function)
     function = click.option(
         "--throttle",
-        type=rate,
+        type=parse_rate,
         metavar="RATE",
         help="Copy at most RATE bytes per second to and from each broker, such as 10M.",
     )(function)
     return click.option("--execute", is_flag=True, help="Apply the plan. Without this, nothing is changed.")(function)
 
 
-def ids(brokers: Iterable[int]) -> str:
+def format_ids(brokers: Iterable[int]) -> str:
     """Format broker IDs as `1,2,3`."""
-    return ",".join(map(str, brokers)) or NOTHING
+    return ",".join(map(str, brokers)) or EMPTY_CELL
 
 
-class Plan:
+class ReassignmentPlan:
     """Reassignments to apply, with the size of each partition where its leader reports it."""
 
     def __init__(
@@ -86,7 +86,7 @@ class Plan:
     @classmethod
     async def of(
         cls, cluster: ClusterClient, layout: Layout, targets: Mapping[TopicPartition, tuple[int, ...]]
-    ) -> Plan:
+    ) -> ReassignmentPlan:
         """Build the plan that gives partitions of `layout` their target replicas."""
         moves = layout.moves(targets)
         leaders = [(key, layout.partitions[key].leader) for key, move in moves.items() if move.adding]
@@ -105,13 +105,18 @@ class Plan:
             for key, move in self.moves.items()
         ]
 
-    def show(self, nothing: str) -> None:
+    def show(self, empty_message: str) -> None:
         """Print the plan as a table, and a summary on stderr."""
         if not self.moves:
-            click.echo(nothing, err=True)
+            click.echo(empty_message, err=True)
             return
         rows = [
-            (*key, ids(move.source), ids(move.target), NOTHING if (size := self._bytes_to_copy(key)) is None else size)
+            (
+                *key,
+                format_ids(move.source),
+                format_ids(move.target),
+                EMPTY_CELL if (size := self._bytes_to_copy(key)) is None else size,
+            )
             for key, move in self.moves.items()
         ]
         show(rows, ("topic", "partition", "replicas", "new replicas", "bytes to copy"), as_json=False)
@@ -130,7 +135,9 @@ class Plan:
         errors = await alter_reassignments(self._cluster, {key: move.target for key, move in self.moves.items()})
         if not errors:
             return
-        text = _listed(f"The controller rejected {len(errors)} of {len(self.moves)} reassignment(s):", errors.values())
+        text = _format_errors(
+            f"The controller rejected {len(errors)} of {len(self.moves)} reassignment(s):", errors.values()
+        )
         if len(errors) < len(self.moves):
             raise click.ClickException(f"{text}\n{_STILL_RUNNING}")
         if throttle is not None:
@@ -145,7 +152,7 @@ class Plan:
         if not self.moves:
             return
         total = self._total_bytes()
-        with Bar("reassigning", total or len(self.moves), BYTES if total else "partitions") as bar:
+        with ProgressBar("reassigning", total or len(self.moves), BYTES if total else "partitions") as bar:
 
             async def advance(pending: Collection[TopicPartition]) -> None:
                 done = total - await self._bytes_left(pending) if total else len(self.moves) - len(pending)
@@ -165,7 +172,9 @@ class Plan:
         """Cancel the reassignments, which are in progress. Raises ClickException if the controller rejects that."""
         errors = await alter_reassignments(self._cluster, dict.fromkeys(self.moves))
         if errors:
-            raise click.ClickException(_listed(f"Could not cancel {len(errors)} reassignment(s):", errors.values()))
+            raise click.ClickException(
+                _format_errors(f"Could not cancel {len(errors)} reassignment(s):", errors.values())
+            )
         # A move can complete before the cancellation arrives, so its target is a valid result too.
         await wait_for_metadata(self._cluster, {key: (move.source, move.target) for key, move in self.moves.items()})
 
@@ -190,5 +199,5 @@ class Plan:
         return sum(max(self._sizes.get(copy[0], 0) - copied.get(copy, 0), 0) for copy in copies)
 
 
-def _listed(heading: str, errors: Iterable[Exception]) -> str:
+def _format_errors(heading: str, errors: Iterable[Exception]) -> str:
     return "\n  ".join([heading, *map(str, islice(errors, MAX_ERRORS_SHOWN))])

@@ -12,12 +12,12 @@ from difflib import get_close_matches
 
 import click
 
-from blumfeld.cli.completion import topics
+from blumfeld.cli.completion import complete_topics
 from blumfeld.cli.input_lines import BYTES as AS_BYTES
-from blumfeld.cli.input_lines import InputLines, Line, Unusable, is_foreign_text
-from blumfeld.cli.progress import BYTES, Bar
-from blumfeld.cli.sending import Numbered, Sender, Stopped
-from blumfeld.cli.session import client_command, escaped, pair
+from blumfeld.cli.input_lines import InputLines, InvalidLine, Line, is_legacy_text
+from blumfeld.cli.progress import BYTES, ProgressBar
+from blumfeld.cli.sending import LineSender, NumberedMessage, Stopped
+from blumfeld.cli.session import client_command, parse_escapes, parse_pair
 from blumfeld.client import record_json
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
@@ -31,7 +31,7 @@ READ_BYTES = 64 << 10
 """The read size. Together with `RECORDS_PER_BATCH`, it keeps batches well below a broker's size limit."""
 
 
-def encoding_of(name: str) -> str:
+def parse_encoding(name: str) -> str:
     """Validate an `--encoding` value and return the codec's canonical name, or `bytes`."""
     if name.lower() == AS_BYTES:
         return AS_BYTES
@@ -46,12 +46,12 @@ def encoding_of(name: str) -> str:
 
 
 @click.command("produce")
-@click.argument("topic", shell_complete=topics)
+@click.argument("topic", shell_complete=complete_topics)
 @click.argument("values", nargs=-1)
 @click.option("-k", "--key", help="Use this key for every record.")
 @click.option(
     "--key-separator",
-    type=escaped,
+    type=parse_escapes,
     metavar="TEXT",
     help="Split each line into key and value at this separator, such as ':' or '\\t'.",
 )
@@ -60,7 +60,7 @@ def encoding_of(name: str) -> str:
     "--header",
     "headers",
     multiple=True,
-    type=pair,
+    type=parse_pair,
     metavar="NAME=VALUE",
     help="Add this header to every record; repeatable.",
 )
@@ -75,11 +75,14 @@ def encoding_of(name: str) -> str:
 )
 @click.option("--raw", is_flag=True, help="Send all of standard input unchanged as one record.")
 @click.option(
-    "--delimiter", type=escaped, metavar="TEXT", help="Separator between records, such as '\\0'.  [default: newline]"
+    "--delimiter",
+    type=parse_escapes,
+    metavar="TEXT",
+    help="Separator between records, such as '\\0'.  [default: newline]",
 )
 @click.option(
     "--encoding",
-    type=encoding_of,
+    type=parse_encoding,
     metavar="NAME",
     help=(
         "Encoding of standard input, which is converted to UTF-8; `bytes` disables conversion.  [default: from "
@@ -149,26 +152,26 @@ async def command(
     if raw and (delimiter is not None or encoding is not None):
         raise click.UsageError("--raw sends the input unchanged and cannot be combined with --delimiter or --encoding.")
     if from_json:
-        message_of = _from_json(partition, len((await cluster.topic(topic, create=True, leading=())).partitions), quiet)
+        to_message = _from_json(partition, len((await cluster.topic(topic, create=True, leading=())).partitions), quiet)
     else:
-        message_of = _from_line(key, key_separator, headers, partition, is_said=quiet or encoding is not None)
-    what = "value" if values else "line"
+        to_message = _from_line(key, key_separator, headers, partition, has_warned=quiet or encoding is not None)
+    input_kind = "value" if values else "line"
     failures = 0
 
-    def failed(number: int, why: str) -> None:
+    def on_failure(number: int, reason: str) -> None:
         nonlocal failures
         failures += 1
-        click.echo(f"Error: {what} {number} was not sent: {why}", err=True)
+        click.echo(f"Error: {input_kind} {number} was not sent: {reason}", err=True)
         if on_error == "stop":
             raise Stopped(number)
 
-    sender = Sender(
+    sender = LineSender(
         Producer(cluster),
         topic,
         acks=-1 if acks == "all" else int(acks),
         codec=Codec[codec.upper()],
         now_ms=SystemClock().time_ms,
-        on_failure=failed,
+        on_failure=on_failure,
     )
     lines = InputLines(AS_BYTES, b"") if raw else InputLines(encoding, delimiter)
     if not values and sys.stdin.isatty() and not quiet:
@@ -179,17 +182,17 @@ async def command(
             err=True,
         )
     if sys.stderr.isatty() and not quiet:
-        await _say_what_is_like_it(cluster, topic)
+        await _warn_of_similar_topic(cluster, topic)
     try:
-        await _send_all(_given(values) if values else _read_lines(lines, quiet=quiet), message_of, sender)
+        await _send_all(_argument_lines(values) if values else _read_lines(lines, quiet=quiet), to_message, sender)
     except Stopped as stopped:
-        later = sender.later_than(stopped.args[0])
+        later = sender.count_sent_after(stopped.args[0])
         click.echo(
             f"Stopped at the first error{f'; {later} later record(s) had already been sent' if later else ''}", err=True
         )
     except (ClientError, LinkError):
         if sender.sent:
-            click.echo(f"The first {what} that was not sent is {min(sender.unsent)}", err=True)
+            click.echo(f"The first {input_kind} that was not sent is {min(sender.unsent)}", err=True)
         raise
     finally:
         if not quiet and (sender.sent or not (failures or sys.exc_info()[0])):
@@ -200,15 +203,15 @@ async def command(
         raise click.exceptions.Exit(1)
 
 
-async def _say_what_is_like_it(cluster: ClusterClient, topic: str) -> None:
+async def _warn_of_similar_topic(cluster: ClusterClient, topic: str) -> None:
     """Warn if `topic` does not exist but a similar name does, because a misspelled topic would be auto-created."""
     known = {found.name or "" for found in (await cluster.retry(cluster.metadata)).topics}
-    close = get_close_matches(topic, known, n=1, cutoff=0.8)
-    if close and topic not in known:
-        click.echo(f"Topic {topic} does not exist yet. Did you mean {close[0]}?", err=True)
+    close_matches = get_close_matches(topic, known, n=1, cutoff=0.8)
+    if close_matches and topic not in known:
+        click.echo(f"Topic {topic} does not exist yet. Did you mean {close_matches[0]}?", err=True)
 
 
-MessageOf = Callable[[bytes], Message | None]
+LineConverter = Callable[[bytes], Message | None]
 
 
 def _from_line(
@@ -217,38 +220,38 @@ def _from_line(
     headers: Sequence[tuple[str, str]],
     partition: int | None,
     *,
-    is_said: bool,
-) -> MessageOf:
+    has_warned: bool,
+) -> LineConverter:
     """Return a function that converts a line into a message, splitting off the key if there is a separator."""
     pairs = tuple((name, os.fsencode(value)) for name, value in headers)
-    every_key = None if key is None else os.fsencode(key)
+    default_key = None if key is None else os.fsencode(key)
 
     def message(line: bytes) -> Message:
-        nonlocal is_said
-        if not is_said and is_foreign_text(line):
+        nonlocal has_warned
+        if not has_warned and is_legacy_text(line):
             click.echo(
                 "Warning: the input is not valid UTF-8 and is sent unchanged. Use --encoding NAME to convert it.",
                 err=True,
             )
-            is_said = True
+            has_warned = True
         if separator and separator in line:
-            own_key, _, value = line.partition(separator)
-            return Message(value, own_key, pairs, None, partition)
-        return Message(line, every_key, pairs, None, partition)
+            line_key, _, value = line.partition(separator)
+            return Message(value, line_key, pairs, None, partition)
+        return Message(line, default_key, pairs, None, partition)
 
     return message
 
 
-def _from_json(partition: int | None, partitions: int, quiet: bool) -> MessageOf:
+def _from_json(partition: int | None, partitions: int, quiet: bool) -> LineConverter:
     """Return a function that converts a JSON line into a message, or into None if the line is blank.
 
     A record keeps the partition given in its line, so that a copied topic has the same layout. If the topic has no such
     partition, the record is partitioned by key.
     """
-    is_said = quiet
+    has_warned = quiet
 
     def message(line: bytes) -> Message | None:
-        nonlocal is_said
+        nonlocal has_warned
         plain = line.removeprefix(codecs.BOM_UTF8)  # concatenated files can have a BOM on any line
         if not plain.strip():
             return None
@@ -256,44 +259,44 @@ def _from_json(partition: int | None, partitions: int, quiet: bool) -> MessageOf
         if partition is not None:
             found.partition = partition
         elif found.partition is not None and found.partition >= partitions:
-            if not is_said:
+            if not has_warned:
                 click.echo(
                     f"Partition {found.partition} does not exist. Records for missing partitions are "
                     "partitioned by key.",
                     err=True,
                 )
-                is_said = True
+                has_warned = True
             found.partition = None
         return found
 
     return message
 
 
-async def _send_all(source: AsyncIterator[Sequence[Line]], message_of: MessageOf, sender: Sender) -> None:
+async def _send_all(source: AsyncIterator[Sequence[Line]], to_message: LineConverter, sender: LineSender) -> None:
     """Send the lines in order, and report each line that cannot be converted to a message as a failure."""
     number = 0
     async for lines in source:
-        batch: list[Numbered] = []
+        batch: list[NumberedMessage] = []
         for line in lines:
             number += 1
             try:
-                if isinstance(line, Unusable):
-                    raise record_json.NotARecord(line.reason)
-                message = message_of(line)
-            except record_json.NotARecord as error:
+                if isinstance(line, InvalidLine):
+                    raise record_json.InvalidRecordJson(line.reason)
+                message = to_message(line)
+            except record_json.InvalidRecordJson as error:
                 await sender.send(batch)
                 batch = []
                 sender.on_failure(number, str(error))
                 continue
             if message is not None:
-                batch.append(Numbered(number, message))
+                batch.append(NumberedMessage(number, message))
             if len(batch) == RECORDS_PER_BATCH:
                 await sender.send(batch)
                 batch = []
         await sender.send(batch)
 
 
-async def _given(values: Sequence[str]) -> AsyncIterator[Sequence[Line]]:
+async def _argument_lines(values: Sequence[str]) -> AsyncIterator[Sequence[Line]]:
     yield [os.fsencode(value) for value in values]
 
 
@@ -302,7 +305,7 @@ async def _read_lines(lines: InputLines, *, quiet: bool) -> AsyncIterator[Sequen
     descriptor = sys.stdin.fileno()
     status = os.fstat(descriptor)
     total = status.st_size if stat.S_ISREG(status.st_mode) else None
-    with Bar("producing", total, BYTES, wanted=not quiet and not os.isatty(descriptor)) as bar:
+    with ProgressBar("producing", total, BYTES, enabled=not quiet and not os.isatty(descriptor)) as bar:
         while data := await _read(descriptor):
             if complete := lines.feed(data):
                 yield complete

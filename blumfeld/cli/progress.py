@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from rich.console import Console
     from rich.progress import Progress, ProgressColumn, TaskID
 
-AFTER_S = 0.5
+DELAY_S = 0.5
 """The delay before a bar appears, so that quick operations show none."""
-EVERY_S = 0.1
+UPDATE_INTERVAL_S = 0.1
 """The minimum interval between updates. Drawing costs more than most units of work."""
 BYTES = "bytes"
 
 
-class Bar:
+class ProgressBar:
     """A context manager that shows the progress of one operation.
 
     Args:
@@ -38,42 +38,42 @@ class Bar:
 
     def __init__(
         self,
-        what: str,
+        description: str,
         total: int | None,
         unit: str,
         *,
-        wanted: bool = True,
+        enabled: bool = True,
         clock: Callable[[], float] = time.monotonic,
         console: Console | None = None,
     ) -> None:
-        self._what = what
+        self._description = description
         self._total = total
         self._unit = unit
-        self._wanted = wanted and (console is not None or sys.stderr.isatty())
+        self._enabled = enabled and (console is not None or sys.stderr.isatty())
         self._clock = clock
         self._console = console
-        self._due = clock() + AFTER_S
-        self._shown: tuple[Progress, TaskID] | None = None
+        self._next_update = clock() + DELAY_S
+        self._display: tuple[Progress, TaskID] | None = None
         self.done = 0
 
-    def __enter__(self) -> Bar:
+    def __enter__(self) -> ProgressBar:
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        if self._shown is not None:
-            self._shown[0].stop()
+        if self._display is not None:
+            self._display[0].stop()
 
-    def advance(self, by: int = 1) -> None:
+    def advance(self, amount: int = 1) -> None:
         """Record additional completed work, and update the bar if an update is due."""
-        self.done += by
-        if not self._wanted or (now := self._clock()) < self._due:
+        self.done += amount
+        if not self._enabled or (now := self._clock()) < self._next_update:
             return
-        self._due = now + EVERY_S
-        if self._shown is None:
-            self._shown = self._show()
-        progress, task = self._shown
+        self._next_update = now + UPDATE_INTERVAL_S
+        if self._display is None:
+            self._display = self._show()
+        progress, task = self._display
         progress.update(task, completed=self.done)
 
     def _show(self) -> tuple[Progress, TaskID]:
@@ -82,7 +82,7 @@ class Bar:
 
         console = self._console or Console(stderr=True)
         progress = Progress(*self._columns(), console=console, transient=True)
-        task = progress.add_task(self._what, total=self._total)
+        task = progress.add_task(self._description, total=self._total)
         progress.start()
         return progress, task
 
@@ -103,5 +103,5 @@ class Bar:
             counts = [TextColumn("{task.completed:,} " + self._unit)]
         else:
             counts = [MofNCompleteColumn(), TextColumn(self._unit)]
-        left = TimeElapsedColumn() if self._total is None else TimeRemainingColumn()
-        return [TextColumn("{task.description}"), BarColumn(), *counts, left]
+        time_column = TimeElapsedColumn() if self._total is None else TimeRemainingColumn()
+        return [TextColumn("{task.description}"), BarColumn(), *counts, time_column]

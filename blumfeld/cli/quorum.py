@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from blumfeld.cli.session import NOTHING, client_command, json_option, show
+from blumfeld.cli.session import EMPTY_CELL, client_command, json_option, show
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 TOPIC = "__cluster_metadata"
-PAUSE_S = 0.2
-LOOKS = 150
+RETRY_BACKOFF_S = 0.2
+MAX_RETRIES = 150
 """The maximum number of retries while the quorum elects a leader, as it does after its leader is removed."""
 
 
-def _address(context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[int, str, int] | None:
+def _parse_voter(context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[int, str, int] | None:
     from blumfeld.config.listeners import split_address
 
     if text is None:
@@ -40,7 +40,7 @@ def _address(context: click.Context, parameter: click.Parameter, text: str | Non
 @click.command("quorum")
 @click.option(
     "--add",
-    callback=_address,
+    callback=_parse_voter,
     metavar="ID@HOST:PORT",
     help="Make this controller a voter. It must already be running as an observer.",
 )
@@ -59,22 +59,22 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
     """
     if add is not None and remove is not None:
         raise click.UsageError("--add cannot be combined with --remove. Change one voter at a time.")
-    found = await describe_quorum(cluster)
+    description = await describe_quorum(cluster)
     if add is not None:
-        await _add(cluster, found, *add)
-        found = await describe_quorum(cluster)
+        await _add(cluster, description, *add)
+        description = await describe_quorum(cluster)
     elif remove is not None:
-        await _remove(cluster, found, remove)
-        found = await describe_quorum(cluster)
-    quorum = found.topics[0].partitions[0]
-    places = {node.node_id: f"{e.host}:{e.port}" for node in found.nodes for e in node.listeners[:1] if e.port}
-    last = max((replica.log_end_offset for replica in quorum.current_voters), default=0)
+        await _remove(cluster, description, remove)
+        description = await describe_quorum(cluster)
+    quorum = description.topics[0].partitions[0]
+    addresses = {node.node_id: f"{e.host}:{e.port}" for node in description.nodes for e in node.listeners[:1] if e.port}
+    max_end_offset = max((replica.log_end_offset for replica in quorum.current_voters), default=0)
     rows = [
         (
             replica.replica_id,
             role if replica.replica_id != quorum.leader_id else "leader",
-            max(last - replica.log_end_offset, 0),
-            places.get(replica.replica_id, NOTHING) if role == "voter" else NOTHING,
+            max(max_end_offset - replica.log_end_offset, 0),
+            addresses.get(replica.replica_id, EMPTY_CELL) if role == "voter" else EMPTY_CELL,
             uuid_to_text(replica.replica_directory_id),
         )
         for role, replicas in (("voter", quorum.current_voters), ("observer", quorum.observers))
@@ -86,47 +86,49 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
 async def describe_quorum(cluster: ClusterClient) -> Any:
     """Return the DescribeQuorum response, retrying while the quorum has no leader."""
     topic = DescribeQuorumRequest.Topic
-    asked = topic(topic_name=TOPIC, partitions=[topic.Partition(partition_index=0)])
-    for pause_s in (*[PAUSE_S] * LOOKS, 0.0):
-        response = await cluster.any_broker(DescribeQuorumRequest(topics=[asked]))
+    request_topic = topic(topic_name=TOPIC, partitions=[topic.Partition(partition_index=0)])
+    for backoff_s in (*[RETRY_BACKOFF_S] * MAX_RETRIES, 0.0):
+        response = await cluster.any_broker(DescribeQuorumRequest(topics=[request_topic]))
         check(response.error_code, "describing the quorum", response.error_message)
         partition = response.topics[0].partitions[0]
-        if partition.error_code != ErrorCode.NOT_LEADER_OR_FOLLOWER or not pause_s:
+        if partition.error_code != ErrorCode.NOT_LEADER_OR_FOLLOWER or not backoff_s:
             break
-        await asyncio.sleep(pause_s)
+        await asyncio.sleep(backoff_s)
     check(partition.error_code, "describing the quorum", partition.error_message)
     return response
 
 
-async def _change(cluster: ClusterClient, request: Request, what: str, done: ErrorCode) -> None:
+async def _change_voters(
+    cluster: ClusterClient, request: Request, operation: str, already_applied_code: ErrorCode
+) -> None:
     """Send a voter change, retrying while an earlier change is uncommitted or the leader has just been elected.
 
     `already_applied_code` is the error that a retry gets if the change succeeded but its response was lost.
     """
 
-    async def ask() -> None:
+    async def attempt() -> None:
         response = await cluster.any_broker(request)
-        if response.error_code != done:
-            check(response.error_code, what, response.error_message)
+        if response.error_code != already_applied_code:
+            check(response.error_code, operation, response.error_message)
 
-    await cluster.retry(ask)
-
-
-def _voters(found: Any) -> dict[int, Any]:
-    return {voter.replica_id: voter for voter in found.topics[0].partitions[0].current_voters}
+    await cluster.retry(attempt)
 
 
-async def _add(cluster: ClusterClient, found: Any, node_id: int, host: str, port: int) -> None:
+def _voters(description: Any) -> dict[int, Any]:
+    return {voter.replica_id: voter for voter in description.topics[0].partitions[0].current_voters}
+
+
+async def _add(cluster: ClusterClient, description: Any, node_id: int, host: str, port: int) -> None:
     from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 
-    observers = [o for o in found.topics[0].partitions[0].observers if o.replica_id == node_id]
+    observers = [o for o in description.topics[0].partitions[0].observers if o.replica_id == node_id]
     if not observers:
         raise click.ClickException(
             f"Node {node_id} is not an observer of the quorum. Start it first, with "
             "controller.quorum.bootstrap.servers set to a current voter."
         )
     observer = max(observers, key=lambda observer: observer.last_fetch_timestamp)
-    name = next((end.name for node in found.nodes for end in node.listeners), "CONTROLLER")
+    name = next((end.name for node in description.nodes for end in node.listeners), "CONTROLLER")
     request = AddRaftVoterRequest(
         cluster_id=None,
         timeout_ms=10_000,
@@ -134,14 +136,14 @@ async def _add(cluster: ClusterClient, found: Any, node_id: int, host: str, port
         voter_directory_id=observer.replica_directory_id,
         listeners=[AddRaftVoterRequest.Listener(name=name, host=host, port=port)],
     )
-    done = ErrorCode.DUPLICATE_VOTER if node_id not in _voters(found) else ErrorCode.NONE
-    await _change(cluster, request, f"adding controller {node_id}", done)
+    already_applied_code = ErrorCode.DUPLICATE_VOTER if node_id not in _voters(description) else ErrorCode.NONE
+    await _change_voters(cluster, request, f"adding controller {node_id}", already_applied_code)
 
 
-async def _remove(cluster: ClusterClient, found: Any, node_id: int) -> None:
+async def _remove(cluster: ClusterClient, description: Any, node_id: int) -> None:
     from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 
-    voters = _voters(found)
+    voters = _voters(description)
     if node_id not in voters:
         raise click.ClickException(
             f"Node {node_id} is not a voter. The voters are {', '.join(map(str, sorted(voters)))}."
@@ -149,5 +151,7 @@ async def _remove(cluster: ClusterClient, found: Any, node_id: int) -> None:
     request = RemoveRaftVoterRequest(
         cluster_id=None, voter_id=node_id, voter_directory_id=voters[node_id].replica_directory_id
     )
-    done = ErrorCode.VOTER_NOT_FOUND if len(voters) > 1 else ErrorCode.NONE  # the last voter cannot be removed
-    await _change(cluster, request, f"removing controller {node_id}", done)
+    already_applied_code = (
+        ErrorCode.VOTER_NOT_FOUND if len(voters) > 1 else ErrorCode.NONE
+    )  # the last voter cannot be removed
+    await _change_voters(cluster, request, f"removing controller {node_id}", already_applied_code)

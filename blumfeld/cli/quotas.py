@@ -7,22 +7,22 @@ from typing import Any, TypeVar
 
 import click
 
-from blumfeld.cli.handing_on import HandingOnGroup
+from blumfeld.cli.handing_on import ForwardingGroup
 from blumfeld.cli.session import (
-    NOTHING,
+    EMPTY_CELL,
     bootstrap_option,
     client_command,
     command_config_option,
     json_option,
-    pair,
+    parse_pair,
     show,
 )
-from blumfeld.client.admin.quotas import CLIENT_ID, IP, USER, Entity, change_quotas, list_quotas, rate, words
+from blumfeld.client.admin.quotas import CLIENT_ID, IP, USER, Entity, change_quotas, format_entity, list_quotas, rate
 from blumfeld.client.cluster import ClusterClient
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-ANY = "*"
+DEFAULT_ENTITY = "*"
 
 
 def _entity_options(function: F) -> F:
@@ -38,14 +38,14 @@ def _entity_options(function: F) -> F:
 
 def _entity(user: str | None, client_id: str | None, ip: str | None) -> Entity:
     given = {USER: user, CLIENT_ID: client_id, IP: ip}
-    entity = {kind: None if name == ANY else name for kind, name in given.items() if name is not None}
+    entity = {kind: None if name == DEFAULT_ENTITY else name for kind, name in given.items() if name is not None}
     if not entity or (ip is not None and len(entity) > 1):
         raise click.UsageError("Select a quota entity with --user, --client-id, both of them, or --ip.")
     return entity
 
 
 @click.group(
-    "quotas", cls=HandingOnGroup, otherwise="use `blumfeld quotas` to list the quotas", invoke_without_command=True
+    "quotas", cls=ForwardingGroup, otherwise="use `blumfeld quotas` to list the quotas", invoke_without_command=True
 )
 @json_option
 @bootstrap_option
@@ -76,7 +76,7 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
     rows = [
         (
             *(
-                ANY if quota.entity.get(kind, "") is None else quota.entity.get(kind, NOTHING)
+                DEFAULT_ENTITY if quota.entity.get(kind, "") is None else quota.entity.get(kind, EMPTY_CELL)
                 for kind in (USER, CLIENT_ID, IP)
             ),
             name,
@@ -91,12 +91,12 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
         columns,
         as_json=as_json,
         headings={"client id": "client ID", "address": "IP"},
-        nothing="No quotas configured.",
+        empty_message="No quotas configured.",
     )
 
 
 @command.command("set")
-@click.argument("quotas", nargs=-1, required=True, type=pair, metavar="NAME=NUMBER…")
+@click.argument("quotas", nargs=-1, required=True, type=parse_pair, metavar="NAME=NUMBER…")
 @_entity_options
 @client_command
 async def set_command(
@@ -111,7 +111,7 @@ async def set_command(
     """
     entity = _entity(user, client_id, ip)
     await change_quotas(cluster, entity, {name: rate(text) for name, text in quotas})
-    click.echo(f"Updated the quotas of {words(entity)}")
+    click.echo(f"Updated the quotas of {format_entity(entity)}")
 
 
 @command.command("remove")
@@ -128,10 +128,10 @@ async def remove(
       blumfeld quotas remove --user alice producer_byte_rate
     """
     entity = _entity(user, client_id, ip)
-    has = next((quota.rates for quota in await list_quotas(cluster) if quota.entity == entity), {})
-    if missing := [name for name in names if name not in has]:
+    current = next((quota.rates for quota in await list_quotas(cluster) if quota.entity == entity), {})
+    if missing := [name for name in names if name not in current]:
         raise click.ClickException(
-            f"{words(entity)} has no {missing[0]} quota.\nUse `blumfeld quotas` to list the quotas."
+            f"{format_entity(entity)} has no {missing[0]} quota.\nUse `blumfeld quotas` to list the quotas."
         )
-    await change_quotas(cluster, entity, dict.fromkeys(names or has))
-    click.echo(f"Removed {', '.join(names or has) or 'nothing'}")
+    await change_quotas(cluster, entity, dict.fromkeys(names or current))
+    click.echo(f"Removed {', '.join(names or current) or 'nothing'}")

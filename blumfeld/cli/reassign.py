@@ -9,10 +9,10 @@ from typing import Final
 import click
 from click.core import ParameterSource
 
-from blumfeld.cli.completion import topics as complete_topics
-from blumfeld.cli.moves import Plan, execution_options, ids
+from blumfeld.cli.completion import complete_topics as complete_topics
+from blumfeld.cli.moves import ReassignmentPlan, execution_options, format_ids
 from blumfeld.cli.session import client_command, json_option
-from blumfeld.cli.sources import Whole
+from blumfeld.cli.sources import Integer
 from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, rebalance
 from blumfeld.client.admin.reassignments import remove_throttle, throttled_topics
 from blumfeld.client.admin.rebalancing import Layout, read_layout
@@ -44,12 +44,12 @@ def broker_list(text: str) -> tuple[int, ...]:
 @click.option(
     "-t", "--topic", "topics", multiple=True, shell_complete=complete_topics, help="Reassign this topic; repeatable."
 )
-@click.option("-p", "--partition", type=Whole(min=0), help="Select only this partition of the --topic.")
+@click.option("-p", "--partition", type=Integer(min=0), help="Select only this partition of the --topic.")
 @click.option(
     "--all", "all_topics", is_flag=True, help="Select all topics, including internal topics. This is the default."
 )
 @click.option(
-    "-r", "--replication-factor", "factor", type=Whole(min=1), help="Change the replication factor to this number."
+    "-r", "--replication-factor", "factor", type=Integer(min=1), help="Change the replication factor to this number."
 )
 @click.option("--brokers", type=broker_list, metavar="ID,…", help="Place replicas on these brokers only.")
 @click.option(
@@ -98,17 +98,17 @@ async def command(
     targets = {key: move.target for key, move in layout.in_progress.items() if key in layout.partitions}
     skipped = []
     if show_list or wait or cancel:
-        nothing = "No reassignment is in progress."
+        empty_message = "No reassignment is in progress."
     else:
-        nothing = "Nothing to move: the partitions are already placed as requested."
+        empty_message = "Nothing to move: the partitions are already placed as requested."
         planned = _targets(layout, brokers, replicas, factor)
         skipped = [key for key in planned if layout.partitions[key].is_offline]
         targets |= {key: target for key, target in planned.items() if not layout.partitions[key].is_offline}
-    plan = await Plan.of(cluster, layout, targets)
+    plan = await ReassignmentPlan.of(cluster, layout, targets)
     if as_json:
         click.echo(json.dumps(plan.as_json(), indent=2))
     else:
-        plan.show(nothing)
+        plan.show(empty_message)
 
     def report(text: str) -> None:
         if plan.moves and not as_json:
@@ -146,7 +146,7 @@ async def command(
 
 
 def _check_options(context: click.Context) -> None:
-    flags = {each.name: each.opts[-1] for each in context.command.params}
+    flags = {parameter.name: parameter.opts[-1] for parameter in context.command.params}
     given = {name for name in flags if context.get_parameter_source(name or "") is ParameterSource.COMMANDLINE}
     for name, others in _EXCLUSIVE.items():
         for other in others:
@@ -164,7 +164,9 @@ def _targets(
     named = replicas or brokers
     for broker in named or ():
         if broker not in layout.brokers:
-            raise click.ClickException(f"Broker {broker} is not registered. The brokers are {ids(layout.brokers)}.")
+            raise click.ClickException(
+                f"Broker {broker} is not registered. The brokers are {format_ids(layout.brokers)}."
+            )
         if broker not in layout.destinations:
             reason = "has cordoned log directories" if broker in layout.cordoned else "is down"
             raise click.ClickException(f"Broker {broker} {reason} and cannot receive replicas. Choose other brokers.")
@@ -174,5 +176,5 @@ def _targets(
     try:
         return rebalance(layout.partitions, racks, brokers or layout.destinations, factor)
     except NotEnoughBrokers as error:
-        more = "Start more brokers" if brokers is None else "Name more --brokers"
-        raise click.ClickException(f"{error}.\n{more}, or use --replication-factor {error.available}.") from error
+        hint = "Start more brokers" if brokers is None else "Name more --brokers"
+        raise click.ClickException(f"{error}.\n{hint}, or use --replication-factor {error.available}.") from error

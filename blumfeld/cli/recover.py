@@ -12,7 +12,7 @@ import click
 
 from blumfeld.cli import sources
 from blumfeld.cli.format import check_cluster_id
-from blumfeld.cli.refusals import explained
+from blumfeld.cli.refusals import report_startup_errors
 
 if TYPE_CHECKING:
     from blumfeld.launch.plan import Plan
@@ -29,7 +29,7 @@ _COMMON = (
 )
 
 
-def _common(command: Callable[..., None]) -> Callable[..., None]:
+def _common_options(command: Callable[..., None]) -> Callable[..., None]:
     return reduce(lambda decorated, option: option(decorated), reversed(_COMMON), command)
 
 
@@ -45,19 +45,19 @@ def _locked(execute: bool, data: str | None, config_file: str | None, settings: 
     import logging
 
     from blumfeld.env.environment import Env
-    from blumfeld.launch.plan import PLAN_FILE, Plan, is_guarded, is_home
+    from blumfeld.launch.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
     from blumfeld.launch.recovery.nodes import stopped_nodes
-    from blumfeld.launch.resolution import Request, resolve, resolve_planned
+    from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
     from blumfeld.storage.errors import StorageError
 
     context, loading = click.get_current_context(), logging.getLogger("blumfeld.storage.loading")
     context.call_on_close(partial(loading.setLevel, loading.level))
     loading.setLevel(logging.ERROR)  # opening the logs would list the strays again
-    request = Request(data=data, config_file=config_file, settings=settings)
-    with explained():
+    request = StartOptions(data=data, config_file=config_file, settings=settings)
+    with report_startup_errors():
         resolved = resolve(request, os.environ, dry=True)
         plan, configs = resolved.plan, {resolved.node_id: resolved.config}
-        home = resolved.home if resolved.home is not None and is_home(resolved.home) else None
+        home = resolved.home if resolved.home is not None and is_cluster_directory(resolved.home) else None
         if not resolved.config.keeps_data:
             raise click.UsageError("Name the stopped node with --data, --config or the KAFKA_* variables, as for `up`")
         if home is not None:
@@ -66,7 +66,7 @@ def _locked(execute: bool, data: str | None, config_file: str | None, settings: 
         try:
             with stopped_nodes(Env.real(), configs, is_dry_run=not execute) as nodes:
                 is_private = any(not os.stat(path).st_mode & 0o077 for node in nodes for path in node.log_dirs)
-                if is_private or resolved.config.has_secrets or is_guarded(home):
+                if is_private or resolved.config.has_secrets or has_security_files(home):
                     context.call_on_close(partial(os.umask, os.umask(0o077)))  # the metadata holds credentials
                 yield _Target(nodes, plan, home)
         except StorageError as error:
@@ -87,7 +87,7 @@ def _finish(repair: Repair, execute: bool) -> None:
         click.echo("Dry run: nothing was changed. Add --execute to apply these changes.")
         return
     repair.apply()
-    for line in (*(f"Metadata backup: {path}" for path in repair.backups), "Done.", *repair.afterwards):
+    for line in (*(f"Metadata backup: {path}" for path in repair.backups), "Done.", *repair.next_steps):
         click.echo(line)
 
 
@@ -105,7 +105,7 @@ def command() -> None:
 
 
 @command.command("quorum")
-@_common
+@_common_options
 @click.option(
     "--node", type=int, help="The node in --data to rebuild from.  [default: the one with the newest metadata]"
 )
@@ -134,7 +134,7 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
 
 
 @command.command("rejoin")
-@_common
+@_common_options
 @click.option("--node", type=int, help="ID of the node in --data that should rejoin.")
 @click.option("--cluster-id", callback=check_cluster_id, help="Join the copied cluster that has this cluster ID.")
 def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
@@ -147,9 +147,11 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
     from blumfeld.launch.recovery.rebuild import plan_rejoin
 
     with _locked(execute, **where) as target:
-        nodes = [each for each in target.nodes if node in (None, each.id)]
+        nodes = [stopped_node for stopped_node in target.nodes if node in (None, stopped_node.id)]
         if len(nodes) != 1:
-            raise click.UsageError(f"Choose one of the nodes {[each.id for each in target.nodes]} with --node")
+            raise click.UsageError(
+                f"Choose one of the nodes {[stopped_node.id for stopped_node in target.nodes]} with --node"
+            )
         if cluster_id is not None and target.home is not None:
             raise click.UsageError(
                 "--cluster-id applies only to a node configured by properties. For --data, use `recover copy`."
@@ -158,7 +160,7 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
 
 
 @command.command("strays")
-@_common
+@_common_options
 @click.option("-t", "--topic", "topics", multiple=True, help="Restore only the stray logs of this topic; repeatable.")
 @click.option("--as", "new_name", metavar="NAME", help="Restore the --topic under this name.")
 def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where: Any) -> None:
@@ -179,8 +181,8 @@ def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where
 
 
 @command.command("copy")
-@_common
-@click.option("--port", type=sources.Whole(0, 65535), help="The first broker's new port.  [default: any free port]")
+@_common_options
+@click.option("--port", type=sources.Integer(0, 65535), help="The first broker's new port.  [default: any free port]")
 @click.option("--cluster-id", callback=check_cluster_id, help="The new cluster id.  [default: a new UUID in base64]")
 def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
     """Give a copied data directory its own cluster ID, quorum and ports, so that it can run alongside the original.

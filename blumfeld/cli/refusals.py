@@ -9,7 +9,7 @@ import click
 
 
 @contextmanager
-def explained() -> Iterator[None]:
+def report_startup_errors() -> Iterator[None]:
     """Re-raise configuration, plan, startup and OS errors as a ClickException with a readable message."""
     from blumfeld.config.values import ConfigError
     from blumfeld.launch.errors import StartError, explain_os_error

@@ -24,7 +24,7 @@ class Problem(NamedTuple):
 
     check: str
     found: str
-    cure: str
+    fix: str
     address: str | None = None
 
 
@@ -46,21 +46,21 @@ class ReplicationChecks:
         self._partitions = partitions
         self._reassignments = reassignments
         self._options = options
-        self._running = {each.id for each in brokers.values() if not each.is_fenced}
-        self._held: defaultdict[int, list[PartitionState]] = defaultdict(list)
+        self._running = {item.id for item in brokers.values() if not item.is_fenced}
+        self._partitions_by_broker: defaultdict[int, list[PartitionState]] = defaultdict(list)
         for state in partitions.values():
             for broker in state.replicas:
-                self._held[broker].append(state)
+                self._partitions_by_broker[broker].append(state)
 
     def problems(self) -> list[Problem]:
         return [*self._dead_brokers(), *self._offline(), *self._under_replicated(), *self._unreplicated_internal()]
 
     def _dead_brokers(self) -> Iterator[Problem]:
-        for broker in sorted({*self._brokers, *self._held} - self._running):
+        for broker in sorted({*self._brokers, *self._partitions_by_broker} - self._running):
             registration = self._brokers.get(broker)
             yield Problem(
                 "dead-broker",
-                f"broker {broker} is down and holds {len(self._held[broker])} replica(s)",
+                f"broker {broker} is down and holds {len(self._partitions_by_broker[broker])} replica(s)",
                 f"start it (in a cluster of `up --data DIR`: `blumfeld up --data DIR --node {broker}`);"
                 f" if it is gone for good: {self._decommission(broker)}",
                 None if registration is None else registration.address,
@@ -85,7 +85,7 @@ class ReplicationChecks:
             first = f"start broker {' or '.join(map(str, down))}" if down else "restore the disk that held the records"
             yield Problem(
                 "offline-partitions",
-                f"{len(partitions)} partition(s) have no leader and are offline: {_named(partitions)}",
+                f"{len(partitions)} partition(s) have no leader and are offline: {_format_partitions(partitions)}",
                 f"{first}; if that is impossible, accept the loss of records: {last_resort}",
             )
 
@@ -99,17 +99,17 @@ class ReplicationChecks:
                     behind[broker].append(partition)
         for broker, partitions in sorted(behind.items()):
             if broker in self._running:
-                cure = (
+                fix = (
                     f"wait while broker {broker} catches up; if it does not, its log names the cause."
                     f" To move its replicas to other brokers: {self._decommission(broker)}"
                 )
             else:
-                cure = f"start broker {broker}, or replace its replicas: {self._decommission(broker)}"
+                fix = f"start broker {broker}, or replace its replicas: {self._decommission(broker)}"
             yield Problem(
                 "under-replicated-partitions",
                 f"{len(partitions)} partition(s) are under-replicated, because broker {broker} is not in sync:"
-                f" {_named(partitions)}",
-                cure,
+                f" {_format_partitions(partitions)}",
+                fix,
             )
 
     def _unreplicated_internal(self) -> Iterator[Problem]:
@@ -127,26 +127,26 @@ class ReplicationChecks:
             )
 
     def _decommission(self, broker: int) -> str:
-        held, remaining = self._held[broker], self._running - {broker}
-        words = f"decommission {broker}"
+        held, remaining = self._partitions_by_broker[broker], self._running - {broker}
+        arguments = f"decommission {broker}"
         possible = [len(({*state.replicas} & self._brokers.keys() | remaining) - {broker}) for state in held]
         if too_few := [count for count, state in zip(possible, held, strict=True) if count < len(state.replicas)]:
-            words += f" --replication-factor {max(min(too_few), 1)}"
+            arguments += f" --replication-factor {max(min(too_few), 1)}"
         if any(state.is_offline for state in held):
-            return f"{self._command(f'{words} --unclean --execute')} (loses records of offline partitions)"
-        return self._command(f"{words} --execute")
+            return f"{self._command(f'{arguments} --unclean --execute')} (loses records of offline partitions)"
+        return self._command(f"{arguments} --execute")
 
-    def _command(self, words: str) -> str:
-        return f"`blumfeld {words} {self._options}`"
+    def _command(self, arguments: str) -> str:
+        return f"`blumfeld {arguments} {self._options}`"
 
 
 def _topic_options(topics: Iterable[str]) -> str:
     return " ".join(f"--topic {topic}" for topic in topics)
 
 
-def _named(partitions: Sequence[TopicPartition]) -> str:
+def _format_partitions(partitions: Sequence[TopicPartition]) -> str:
     """Format up to `MAX_NAMED` partitions, preferring one from each topic."""
     firsts = {TopicPartition(topic, indexes[0]) for topic, indexes in by_topic(partitions).items()}
-    named = sorted(sorted(partitions, key=lambda each: each not in firsts)[:MAX_NAMED])
+    named = sorted(sorted(partitions, key=lambda item: item not in firsts)[:MAX_NAMED])
     more = len(partitions) - len(named)
     return ", ".join(map(str, named)) + (f" and {more} more" if more else "")

@@ -26,12 +26,14 @@ if TYPE_CHECKING:
     from blumfeld.launch.ready import Ready
 
 START_TIMEOUT_S: Final = 90.0
-KEPT_WITHIN_LINES: Final = 200
+SETTINGS_TAIL_LINES: Final = 200
 NOT_FOUND, SIGNALLED = 127, 128
 """The shell's exit codes for a missing command and, with the signal number added, for a command killed by a signal."""
-_OURS: Final = frozenset({"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile"})
+_INTERNAL_OPTIONS: Final = frozenset(
+    {"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile"}
+)
 """The options of `up` that `run` sets itself or does not offer."""
-_OF_OTHER_CLUSTERS: Final = ("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL")
+_OTHER_CLUSTER_VARIABLES: Final = ("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL")
 _DEFAULTS: Final = {
     "port": "a free port; with --config, as for `up`",
     "profile": "test; with --data or --config, as for `up`",
@@ -39,7 +41,7 @@ _DEFAULTS: Final = {
 """The defaults that differ from those of `up`, as the help shows them."""
 
 
-class _Run(click.Command):
+class _RunCommand(click.Command):
     """A command that passes the options before CMD to `up` and leaves the remaining arguments to CMD."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -75,20 +77,20 @@ def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
         sys.exit(NOT_FOUND)
     from blumfeld.launch.process import BrokerProcess, StartFailed
 
-    passing_on = _PassingOn()
-    scratch = tempfile.mkdtemp(prefix="blumfeld-")
-    ready_file = os.path.join(scratch, "ready.json")
-    broker = BrokerProcess(["up", *for_up], ready_file=ready_file, log_file=os.path.join(scratch, "log"))
+    forwarder = _SignalForwarder()
+    temp_dir = tempfile.mkdtemp(prefix="blumfeld-")
+    ready_file = os.path.join(temp_dir, "ready.json")
+    broker = BrokerProcess(["up", *for_up], ready_file=ready_file, log_file=os.path.join(temp_dir, "log"))
     try:
         broker.start()
         try:
             ready = broker.wait_ready(START_TIMEOUT_S)
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
-        _show_kept_settings(broker.tail(KEPT_WITHIN_LINES))
+        _show_saved_settings(broker.tail(SETTINGS_TAIL_LINES))
         if ready.console:
             click.echo(f"console  {ready.console}", err=True)
-        code = passing_on.run(words, _environment(ready, ready_file))
+        code = forwarder.run(words, _environment(ready, ready_file))
         if not broker.is_running:
             click.echo(
                 f"Warning: the broker exited with code {broker.exit_code} before the command finished:", err=True
@@ -96,11 +98,11 @@ def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
             click.echo(broker.tail(), err=True)
     finally:
         broker.stop()
-        shutil.rmtree(scratch, ignore_errors=True)
+        shutil.rmtree(temp_dir, ignore_errors=True)
     sys.exit(code)
 
 
-def _show_kept_settings(output: str) -> None:
+def _show_saved_settings(output: str) -> None:
     """Print the saved settings from the broker's otherwise hidden output, unless only a profile is saved."""
     from blumfeld.launch.kept_settings import LINE_PREFIX
 
@@ -111,46 +113,46 @@ def _show_kept_settings(output: str) -> None:
 
 def _environment(ready: Ready, ready_file: str) -> Mapping[str, str]:
     """Return the command's environment, with the bootstrap servers, client configuration files and control port."""
-    found = {name: value for name, value in os.environ.items() if name not in _OF_OTHER_CLUSTERS}
-    found |= {"KAFKA_BOOTSTRAP_SERVERS": ready.bootstrap_servers, READY_FILE: ready_file}
-    found |= {f"BLUMFELD_CLIENT_{kind.upper()}": path for kind, path in ready.clients.items()}
+    variables = {name: value for name, value in os.environ.items() if name not in _OTHER_CLUSTER_VARIABLES}
+    variables |= {"KAFKA_BOOTSTRAP_SERVERS": ready.bootstrap_servers, READY_FILE: ready_file}
+    variables |= {f"BLUMFELD_CLIENT_{kind.upper()}": path for kind, path in ready.clients.items()}
     if "java" in ready.clients:
-        found["BLUMFELD_COMMAND_CONFIG"] = ready.clients["java"]
+        variables["BLUMFELD_COMMAND_CONFIG"] = ready.clients["java"]
     if ready.control:
-        found["BLUMFELD_CONTROL"] = next(iter(ready.control.values()))
-    return found
+        variables["BLUMFELD_CONTROL"] = next(iter(ready.control.values()))
+    return variables
 
 
-class _PassingOn:
+class _SignalForwarder:
     """A signal handler that forwards signals to the command. Before the command starts, a signal exits this process."""
 
     def __init__(self) -> None:
         self._command: subprocess.Popen[bytes] | None = None
-        self._early: list[int] | None = None
+        self._pending_signals: list[int] | None = None
         """The signals received while the command was being started."""
         for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"):
             if hasattr(signal, name):
                 signal.signal(getattr(signal, name), self._on_signal)
 
-    def _on_signal(self, number: int, frame: FrameType | None) -> None:
+    def _on_signal(self, signal_number: int, frame: FrameType | None) -> None:
         if self._command is None:
-            if self._early is None:
-                sys.exit(SIGNALLED + number)
-            self._early.append(number)
+            if self._pending_signals is None:
+                sys.exit(SIGNALLED + signal_number)
+            self._pending_signals.append(signal_number)
             return
-        if number not in (signal.SIGINT, signal.SIGQUIT) or not _is_in_foreground():
-            self._command.send_signal(number)
+        if signal_number not in (signal.SIGINT, signal.SIGQUIT) or not _is_in_foreground():
+            self._command.send_signal(signal_number)
 
     def run(self, words: Sequence[str], environment: Mapping[str, str]) -> int:
         """Run the command to completion and return its exit code."""
-        self._early = []
+        self._pending_signals = []
         try:
             # running the user's command is the purpose of `run`
             self._command = subprocess.Popen(words, env=environment)  # noqa: S603
         except OSError as error:
             raise click.ClickException(f"{words[0]}: {error.strerror}") from error
-        for number in self._early:
-            self._on_signal(number, None)
+        for signal_number in self._pending_signals:
+            self._on_signal(signal_number, None)
         code = self._command.wait()
         return code if code >= 0 else SIGNALLED - code
 
@@ -178,13 +180,13 @@ def _with_run_default(option: click.Parameter) -> click.Parameter:
     return option
 
 
-command = _Run(
+command = _RunCommand(
     "run",
     callback=_run,
     help=_run.__doc__,
     context_settings={"allow_interspersed_args": False},
     params=[
-        *(_with_run_default(option) for option in up.command.params if option.name not in _OURS),
+        *(_with_run_default(option) for option in up.command.params if option.name not in _INTERNAL_OPTIONS),
         click.Argument(["words"], nargs=-1, required=True, type=click.UNPROCESSED, metavar="-- CMD…"),
     ],
 )

@@ -15,7 +15,7 @@ from blumfeld.client.producing import Message, Producer
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 
-OF_A_RECORD = {
+RECORD_ERRORS = {
     ErrorCode.MESSAGE_TOO_LARGE,
     ErrorCode.RECORD_LIST_TOO_LARGE,
     ErrorCode.INVALID_RECORD,
@@ -24,7 +24,7 @@ OF_A_RECORD = {
 """The error codes that a single record in a batch can cause."""
 
 
-class Numbered(NamedTuple):
+class NumberedMessage(NamedTuple):
     """A message and its input line number."""
 
     number: int
@@ -36,7 +36,7 @@ class Stopped(Exception):
 
 
 @dataclass
-class Sender:
+class LineSender:
     """A sender of numbered input lines to one topic.
 
     `on_failure` is called with the line number and the reason for each rejected record. It can raise to stop sending.
@@ -54,28 +54,28 @@ class Sender:
 
     _last: int = 0
 
-    def later_than(self, number: int) -> int:
+    def count_sent_after(self, number: int) -> int:
         """Return how many lines after line `number` were already sent to other partitions."""
         return sum(later not in self.unsent for later in range(number + 1, self._last + 1))
 
-    async def send(self, lines: Sequence[Numbered]) -> None:
+    async def send(self, lines: Sequence[NumberedMessage]) -> None:
         """Send the lines, preserving their order within each partition."""
         if not lines:
             return
         self._last = lines[-1].number
         self.unsent = {line.number for line in lines}
-        placed = await self.producer.partitions_for(self.topic, [line.message for line in lines])
-        for partition, positions in placed.items():
+        by_partition = await self.producer.partitions_for(self.topic, [line.message for line in lines])
+        for partition, positions in by_partition.items():
             await self._append(partition, [lines[position] for position in positions])
 
-    async def _append(self, partition: int, lines: Sequence[Numbered]) -> None:
+    async def _append(self, partition: int, lines: Sequence[NumberedMessage]) -> None:
         try:
             messages = [line.message for line in lines]
             await self.producer.append(
                 self.topic, partition, messages, now_ms=self.now_ms(), acks=self.acks, codec=self.codec
             )
         except RequestFailed as error:
-            if error.code not in OF_A_RECORD:
+            if error.code not in RECORD_ERRORS:
                 raise
             if len(lines) == 1:
                 self.on_failure(lines[0].number, str(error))

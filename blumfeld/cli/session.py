@@ -17,29 +17,29 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from blumfeld.cli.client_config import access_for, bootstrap_servers_in, read_client_config
+from blumfeld.cli.client_config import bootstrap_servers_in, build_client_security, read_client_config
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.rpc.node_client import Closed, HandshakeFailed, LinkError, LoginFailed
-from blumfeld.security.access import Access
+from blumfeld.security.access import ClientSecurity
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
 CLIENT_TIMEOUT_S = 10.0
-LAST_S = 5
+SHUTDOWN_TIMEOUT_S = 5
 """The time that a command has to clean up after SIGTERM."""
-UNKNOWN_TOPIC_S = 1.0
+UNKNOWN_TOPIC_TIMEOUT_S = 1.0
 """The time to wait for an unknown topic, because the metadata of a new topic may not have reached every broker."""
-NOTHING = "-"
+EMPTY_CELL = "-"
 _CLIENT_FILES = "blumfeld.client_files"
 _CONFLICT = "blumfeld.bootstrap_conflict"
 _ESCAPES = {b"t": b"\t", b"n": b"\n", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
 
 
-def pair(text: str) -> tuple[str, str]:
+def parse_pair(text: str) -> tuple[str, str]:
     """Parse a `NAME=VALUE` option into a pair."""
     name, equals, value = text.partition("=")
     if not equals or not name:
@@ -47,7 +47,7 @@ def pair(text: str) -> tuple[str, str]:
     return name, value
 
 
-def escaped(text: str) -> bytes:
+def parse_escapes(text: str) -> bytes:
     """Convert an option value to bytes, decoding the escapes for tab, newline, return, NUL, backslash and hex bytes."""
 
     def byte(found: re.Match[bytes]) -> bytes:
@@ -73,7 +73,7 @@ class _BootstrapOption(click.Option):
         if source is ParameterSource.COMMANDLINE or not isinstance(path, str):
             return value, source
         try:
-            in_file = bootstrap_servers_by(path, ctx)
+            in_file = read_bootstrap_servers(path, ctx)
         except ValueError as error:
             if ctx.resilient_parsing:
                 return value, source
@@ -119,16 +119,16 @@ def _client_properties(path: str, context: click.Context | None) -> dict[str, st
     return files[path]
 
 
-def bootstrap_servers_by(path: str | None, context: click.Context | None = None) -> str | None:
+def read_bootstrap_servers(path: str | None, context: click.Context | None = None) -> str | None:
     """Return `bootstrap.servers` of a `--command-config` file, if it is set. Raises ValueError."""
     if path is None:
         return None
     return bootstrap_servers_in(_client_properties(path, context), path)
 
 
-def access_by(path: str | None) -> Access:
+def read_client_security(path: str | None) -> ClientSecurity:
     """Return the TLS and SASL settings of a `--command-config` file or a token. Raises ValueError."""
-    return access_for({} if path is None else _client_properties(path, None), path)
+    return build_client_security({} if path is None else _client_properties(path, None), path)
 
 
 def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
@@ -137,7 +137,7 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
     @bootstrap_option
     @command_config_option
     @functools.wraps(function)
-    def body(bootstrap: str, command_config: str | None, **arguments: Any) -> None:
+    def wrapper(bootstrap: str, command_config: str | None, **arguments: Any) -> None:
         if conflict := click.get_current_context().meta.pop(_CONFLICT, None):
             click.echo(f"Warning: {conflict}. Use --bootstrap to choose the cluster.", err=True)
 
@@ -147,13 +147,13 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
                 bootstrap,
                 client_id="blumfeld-cli",
                 timeout_s=CLIENT_TIMEOUT_S,
-                unknown_topic_s=UNKNOWN_TOPIC_S,
-                access=access_by(command_config),
+                unknown_topic_s=UNKNOWN_TOPIC_TIMEOUT_S,
+                access=read_client_security(command_config),
             )
             try:
                 await function(cluster, **arguments)
             except (ClientError, LinkError) as error:
-                raise click.ClickException(await explained(cluster, error)) from error
+                raise click.ClickException(await explain_client_error(cluster, error)) from error
             except ProtocolError as error:
                 raise click.ClickException(f"Cannot parse the broker's response: {error}") from error
             finally:
@@ -169,13 +169,13 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
             sys.stderr.close()
             sys.exit(0)
 
-    return body
+    return wrapper
 
 
 async def _until_sigterm(session: Awaitable[None]) -> None:
     """Run `session` and cancel it on SIGTERM as on Ctrl-C, so that a consumer leaves its group.
 
-    A command that is blocked on unread output cannot be cancelled, so SIGALRM ends it after `LAST_S`. Further SIGTERMs
+    A command that is blocked on unread output cannot be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`. Further SIGTERMs
     are ignored, because `timeout` sends the signal twice.
     """
     if sys.platform == "win32" or current_thread() is not main_thread():
@@ -184,54 +184,54 @@ async def _until_sigterm(session: Awaitable[None]) -> None:
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
 
-    def end(*_: object) -> None:
+    def on_sigterm(*_: object) -> None:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
-        signal.alarm(LAST_S)
+        signal.alarm(SHUTDOWN_TIMEOUT_S)
         loop.call_soon_threadsafe(task.cancel)
 
-    before = signal.signal(signal.SIGTERM, end)
+    previous_handler = signal.signal(signal.SIGTERM, on_sigterm)
     try:
         await session
     finally:
-        if signal.getsignal(signal.SIGTERM) is end:  # no SIGTERM was received
-            signal.signal(signal.SIGTERM, before)
+        if signal.getsignal(signal.SIGTERM) is on_sigterm:  # no SIGTERM was received
+            signal.signal(signal.SIGTERM, previous_handler)
 
 
-async def explained(cluster: ClusterClient, error: ClientError | LinkError) -> str:
+async def explain_client_error(cluster: ClusterClient, error: ClientError | LinkError) -> str:
     """Return the message of a client error, with a suggested fix if there is one."""
     if isinstance(error, OutOfReach):
         return (
             f"{error}\nIf the broker is running, set its advertised.listeners to an address that is reachable "
             "from here."
         )
-    refused = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
-    if isinstance(refused, HandshakeFailed):
-        return f"{refused}\nCheck the TLS settings in the --command-config file."
-    if isinstance(refused, LoginFailed):
-        return f"{refused}\nCheck the credentials and the SASL mechanism in the --command-config file."
+    cause = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
+    if isinstance(cause, HandshakeFailed):
+        return f"{cause}\nCheck the TLS settings in the --command-config file."
+    if isinstance(cause, LoginFailed):
+        return f"{cause}\nCheck the credentials and the SASL mechanism in the --command-config file."
     if isinstance(error, LinkError | NoBroker | NoKafka):
-        asked = cluster.bootstrap_servers
+        servers = cluster.bootstrap_servers
         if isinstance(error.__cause__, Closed):
             return (
                 f"{error} (the listener may require TLS or SASL: see --command-config)\nRun `blumfeld "
-                f"doctor {asked}` to see which settings it requires."
+                f"doctor {servers}` to see which settings it requires."
             )
         return (
-            f"{error}\nTried {asked}. Start a broker there with `blumfeld up`, or choose another address with "
+            f"{error}\nTried {servers}. Start a broker there with `blumfeld up`, or choose another address with "
             "--bootstrap."
         )
     if isinstance(error, RequestFailed) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-        return f"{error}\n{await _other_topics(cluster, error.subject)}"
+        return f"{error}\n{await _suggest_topics(cluster, error.subject)}"
     if isinstance(error, RequestFailed) and error.code == ErrorCode.SECURITY_DISABLED:
         return f"{error}\nSet authorizer.class.name on all nodes, or start a new cluster with `blumfeld up --acl`."
     return str(error)
 
 
-async def _other_topics(cluster: ClusterClient, missing: str) -> str:
+async def _suggest_topics(cluster: ClusterClient, missing: str) -> str:
     names = [topic.name or "" for topic in (await cluster.metadata()).topics if not topic.is_internal]
-    close = get_close_matches(missing.removeprefix("topic "), names, n=3)
-    if close:
-        return f"Did you mean {' or '.join(close)}?"
+    close_matches = get_close_matches(missing.removeprefix("topic "), names, n=3)
+    if close_matches:
+        return f"Did you mean {' or '.join(close_matches)}?"
     return "Use `blumfeld topics` to list the topics, or `blumfeld topics create` to create one."
 
 
@@ -240,7 +240,7 @@ def show(
     titles: Sequence[str],
     *,
     as_json: bool,
-    nothing: str = "No results.",
+    empty_message: str = "No results.",
     headings: Mapping[str, str] | None = None,
 ) -> None:
     """Print rows as JSON objects, as a table on a terminal, or otherwise as tab-separated lines with a header.
@@ -259,7 +259,7 @@ def show(
     elif found:
         _show_table(found, [(headings or {}).get(title, title) for title in titles])
     else:
-        click.echo(nothing)
+        click.echo(empty_message)
 
 
 def _show_table(rows: Sequence[Sequence[Any]], titles: Sequence[str]) -> None:
@@ -270,8 +270,8 @@ def _show_table(rows: Sequence[Sequence[Any]], titles: Sequence[str]) -> None:
 
     table = Table(box=SIMPLE_HEAD, show_edge=False, pad_edge=False)
     for column, title in enumerate(titles):
-        numbers = all(isinstance(row[column], int) or row[column] == NOTHING for row in rows)
-        table.add_column(title, justify="right" if numbers else "left", overflow="fold")
+        is_numeric = all(isinstance(row[column], int) or row[column] == EMPTY_CELL for row in rows)
+        table.add_column(title, justify="right" if is_numeric else "left", overflow="fold")
     for row in rows:
         table.add_row(*(Text(str(cell)) for cell in row))  # Text keeps rich from parsing brackets as markup
     Console().print(table)

@@ -8,12 +8,12 @@ from datetime import UTC, datetime
 import click
 
 from blumfeld.cli.controlling import Controls, control_command
-from blumfeld.cli.handing_on import HandingOnGroup
+from blumfeld.cli.handing_on import ForwardingGroup
 from blumfeld.cli.session import json_option, show
 from blumfeld.testing import states
 
 
-@click.group("snapshot", cls=HandingOnGroup)
+@click.group("snapshot", cls=ForwardingGroup)
 def command() -> None:
     """Save and restore snapshots of topics, records, group offsets, transactions, configs and ACLs.
 
@@ -61,18 +61,18 @@ def list_command(nodes: Controls, as_json: bool) -> None:
     Example:
       blumfeld snapshot list --data ./data
     """
-    found = [{"broker": node, **saved} for node, control in nodes.items() for saved in control.ask("snapshots")]
+    snapshots = [{"broker": node, **saved} for node, control in nodes.items() for saved in control.ask("snapshots")]
     if as_json:
-        click.echo(json.dumps(found, indent=2))
+        click.echo(json.dumps(snapshots, indent=2))
         return
     rows = [
         (
-            each["broker"],
-            each["name"],
-            datetime.fromtimestamp(each["time_ms"] / 1000, UTC).isoformat(" ", "seconds"),
-            each["topics"],
-            each["bytes"],
+            entry["broker"],
+            entry["name"],
+            datetime.fromtimestamp(entry["time_ms"] / 1000, UTC).isoformat(" ", "seconds"),
+            entry["topics"],
+            entry["bytes"],
         )
-        for each in found
+        for entry in snapshots
     ]
-    show(rows, ("broker", "snapshot", "saved", "topics", "bytes"), as_json=False, nothing="No snapshots saved.")
+    show(rows, ("broker", "snapshot", "saved", "topics", "bytes"), as_json=False, empty_message="No snapshots saved.")

@@ -17,13 +17,13 @@ from blumfeld.config.tables.own import as_version_setting
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
 
-class Whole(click.IntRange):
+class Integer(click.IntRange):
     """An integer range that click's messages call "integer" instead of "integer range"."""
 
     name = "integer"
 
 
-def properties(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
+def complete_properties(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
     """Return the broker property names that start with `incomplete`, for shell completion."""
     from blumfeld.config.options import BROKER_OPTIONS
 
@@ -42,18 +42,18 @@ settings = click.option(
     "settings",
     multiple=True,
     metavar="NAME=VALUE",
-    shell_complete=properties,
+    shell_complete=complete_properties,
     help="Set a broker property; repeatable.",
 )
 _START = (
     click.option(
         "--brokers",
-        type=Whole(1, 50),
+        type=Integer(1, 50),
         help="Number of brokers. In a cluster, each runs in its own process.  [default: as saved in --data, or 1]",
     ),
     click.option(
         "--port",
-        type=Whole(0, 65535),
+        type=Integer(0, 65535),
         help="Port of the first broker; 0 picks a free port.  [default: as configured or saved, or 9092]",
     ),
     click.option(
@@ -88,7 +88,7 @@ _START = (
         "--unset",
         multiple=True,
         metavar="NAME",
-        shell_complete=properties,
+        shell_complete=complete_properties,
         help="Remove a --set setting that is saved in the data directory; repeatable.",
     ),
     click.option(
@@ -121,6 +121,6 @@ def check_removals(
     return NO_FILE if no_config else config_file
 
 
-def start(command: _Command) -> _Command:
+def start_options(command: _Command) -> _Command:
     """Add the options that determine what `up` starts."""
     return reduce(lambda decorated, option: option(decorated), reversed(_START), command)

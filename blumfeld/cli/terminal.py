@@ -17,22 +17,22 @@ from contextlib import contextmanager, suppress
 def own_foreground() -> Iterator[None]:
     """Take over the terminal's foreground for the duration of the context. Do nothing if not in the foreground."""
     terminal = sys.stdin.fileno()
-    before = _take(terminal)
+    previous_group = _take_foreground(terminal)
     try:
         yield
     finally:
-        if before is not None:
+        if previous_group is not None:
             with suppress(OSError):  # the terminal may have been closed
-                os.tcsetpgrp(terminal, before)
+                os.tcsetpgrp(terminal, previous_group)
 
 
-def _take(terminal: int) -> int | None:
+def _take_foreground(terminal: int) -> int | None:
     """Move to a new foreground process group. Return the previous group, or None if nothing was changed."""
     if not hasattr(os, "tcgetpgrp"):
         return None
     try:
-        before = os.tcgetpgrp(terminal)
-        if before != os.getpgrp():
+        previous_group = os.tcgetpgrp(terminal)
+        if previous_group != os.getpgrp():
             return None
         # the shell would not notice a suspension and could not resume this group
         signal.signal(signal.SIGTSTP, signal.SIG_IGN)
@@ -41,4 +41,4 @@ def _take(terminal: int) -> int | None:
         os.tcsetpgrp(terminal, os.getpgrp())
     except OSError:
         return None
-    return before
+    return previous_group

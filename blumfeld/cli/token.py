@@ -12,7 +12,7 @@ from blumfeld.cli.session import bootstrap_option
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400}
 
 
-def _seconds(context: click.Context, parameter: click.Parameter, text: str) -> float:
+def _parse_seconds(context: click.Context, parameter: click.Parameter, text: str) -> float:
     found = re.fullmatch(r"(\d{1,9}(?:\.\d+)?)(ms|s|m|h|d)", text.strip())
     if found is None:
         raise click.BadParameter(f"{text!r} is not a duration such as 5s, 10m or 1h")
@@ -24,7 +24,7 @@ def _seconds(context: click.Context, parameter: click.Parameter, text: str) -> f
 @click.option(
     "--expires",
     default="1h",
-    callback=_seconds,
+    callback=_parse_seconds,
     show_default=True,
     help="Lifetime of the token, such as 5s, 10m or 1h.",
 )
@@ -42,20 +42,26 @@ def command(name: str, expires: float, scopes: tuple[str, ...], data: str | None
     Example:
       blumfeld token alice --expires 10m
     """
-    from blumfeld.launch.security.cluster_security import Guard, guard_at
+    from blumfeld.launch.security.cluster_security import ClusterSecurity, security_directory_for_port
     from blumfeld.launch.security.token_issuer import KEY_FILE, sign
 
     port = bootstrap.partition(",")[0].rpartition(":")[2]
     try:
-        directory = Guard.beside(data).directory if data else guard_at(int(port)) if port.isdecimal() else None
+        directory = (
+            ClusterSecurity.for_data(data).directory
+            if data
+            else security_directory_for_port(int(port))
+            if port.isdecimal()
+            else None
+        )
         key = None if directory is None else Path(directory, KEY_FILE).read_text()
     except FileNotFoundError:
         key = None
     except OSError as error:
         raise click.ClickException(f"{error.filename}: {error.strerror}") from error
     if key is None:
-        where = data or bootstrap
+        location = data or bootstrap
         raise click.ClickException(
-            f"No cluster with a token issuer was found at {where}. Start one with `blumfeld up --oauth`."
+            f"No cluster with a token issuer was found at {location}. Start one with `blumfeld up --oauth`."
         )
     click.echo(sign(key, name, lifetime_s=expires, scopes=scopes))

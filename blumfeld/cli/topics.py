@@ -6,20 +6,26 @@ import json
 
 import click
 
-from blumfeld.cli.completion import topics as topics_like
-from blumfeld.cli.config_changes import apply_changes, change_options, parse_changes, report, warn_of_unknown_names
-from blumfeld.cli.handing_on import HandingOnGroup
+from blumfeld.cli.completion import complete_topics as topics_like
+from blumfeld.cli.config_changes import (
+    apply_changes,
+    change_options,
+    parse_changes,
+    print_changes,
+    warn_of_unknown_names,
+)
+from blumfeld.cli.handing_on import ForwardingGroup
 from blumfeld.cli.session import (
     bootstrap_option,
     client_command,
     command_config_option,
-    explained,
+    explain_client_error,
     json_option,
-    pair,
+    parse_pair,
     show,
 )
-from blumfeld.cli.sources import Whole
-from blumfeld.client.admin.configs import Configs, Owner
+from blumfeld.cli.sources import Integer
+from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed
 
@@ -28,7 +34,7 @@ internal_option = click.option("--internal", is_flag=True, help="Include interna
 
 @click.group(
     "topics",
-    cls=HandingOnGroup,
+    cls=ForwardingGroup,
     otherwise="use `blumfeld describe TOPIC` to show one topic",
     invoke_without_command=True,
 )
@@ -78,7 +84,7 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
         ("topic", "partitions", "replicas"),
         as_json=as_json,
         headings={"replicas": "replication factor"},
-        nothing="No topics found. Create one with `blumfeld topics create NAME`, or by producing to it.",
+        empty_message="No topics found. Create one with `blumfeld topics create NAME`, or by producing to it.",
     )
 
 
@@ -92,7 +98,13 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
     help="Number of replicas of each partition.  [default: the cluster's default.replication.factor]",
 )
 @click.option(
-    "-c", "--config", "configs", multiple=True, type=pair, metavar="NAME=VALUE", help="Set a topic config; repeatable."
+    "-c",
+    "--config",
+    "configs",
+    multiple=True,
+    type=parse_pair,
+    metavar="NAME=VALUE",
+    help="Set a topic config; repeatable.",
 )
 @json_option
 @client_command
@@ -112,8 +124,8 @@ async def create(
     """
     await cluster.create_topic(name, partitions, replication_factor, dict(configs))
     if as_json:
-        made = (await cluster.topic(name)).partitions
-        show([(name, len(made), len(made[0].replica_nodes))], ("topic", "partitions", "replicas"), as_json=True)
+        created = (await cluster.topic(name)).partitions
+        show([(name, len(created), len(created[0].replica_nodes))], ("topic", "partitions", "replicas"), as_json=True)
     else:
         click.echo(f"Created topic {name}")
 
@@ -121,7 +133,7 @@ async def create(
 @command.command("alter")
 @click.argument("name", shell_complete=topics_like)
 @click.option(
-    "-p", "--partitions", type=Whole(min=1, max=2**31 - 1), help="Add partitions until the topic has this many."
+    "-p", "--partitions", type=Integer(min=1, max=2**31 - 1), help="Add partitions until the topic has this many."
 )
 @change_options
 @click.option("-r", "--replication-factor", type=int, hidden=True)
@@ -155,12 +167,14 @@ async def alter(
         raise click.ClickException(f"Topic {name} has {count} partitions, and partitions cannot be removed.")
     values = {}
     if changes:
-        values = await apply_changes(cluster, Owner.TOPIC, name, changes)
+        values = await apply_changes(cluster, ConfigResourceType.TOPIC, name, changes)
         warn_of_unknown_names(
-            deleted, [each.name for each in await Configs(cluster).of(Owner.TOPIC, name)], Owner.TOPIC
+            deleted,
+            [setting.name for setting in await Configs(cluster).describe(ConfigResourceType.TOPIC, name)],
+            ConfigResourceType.TOPIC,
         )
         if not as_json:
-            report(name, changes, values)
+            print_changes(name, changes, values)
     if partitions is not None and partitions > count:
         await cluster.add_partitions(name, partitions)
     if as_json:
@@ -187,7 +201,7 @@ async def delete(cluster: ClusterClient, name: tuple[str, ...], as_json: bool) -
             await cluster.delete_topic(topic)
         except RequestFailed as error:
             failed = True
-            click.echo(f"Error: {await explained(cluster, error)}", err=True)
+            click.echo(f"Error: {await explain_client_error(cluster, error)}", err=True)
             continue
         deleted.append(topic)
         if not as_json:

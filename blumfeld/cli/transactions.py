@@ -8,9 +8,9 @@ from difflib import get_close_matches
 
 import click
 
-from blumfeld.cli.completion import transactions as transactions_like
-from blumfeld.cli.session import NOTHING, client_command, json_option, show
-from blumfeld.client.admin.transactions import Held, Transaction, Transactions
+from blumfeld.cli.completion import complete_transactions as transactions_like
+from blumfeld.cli.session import EMPTY_CELL, client_command, json_option, show
+from blumfeld.client.admin.transactions import BlockedPartition, Transaction, Transactions
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.env.environment import Env
 
@@ -39,17 +39,19 @@ async def command(cluster: ClusterClient, transaction: str | None, abort: bool, 
     if transaction is None:
         if abort:
             raise click.UsageError("--abort requires a TRANSACTION.")
-        _list([*await transactions.listed(), *await transactions.hanging()], now_ms, as_json=as_json)
+        _list([*await transactions.list_all(), *await transactions.hanging()], now_ms, as_json=as_json)
         return
     found = await transactions.find(transaction)
     if found is None:
-        close = get_close_matches(transaction, [known.name for known in await transactions.listed()], n=3)
+        close_matches = get_close_matches(transaction, [known.name for known in await transactions.list_all()], n=3)
         hint = (
-            f"Did you mean {' or '.join(close)}?" if close else "Use `blumfeld transactions` to list the transactions."
+            f"Did you mean {' or '.join(close_matches)}?"
+            if close_matches
+            else "Use `blumfeld transactions` to list the transactions."
         )
         raise click.ClickException(f"Transaction {transaction} does not exist.\n{hint}")
     if not abort:
-        _describe(found, await transactions.held(found), now_ms, as_json=as_json)
+        _describe(found, await transactions.blocked_partitions(found), now_ms, as_json=as_json)
         return
     if found.is_open:
         await transactions.abort(found)
@@ -72,11 +74,11 @@ def _list(found: list[Transaction], now_ms: int, *, as_json: bool) -> None:
         ("transaction", "state", "producer", "open ms" if as_json else "open for"),
         headings={"transaction": "transactional ID", "producer": "producer ID"},
         as_json=as_json,
-        nothing="No transactions found.",
+        empty_message="No transactions found.",
     )
 
 
-def _describe(found: Transaction, held: list[Held], now_ms: int, *, as_json: bool) -> None:
+def _describe(found: Transaction, held: list[BlockedPartition], now_ms: int, *, as_json: bool) -> None:
     if as_json:
         described = {
             "transaction": found.name,
@@ -97,16 +99,16 @@ def _describe(found: Transaction, held: list[Held], now_ms: int, *, as_json: boo
         limit = f"; times out after {_duration(found.timeout_ms)}" if since and found.timeout_ms >= 0 else ""
         click.echo(f"{found.name}  {found.state}{since}{limit}\n")
     show(
-        [(h.topic, h.partition, h.first_offset, ", ".join(h.groups) or NOTHING) for h in held],
+        [(h.topic, h.partition, h.first_offset, ", ".join(h.groups) or EMPTY_CELL) for h in held],
         ("topic", "partition", "first offset", "waiting groups"),
         as_json=False,
-        nothing="The transaction is not open on any partition.",
+        empty_message="The transaction is not open on any partition.",
     )
 
 
 def _duration(ms: int | None) -> str:
     """Format a duration in the largest unit that gives a value of at least 2, so 90000 ms is `90 s`."""
     if ms is None:
-        return NOTHING
+        return EMPTY_CELL
     unit, size = next((unit for unit in UNITS if ms >= 2 * unit[1]), UNITS[-1])
     return f"{ms // size} {unit}"

@@ -10,51 +10,51 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from blumfeld.cli import sources
-from blumfeld.cli.refusals import explained
+from blumfeld.cli.refusals import report_startup_errors
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping
 
-    from blumfeld.launch.console import Console
-    from blumfeld.launch.resolution import Request, Resolved
-    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.console import ConsoleProcess
+    from blumfeld.launch.resolution import Resolved, StartOptions
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
     from blumfeld.launch.seed.seed_file import Seed
 
 PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
-A_YEAR_S = 365 * 86_400.0
+ONE_YEAR_S = 365 * 86_400.0
 
 
-def _withdraw(context: click.Context, parameter: click.Parameter, path: str | None) -> str | None:
+def _remove_stale_ready_file(context: click.Context, parameter: click.Parameter, path: str | None) -> str | None:
     """Remove a stale ready file first, so that it cannot signal readiness if this start fails."""
     if path is not None and not context.resilient_parsing:
         from blumfeld.launch.ready import Ready
 
         try:
-            Ready.withdraw(path)
+            Ready.remove_stale(path)
         except OSError as error:
             raise click.BadParameter(f"{path}: {error.strerror}") from error
     return path
 
 
-class _Up(click.Command):
+class _UpCommand(click.Command):
     """A command that rejects positional arguments with a hint for users of `kafka-server-start.sh FILE`."""
 
     allow_extra_args = True
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        words = super().parse_args(ctx, args)
-        if words and not ctx.resilient_parsing:
-            ctx.fail(f"Unexpected argument: {' '.join(words)}. To use a properties file, give --config FILE.")
-        return words
+        extra_arguments = super().parse_args(ctx, args)
+        if extra_arguments and not ctx.resilient_parsing:
+            ctx.fail(f"Unexpected argument: {' '.join(extra_arguments)}. To use a properties file, give --config FILE.")
+        return extra_arguments
 
 
-@click.command("up", cls=_Up)
-@sources.start
+@click.command("up", cls=_UpCommand)
+@sources.start_options
 @click.option(
     "--ready-file",
     type=click.Path(dir_okay=False),
     is_eager=True,
-    callback=_withdraw,
+    callback=_remove_stale_ready_file,
     help="Write connection details to FILE once the broker is ready, and remove it on shutdown.",
 )
 @click.option(
@@ -151,8 +151,8 @@ def command(
     from blumfeld.launch.errors import StartError
     from blumfeld.launch.kept_settings import restored_on_failure
     from blumfeld.launch.main import serve
-    from blumfeld.launch.plan import Plan, is_guarded, is_home
-    from blumfeld.launch.resolution import Request, resolve, resolve_planned
+    from blumfeld.launch.plan import Plan, has_security_files, is_cluster_directory
+    from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
 
     if own_foreground:
         from blumfeld.cli import terminal
@@ -164,31 +164,31 @@ def command(
             raise click.UsageError("--seed applies to a whole cluster and cannot be combined with --node.")
         from blumfeld.launch.seed.seed_file import read_seed
 
-        with explained():
+        with report_startup_errors():
             seed = read_seed(seed_file)
         acls = (*acls, *seed.acls)
     if sasl is not None and not users and not (seed and seed.users):
         raise click.UsageError("--sasl requires at least one --user.")
-    if plan_file is None and node is not None and (data is None or not is_home(data)):
+    if plan_file is None and node is not None and (data is None or not is_cluster_directory(data)):
         raise click.UsageError("--node requires --data with the directory of an existing cluster.")
     settings = sources.with_options(settings, metrics_port, as_version)
-    if grow and (brokers is None or data is None or node is not None or not is_home(data)):
+    if grow and (brokers is None or data is None or node is not None or not is_cluster_directory(data)):
         raise click.UsageError("--grow needs --brokers and the --data of an existing cluster, without --node")
     config_file = sources.check_removals(config_file, settings, unset, no_config=no_config)
-    request = Request(
+    request = StartOptions(
         brokers, port, data, profile, config_file, settings, unset=unset, grow=grow, default_profile=default_profile
     )
-    with explained(), ExitStack() as undo:
-        has_guard = is_guarded(data)
-        guards = bool(users or oauth or tls or (seed and seed.users)) or (
-            plan_file is None and node is None and has_guard
+    with report_startup_errors(), ExitStack() as undo:
+        is_secured = has_security_files(data)
+        needs_security = bool(users or oauth or tls or (seed and seed.users)) or (
+            plan_file is None and node is None and is_secured
         )
-        if guards or has_guard:
+        if needs_security or is_secured:
             os.umask(0o077)  # the brokers store credentials, so their files must be private
-        guard = _guard(request, users, sasl, seed, acls, oauth=oauth, tls=tls) if guards else None
-        if acls and not (guard and guard.mechanisms):
+        security = _set_up_security(request, users, sasl, seed, acls, oauth=oauth, tls=tls) if needs_security else None
+        if acls and not (security and security.mechanisms):
             raise click.UsageError("ACLs require authentication. Add --user alice:secret or --oauth.")
-        request = request._replace(guard=guard)
+        request = request._replace(guard=security)
         if plan_file is not None:
             plan = Plan.load(plan_file)
             resolved = resolve_planned(plan, plan.nodes[0].id if node is None else node, request, os.environ)
@@ -199,13 +199,13 @@ def command(
         if plan_file is None:
             if node is None and resolved.home is not None:
                 undo.enter_context(restored_on_failure(resolved.plan, resolved.home, StartError, click.ClickException))
-                resolved.plan.keep(resolved.home)
-            if guard is not None:
-                _set_up(guard, resolved)
+                resolved.plan.save_in(resolved.home)
+            if security is not None:
+                _save_security(security, resolved)
         for warning in resolved.kept.warnings if resolved.kept else ():
             click.echo(f"Warning: {warning}", err=True)
-        plant = None if seed is None else _planter(seed, guard)
-        console = None if console_at is None else _console(console_at, guard)
+        load_seed = None if seed is None else _seed_loader(seed, security)
+        console = None if console_at is None else _console(console_at, security)
         if len(resolved.plan.nodes) == 1 or node is not None:
             sys.exit(
                 serve(
@@ -214,38 +214,40 @@ def command(
                     resolved.config,
                     ready_file=ready_file,
                     stop_with_stdin=stop_with_stdin,
-                    clients={} if guard is None else guard.client_files,
-                    plant=plant,
+                    clients={} if security is None else security.client_files,
+                    load_seed=load_seed,
                     console=console,
                     kept=resolved.kept,
                 )
             )
         if resolved.kept is not None:
             resolved.kept.save()
-        _run_all(resolved, ready_file, restart, {} if guard is None else guard.client_files, plant, console)
+        _run_cluster(
+            resolved, ready_file, restart, {} if security is None else security.client_files, load_seed, console
+        )
 
 
-def _planter(seed: Seed, guard: Guard | None) -> Callable[[str], Coroutine[Any, Any, None]]:
+def _seed_loader(seed: Seed, security: ClusterSecurity | None) -> Callable[[str], Coroutine[Any, Any, None]]:
     """Return a coroutine function that loads the seed into the cluster at a given address."""
-    from blumfeld.launch.seed.seed_file import plant_at, properties_of_planter
+    from blumfeld.launch.seed.seed_file import apply_seed_at, superuser_properties
 
-    properties = properties_of_planter(guard)
-    return lambda address: plant_at(address, seed, properties)
+    properties = superuser_properties(security)
+    return lambda address: apply_seed_at(address, seed, properties)
 
 
-def _console(address: str, guard: Guard | None) -> Console:
+def _console(address: str, security: ClusterSecurity | None) -> ConsoleProcess:
     """Create the web console, which has full access to the cluster and stops when this command ends."""
-    from blumfeld.launch.console import Console
-    from blumfeld.launch.seed.seed_file import properties_of_planter
+    from blumfeld.launch.console import ConsoleProcess
+    from blumfeld.launch.seed.seed_file import superuser_properties
 
-    has_logins = guard is not None and bool(guard.mechanisms)
-    console = click.get_current_context().with_resource(Console(address, has_logins=has_logins))
-    console.properties = properties_of_planter(guard, lifetime_s=A_YEAR_S)
+    has_authentication = security is not None and bool(security.mechanisms)
+    console = click.get_current_context().with_resource(ConsoleProcess(address, has_authentication=has_authentication))
+    console.properties = superuser_properties(security, lifetime_s=ONE_YEAR_S)
     return console
 
 
-def _guard(
-    request: Request,
+def _set_up_security(
+    request: StartOptions,
     users: tuple[str, ...],
     sasl: str | None,
     seed: Seed | None,
@@ -253,24 +255,24 @@ def _guard(
     *,
     oauth: bool,
     tls: bool,
-) -> Guard:
+) -> ClusterSecurity:
     """Set up authentication, TLS and ACLs for the cluster. Temporary files are removed when this command ends."""
-    from blumfeld.launch.security.cluster_security import Guard
-    from blumfeld.launch.security.security_setup import put_up
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
+    from blumfeld.launch.security.security_setup import set_up_security
     from blumfeld.launch.security.users import read_users
 
     def advertised() -> list[str]:
         from blumfeld.config.sources import load
         from blumfeld.launch.kept_settings import of_data
 
-        settings = of_data(data).then(request.changes).values
+        settings = of_data(data).updated_with(request.changes).values
         return load(environment=os.environ, settings=settings).list("advertised.listeners")
 
     data = request.data
     context = click.get_current_context()
-    guard = context.with_resource(Guard.beside(data))
-    issuer = put_up(
-        guard,
+    security = context.with_resource(ClusterSecurity.for_data(data))
+    issuer = set_up_security(
+        security,
         data,
         users=read_users(users, _password),
         mechanism=None if sasl is None else sasl.upper(),
@@ -283,7 +285,7 @@ def _guard(
     os.environ.pop(PASSWORD, None)  # do not pass the password on to broker processes
     if issuer is not None:
         context.with_resource(issuer)
-    return guard
+    return security
 
 
 def _password(name: str) -> str:
@@ -302,24 +304,24 @@ def _password(name: str) -> str:
         raise missing from None
 
 
-def _set_up(guard: Guard, resolved: Resolved) -> None:
+def _save_security(security: ClusterSecurity, resolved: Resolved) -> None:
     """Save the security files once the data directory has been validated, and register them for the broker ports."""
     from blumfeld.config.listeners import parse_listeners
-    from blumfeld.launch.security.cluster_security import Signposts
+    from blumfeld.launch.security.cluster_security import PortRegistration
 
-    guard.save()
+    security.save()
     nodes = resolved.plan.nodes
     ports = [node.port for node in nodes] if len(nodes) > 1 else [parse_listeners(resolved.config).broker[0].port]
-    click.get_current_context().with_resource(Signposts(guard.directory, ports))
+    click.get_current_context().with_resource(PortRegistration(security.directory, ports))
 
 
-def _run_all(
+def _run_cluster(
     resolved: Resolved,
     ready_file: str | None,
     restart: bool,
     clients: Mapping[str, str],
-    plant: Callable[[str], Coroutine[Any, Any, None]] | None,
-    console: Console | None,
+    load_seed: Callable[[str], Coroutine[Any, Any, None]] | None,
+    console: ConsoleProcess | None,
 ) -> None:
     import contextlib
     import shlex
@@ -327,7 +329,7 @@ def _run_all(
     import tempfile
     from dataclasses import replace
 
-    from blumfeld.cli.progress import Bar
+    from blumfeld.cli.progress import ProgressBar
     from blumfeld.launch import interpreter
     from blumfeld.launch.plan import PLAN_FILE
     from blumfeld.launch.process import StartFailed
@@ -335,15 +337,15 @@ def _run_all(
 
     interpreter.resume()
     plan, data = resolved.plan, resolved.home
-    scratch = tempfile.mkdtemp(prefix="blumfeld-")
+    temp_dir = tempfile.mkdtemp(prefix="blumfeld-")
     try:
         if data is None:
-            plan.save(os.path.join(scratch, PLAN_FILE))
-        by_hand = None if data is None or restart else f"blumfeld up --data {shlex.quote(data)}"
-        plan_file = os.path.join(data or scratch, PLAN_FILE)
-        supervisor = Supervisor(plan, plan_file, scratch, restart=restart, by_hand=by_hand)
+            plan.save(os.path.join(temp_dir, PLAN_FILE))
+        restart_command = None if data is None or restart else f"blumfeld up --data {shlex.quote(data)}"
+        plan_file = os.path.join(data or temp_dir, PLAN_FILE)
+        supervisor = Supervisor(plan, plan_file, temp_dir, restart=restart, restart_command=restart_command)
         try:
-            with Bar("starting", len(plan.nodes), "brokers") as bar:
+            with ProgressBar("starting", len(plan.nodes), "brokers") as bar:
                 ready = supervisor.start(bar.advance)
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
@@ -351,19 +353,19 @@ def _run_all(
             sys.exit(0)
         ready = replace(ready, clients=clients, console="" if console is None else console.url)
         try:
-            if plant is not None:
+            if load_seed is not None:
                 import asyncio
 
-                asyncio.run(plant(ready.bootstrap_servers))
+                asyncio.run(load_seed(ready.bootstrap_servers))
             if console is not None:
                 console.start(ready, supervisor.ready_files)
             if ready_file is not None:
                 ready.write(ready_file)
-            where = "in memory (lost on exit)" if data is None else data
+            location = "in memory (lost on exit)" if data is None else data
             with contextlib.suppress(OSError):  # a closed stdout must not stop the cluster
                 click.echo(
                     f"blumfeld  {len(ready.brokers)} brokers ready\n"
-                    f"  bootstrap  {ready.bootstrap_servers}\n  data  {where}"
+                    f"  bootstrap  {ready.bootstrap_servers}\n  data  {location}"
                     + "".join(f"\n{line}" for line in (resolved.kept.describe() if resolved.kept else ()))
                     + (f"\n  console  {ready.console}" if ready.console else "")
                     + (f"\n  Prometheus metrics  {', '.join(ready.metrics.values())}" if ready.metrics else "")
@@ -372,8 +374,8 @@ def _run_all(
             supervisor.watch()
         finally:
             if ready_file is not None:
-                ready.take_back(ready_file)
+                ready.remove_if_unchanged(ready_file)
             code = supervisor.stop()
         sys.exit(code)
     finally:
-        shutil.rmtree(scratch, ignore_errors=True)
+        shutil.rmtree(temp_dir, ignore_errors=True)

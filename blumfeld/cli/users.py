@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from blumfeld.cli.handing_on import HandingOnGroup
+from blumfeld.cli.handing_on import ForwardingGroup
 from blumfeld.cli.session import bootstrap_option, client_command, command_config_option, json_option, show
 from blumfeld.client.admin.users import MECHANISMS, list_users, remove_user, set_password
 from blumfeld.client.cluster import ClusterClient
@@ -13,7 +13,7 @@ PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
 
 
 @click.group(
-    "users", cls=HandingOnGroup, otherwise="use `blumfeld users` to list the users", invoke_without_command=True
+    "users", cls=ForwardingGroup, otherwise="use `blumfeld users` to list the users", invoke_without_command=True
 )
 @json_option
 @bootstrap_option
@@ -49,7 +49,7 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
         ],
         ("user", "mechanism", "iterations"),
         as_json=as_json,
-        nothing="No SCRAM users found.",
+        empty_message="No SCRAM users found.",
     )
 
 

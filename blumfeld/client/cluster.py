@@ -22,13 +22,20 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.rpc.connection_pool import ConnectionPool
-from blumfeld.rpc.node_client import CONNECT_TIMEOUT_MS, HandshakeFailed, Link, LinkError, LoginFailed, Unreachable
-from blumfeld.security.access import OPEN
+from blumfeld.rpc.node_client import (
+    CONNECT_TIMEOUT_MS,
+    HandshakeFailed,
+    LinkError,
+    LoginFailed,
+    NodeClient,
+    Unreachable,
+)
+from blumfeld.security.access import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.protocol.schema import Request
-    from blumfeld.security.access import Access
+    from blumfeld.security.access import ClientSecurity
 
 T = TypeVar("T")
 
@@ -40,12 +47,12 @@ DEFAULT_PORT = 9092
 _SERVER = re.compile(
     r"(?:(?P<protocol>\w+)://)?(?:\[(?P<ipv6>[\w.:%]+)\]|(?P<host>[\w.%-]+))(?::(?P<port>[0-9]{1,9}))?/?"
 )
-_GUARDED = {"SSL", "SASL_PLAINTEXT", "SASL_SSL"}
-_NOT_LET_IN = (HandshakeFailed, LoginFailed)
+_SECURED_PROTOCOLS = {"SSL", "SASL_PLAINTEXT", "SASL_SSL"}
+_AUTHENTICATION_ERRORS = (HandshakeFailed, LoginFailed)
 _OTHER_PROTOCOLS = {"HTTP", "HTTPS"}
 
 
-def parse_servers(bootstrap_servers: str, access: Access = OPEN) -> list[tuple[str, int]]:
+def parse_servers(bootstrap_servers: str, access: ClientSecurity = PLAINTEXT_SECURITY) -> list[tuple[str, int]]:
     """Parse `host:port,host,[::1]:port` into addresses. The form `PLAINTEXT://host:port` is also accepted.
 
     `access` holds the TLS and SASL settings, which a secured listener requires.
@@ -55,19 +62,19 @@ def parse_servers(bootstrap_servers: str, access: Access = OPEN) -> list[tuple[s
     """
     servers = []
     for part in filter(None, (p.strip() for p in bootstrap_servers.split(","))):
-        found = _SERVER.fullmatch(part)
-        port = int(found["port"] or DEFAULT_PORT) if found else 0
-        if found is None or not 0 < port < 65536:
+        matched = _SERVER.fullmatch(part)
+        port = int(matched["port"] or DEFAULT_PORT) if matched else 0
+        if matched is None or not 0 < port < 65536:
             raise ValueError(
                 f"bootstrap server {part!r}: expected host:port[,host:port…], with an IPv6 host in brackets"
             )
-        protocol = (found["protocol"] or "").upper()
+        protocol = (matched["protocol"] or "").upper()
         if protocol in _OTHER_PROTOCOLS:
             raise ValueError(f"bootstrap server {part!r}: expected a Kafka listener, not an HTTP URL")
-        if protocol in _GUARDED and access == OPEN:
+        if protocol in _SECURED_PROTOCOLS and access == PLAINTEXT_SECURITY:
             needed = f"a --command-config file with security.protocol={protocol} and its related settings"
             raise ValueError(f"bootstrap server {part!r}: a listener with TLS or SASL needs {needed}")
-        servers.append((found["ipv6"] or found["host"], port))
+        servers.append((matched["ipv6"] or matched["host"], port))
     if not servers:
         raise ValueError("no bootstrap server given: expected host:port[,host:port…]")
     return servers
@@ -97,7 +104,7 @@ class ClusterClient:
         unknown_topic_s: float | None = None,
         request_timeout_ms: int = REQUEST_TIMEOUT_MS,
         connect_timeout_ms: float = CONNECT_TIMEOUT_MS,
-        access: Access = OPEN,
+        access: ClientSecurity = PLAINTEXT_SECURITY,
     ) -> None:
         self._env = env
         self._client_id = client_id
@@ -107,11 +114,11 @@ class ClusterClient:
         self.request_timeout_ms = request_timeout_ms
         self._connect_timeout_ms = connect_timeout_ms
         self._access = access
-        self._bootstrap = [self._link(host, port) for host, port in parse_servers(bootstrap_servers, access)]
-        self._answered_last: list[Link] = []
+        self._bootstrap = [self._new_connection(host, port) for host, port in parse_servers(bootstrap_servers, access)]
+        self._last_responder: list[NodeClient] = []
         """The connection that responded last, if any. A list, so that copies of this client share it."""
         self._addresses: dict[int, tuple[str, int]] = {}
-        self._pool = ConnectionPool(self._addresses.get, self._link)
+        self._pool = ConnectionPool(self._addresses.get, self._new_connection)
         self._controller_id = -1
 
     @property
@@ -129,8 +136,8 @@ class ClusterClient:
         other.request_timeout_ms = request_timeout_ms or self.request_timeout_ms
         return other
 
-    def _link(self, host: str, port: int) -> Link:
-        return Link(
+    def _new_connection(self, host: str, port: int) -> NodeClient:
+        return NodeClient(
             self._env,
             host,
             port,
@@ -142,25 +149,25 @@ class ClusterClient:
 
     async def close(self) -> None:
         """Close every connection."""
-        for link in [*self._bootstrap, *self._pool]:
-            link.close()
+        for connection in [*self._bootstrap, *self._pool]:
+            connection.close()
         await yield_to_loop()
 
     async def retry(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Call `attempt` until it succeeds and return its result. Raise the last error if it is fatal or time runs out."""
-        began = self._env.clock.monotonic()
+        started = self._env.clock.monotonic()
         backoff = Backoff(RETRY_S, MAX_RETRY_S)
         while True:
             try:
                 return await attempt()
             except (RequestFailed, NoBroker, LinkError) as error:
-                if self._env.clock.monotonic() + backoff.next_delay_s() > began + self.patience_s(error):
+                if self._env.clock.monotonic() + backoff.next_delay_s() > started + self.patience_s(error):
                     raise
             await asyncio.sleep(backoff.delay_s)
 
     def patience_s(self, error: ClientError | LinkError) -> float:
         """Return how long to retry after `error`, in seconds from the first attempt; 0 means that the error is fatal."""
-        if isinstance(error, _NOT_LET_IN) or isinstance(error.__cause__, _NOT_LET_IN):
+        if isinstance(error, _AUTHENTICATION_ERRORS) or isinstance(error.__cause__, _AUTHENTICATION_ERRORS):
             return 0.0
         if not isinstance(error, RequestFailed):
             return self.timeout_s
@@ -175,26 +182,28 @@ class ClusterClient:
             NoBroker: No broker could be reached.
             NoKafka: The last server that was tried does not speak the Kafka protocol.
         """
-        last: LinkError | None = None
-        links = sorted([*self._pool, *self._bootstrap], key=lambda link: link not in self._answered_last)
-        for link in links:
+        last_error: LinkError | None = None
+        connections = sorted(
+            [*self._pool, *self._bootstrap], key=lambda connection: connection not in self._last_responder
+        )
+        for connection in connections:
             try:
-                answer = await link.send(request, timeout_ms=self.request_timeout_ms)
-                self._answered_last[:] = [link]
-                return answer
+                response = await connection.send(request, timeout_ms=self.request_timeout_ms)
+                self._last_responder[:] = [connection]
+                return response
             except LinkError as error:
-                last = error
+                last_error = error
             except ProtocolError as error:
-                if link is links[-1]:
+                if connection is connections[-1]:
                     raise NoKafka(f"the server is not a Kafka broker: {error}") from error
-        raise NoBroker(f"no broker could be reached: {last}") from last
+        raise NoBroker(f"no broker could be reached: {last_error}") from last_error
 
     async def supports(self, request_class: type[Request], version: int) -> bool:
         """Return whether the broker that responded last supports this version of a request."""
-        if not self._answered_last:
+        if not self._last_responder:
             await self.metadata([])
         try:
-            return await self._answered_last[0].version_for(request_class) >= version
+            return await self._last_responder[0].version_for(request_class) >= version
         except UnsupportedByPeer:
             return False
 
@@ -212,7 +221,7 @@ class ClusterClient:
             NoBroker: The broker is unreachable, or no earlier response has provided its address.
         """
         try:
-            return await self._link_to(node_id).send(
+            return await self._shared_connection(node_id).send(
                 request, timeout_ms=timeout_ms or self.request_timeout_ms, max_version=max_version
             )
         except Unreachable as error:
@@ -220,32 +229,32 @@ class ClusterClient:
 
     async def tell_broker(self, node_id: int, request: Request) -> None:
         """Send a request that has no response, such as Produce with acks=0, to one broker."""
-        await self._link_to(node_id).tell(request)
+        await self._shared_connection(node_id).send_without_response(request)
 
-    def _link_to(self, node_id: int) -> Link:
-        link = self._pool.get(node_id)
-        if link is None:
+    def _shared_connection(self, node_id: int) -> NodeClient:
+        connection = self._pool.get(node_id)
+        if connection is None:
             raise NoBroker(f"broker {node_id} is not in the cluster metadata")
-        return link
+        return connection
 
-    def connection_to(self, node_id: int) -> Link:
+    def connection_to(self, node_id: int) -> NodeClient:
         """Return a dedicated connection to a broker, for requests that would delay others. The caller closes it."""
         address = self._addresses.get(node_id)
         if address is None:
             raise NoBroker(f"broker {node_id} is not in the cluster metadata")
-        return self._link(*address)
+        return self._new_connection(*address)
 
     async def metadata(self, topics: Iterable[str] | None = None, *, create: bool = False) -> MetadataResponse:
         """Fetch the metadata of the given topics, or of all topics if None. Topic errors stay in the response."""
-        wanted = None if topics is None else [MetadataRequest.Topic(name=name) for name in topics]
-        request = MetadataRequest(topics=wanted, allow_auto_topic_creation=create)
+        request_topics = None if topics is None else [MetadataRequest.Topic(name=name) for name in topics]
+        request = MetadataRequest(topics=request_topics, allow_auto_topic_creation=create)
         response: MetadataResponse = await self.any_broker(request)
         for broker in response.brokers:
-            self._know(broker.node_id, broker.host, broker.port)
+            self._update_address(broker.node_id, broker.host, broker.port)
         self._controller_id = response.controller_id
         return response
 
-    def _know(self, node_id: int, host: str, port: int) -> None:
+    def _update_address(self, node_id: int, host: str, port: int) -> None:
         """Record a broker's address, and close the existing connection if the address has changed."""
         if self._addresses.get(node_id) != (host, port):
             self._addresses[node_id] = host, port
@@ -262,13 +271,13 @@ class ClusterClient:
         self, name: str, *, create: bool = False, leading: Container[int] | None = None
     ) -> MetadataResponse.Topic:
         """Return a topic's metadata like `topic`, but without retrying."""
-        found = (await self.metadata([name], create=create)).topics[0]
-        missing = found.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-        check(found.error_code, f"topic {name}", "no such topic" if missing else None)
-        for partition in found.partitions:
+        topic = (await self.metadata([name], create=create)).topics[0]
+        missing = topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        check(topic.error_code, f"topic {name}", "no such topic" if missing else None)
+        for partition in topic.partitions:
             if leading is None or partition.partition_index in leading:
                 check(partition.error_code, f"{name}-{partition.partition_index}")
-        return found
+        return topic
 
     async def create_topic(
         self,
@@ -332,10 +341,10 @@ class ClusterClient:
         async def attempt() -> int:
             request = FindCoordinatorRequest(key_type=int(of_transactions), coordinator_keys=[name])
             response = await self.any_broker(request)
-            found = response.coordinators[0]
+            coordinator = response.coordinators[0]
             kind = "transaction" if of_transactions else "group"
-            check(found.error_code, f"coordinator of {kind} {name}", found.error_message)
-            self._know(found.node_id, found.host, found.port)
-            return int(found.node_id)
+            check(coordinator.error_code, f"coordinator of {kind} {name}", coordinator.error_message)
+            self._update_address(coordinator.node_id, coordinator.host, coordinator.port)
+            return int(coordinator.node_id)
 
         return await self.retry(attempt)

@@ -9,13 +9,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.client.errors import NoBroker
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.rpc.node_client import LinkError, NodeClient
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.schema import Request
 
-MOVED: Final = frozenset({ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.REQUEST_TIMED_OUT})
+COORDINATOR_MOVED_ERRORS: Final = frozenset(
+    {ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.REQUEST_TIMED_OUT}
+)
 """The errors after which the caller must call `invalidate`, so that the coordinator is discovered again."""
 
 
@@ -25,22 +27,22 @@ class GroupCoordinator:
     def __init__(self, cluster: ClusterClient, group_id: str) -> None:
         self._cluster = cluster
         self._group_id = group_id
-        self._link: Link | None = None
+        self._connection: NodeClient | None = None
 
-    async def ask(self, request: Request, *, timeout_ms: float | None = None, max_version: int | None = None) -> Any:
+    async def send(self, request: Request, *, timeout_ms: float | None = None, max_version: int | None = None) -> Any:
         """Send a request without retrying. Raise NoBroker or RequestFailed if the coordinator is unavailable."""
-        link = self._link
-        if link is None:
-            link = self._link = self._cluster.connection_to(await self._cluster.coordinator(self._group_id))
+        connection = self._connection
+        if connection is None:
+            connection = self._connection = self._cluster.connection_to(await self._cluster.coordinator(self._group_id))
         try:
-            return await link.send(request, timeout_ms=timeout_ms, max_version=max_version)
+            return await connection.send(request, timeout_ms=timeout_ms, max_version=max_version)
         except LinkError as error:
-            if self._link is link:
-                self.forget()
+            if self._connection is connection:
+                self.invalidate()
             raise NoBroker(f"the coordinator of group {self._group_id} did not respond: {error}") from error
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Close the connection, so that the next request discovers the coordinator again."""
-        link, self._link = self._link, None
-        if link is not None:
-            link.close()
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.close()

@@ -86,11 +86,11 @@ class OutOfReach(NoBroker):
 
 def no_such_partition(topic: str, partition: int, known: Collection[int]) -> ValueError:
     """Return the error to raise for a partition that does not exist in a topic."""
-    has = "only partition 0" if len(known) == 1 else f"partitions 0 to {max(known)}" if known else "none"
-    return ValueError(f"topic {topic} has no partition {partition}: it has {has}")
+    available = "only partition 0" if len(known) == 1 else f"partitions 0 to {max(known)}" if known else "none"
+    return ValueError(f"topic {topic} has no partition {partition}: it has {available}")
 
 
-def check(code: int, what: str, message: str | None = None) -> None:
+def check(code: int, subject: str, message: str | None = None) -> None:
     """Raise RequestFailed unless `code` is NONE."""
     if code != ErrorCode.NONE:
-        raise RequestFailed(code, what, message)
+        raise RequestFailed(code, subject, message)

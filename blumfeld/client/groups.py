@@ -31,7 +31,7 @@ SHARE = "share"
 """The group type of share groups."""
 STREAMS = "streams"
 """The group type of streams groups (KIP-1071)."""
-PIECE: Final = 25
+GROUPS_PER_REQUEST: Final = 25
 """The maximum number of groups per request."""
 
 
@@ -80,9 +80,9 @@ class Groups:
 
     async def listed(self) -> list[ListGroupsResponse.Group]:
         """Return all groups in the cluster."""
-        return [group for groups in (await self._listed()).values() for group in groups]
+        return [group for groups in (await self._list_by_coordinator()).values() for group in groups]
 
-    async def _listed(self) -> dict[int, list[ListGroupsResponse.Group]]:
+    async def _list_by_coordinator(self) -> dict[int, list[ListGroupsResponse.Group]]:
         """Return all groups by the node ID of their coordinator."""
 
         async def attempt() -> dict[int, list[ListGroupsResponse.Group]]:
@@ -101,34 +101,36 @@ class Groups:
 
         async def attempt() -> Members:
             node = await self._cluster.coordinator(group_id)
-            found = (await self._described(node, [group_id]))[group_id]
-            if isinstance(found, ErrorCode):
-                check(found, f"group {group_id}")
+            description = (await self._describe(node, [group_id]))[group_id]
+            if isinstance(description, ErrorCode):
+                check(description, f"group {group_id}")
                 raise AssertionError("a failed group description must have an error code")
-            return found
+            return description
 
         return await self._cluster.retry(attempt)
 
-    async def _described(self, node: int, group_ids: list[str]) -> dict[str, Members | ErrorCode]:
+    async def _describe(self, node: int, group_ids: list[str]) -> dict[str, Members | ErrorCode]:
         """Describe groups on one coordinator, trying the describe request of each group type in turn."""
-        found: dict[str, Members | ErrorCode] = {}
+        descriptions: dict[str, Members | ErrorCode] = {}
         classic = await self._cluster.broker(node, DescribeGroupsRequest(groups=group_ids))
         for group in classic.groups:
             members = Members(group.group_state, {m.member_id: bool(m.member_assignment) for m in group.members})
-            found[group.group_id] = ErrorCode(group.error_code) or members
-        for kind in (ConsumerGroupDescribeRequest, ShareGroupDescribeRequest, StreamsGroupDescribeRequest):
-            others = [group_id for group_id, group in found.items() if group is ErrorCode.GROUP_ID_NOT_FOUND]
+            descriptions[group.group_id] = ErrorCode(group.error_code) or members
+        for request_class in (ConsumerGroupDescribeRequest, ShareGroupDescribeRequest, StreamsGroupDescribeRequest):
+            others = [group_id for group_id, group in descriptions.items() if group is ErrorCode.GROUP_ID_NOT_FOUND]
             if not others:
                 break
             try:
-                newer = await self._cluster.broker(node, kind(group_ids=others, include_authorized_operations=False))
+                response = await self._cluster.broker(
+                    node, request_class(group_ids=others, include_authorized_operations=False)
+                )
             except UnsupportedByPeer:
                 continue
-            for group in newer.groups:
+            for group in response.groups:
                 assigned = {m.member_id: m.member_epoch == group.assignment_epoch for m in group.members}
                 if group.error_code != ErrorCode.UNSUPPORTED_VERSION:
-                    found[group.group_id] = ErrorCode(group.error_code) or Members(group.group_state, assigned)
-        return found
+                    descriptions[group.group_id] = ErrorCode(group.error_code) or Members(group.group_state, assigned)
+        return descriptions
 
     async def summaries(self, end: Callable[[str, int], int | None] | None = None) -> list[Summary]:
         """Return a summary of every group, with its member count and lag.
@@ -137,25 +139,25 @@ class Groups:
         """
         consumer, ends = Consumer(self._cluster), dict[str, Mapping[int, int]]()
         summaries = []
-        for node, groups in (await self._listed()).items():
-            for first in range(0, len(groups), PIECE):
-                some = groups[first : first + PIECE]
-                described = await self._described(node, [group.group_id for group in some])
-                shared = [group.group_id for group in some if group.group_type == SHARE]
-                positions = await positions_of(self._cluster, node, shared) if shared else {}
-                others = [group.group_id for group in some if group.group_type != SHARE]
+        for node, groups in (await self._list_by_coordinator()).items():
+            for first in range(0, len(groups), GROUPS_PER_REQUEST):
+                batch = groups[first : first + GROUPS_PER_REQUEST]
+                described = await self._describe(node, [group.group_id for group in batch])
+                share_group_ids = [group.group_id for group in batch if group.group_type == SHARE]
+                positions = await positions_of(self._cluster, node, share_group_ids) if share_group_ids else {}
+                others = [group.group_id for group in batch if group.group_type != SHARE]
                 committed = await self._committed(node, others) if others else {}
                 if end is None:
                     for topic in {topic for offsets in committed.values() for topic, _ in offsets} - ends.keys():
                         ends[topic] = await consumer.offsets(topic, None, LATEST)
-                for group in some:
+                for group in batch:
                     members = described[group.group_id]
                     lags: dict[str, int] = {}
                     for position in positions.get(group.group_id, ()):
                         lags[position.topic] = lags.get(position.topic, 0) + max(position.lag, 0)
-                    for (topic, partition), at in committed.get(group.group_id, {}).items():
-                        until = ends[topic].get(partition) if end is None else end(topic, partition)
-                        lags[topic] = lags.get(topic, 0) + (consumer_lag(at, until) or 0)
+                    for (topic, partition), offset in committed.get(group.group_id, {}).items():
+                        end_offset = ends[topic].get(partition) if end is None else end(topic, partition)
+                        lags[topic] = lags.get(topic, 0) + (consumer_lag(offset, end_offset) or 0)
                     summaries.append(
                         Summary(
                             group.group_id,
@@ -181,12 +183,12 @@ class Groups:
         """Return the committed offsets of all groups except share groups, by group ID."""
 
         async def attempt() -> dict[str, dict[tuple[str, int], int]]:
-            found: dict[str, dict[tuple[str, int], int]] = {}
-            for node, groups in (await self._listed()).items():
+            offsets: dict[str, dict[tuple[str, int], int]] = {}
+            for node, groups in (await self._list_by_coordinator()).items():
                 ids = [group.group_id for group in groups if group.group_type != SHARE]
-                for first in range(0, len(ids), PIECE):
-                    found |= await self._committed(node, ids[first : first + PIECE])
-            return found
+                for first in range(0, len(ids), GROUPS_PER_REQUEST):
+                    offsets |= await self._committed(node, ids[first : first + GROUPS_PER_REQUEST])
+            return offsets
 
         return await self._cluster.retry(attempt)
 
@@ -195,22 +197,23 @@ class Groups:
         groups = [OffsetFetchRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
         # Version 10 identifies topics by ID, so use version 9 to get their names.
         response = await self._cluster.broker(node, OffsetFetchRequest(groups=groups), max_version=9)
-        for found in response.groups:
-            check(found.error_code, f"offsets of group {found.group_id}")
+        for group in response.groups:
+            check(group.error_code, f"offsets of group {group.group_id}")
         return {
-            found.group_id: {
+            group.group_id: {
                 (topic.name, partition.partition_index): partition.committed_offset
-                for topic in found.topics
+                for topic in group.topics
                 for partition in topic.partitions
                 if partition.committed_offset >= 0
             }
-            for found in response.groups
+            for group in response.groups
         }
 
-    async def is_unstable(self, group_id: str, places: Mapping[str, Sequence[int]]) -> bool:
+    async def is_unstable(self, group_id: str, indexes_by_topic: Mapping[str, Sequence[int]]) -> bool:
         """Return whether an open transaction has pending offset commits of the group for any of the partitions."""
         topics = [
-            OffsetFetchRequest.Group.Topic(name=name, partition_indexes=list(found)) for name, found in places.items()
+            OffsetFetchRequest.Group.Topic(name=name, partition_indexes=list(found))
+            for name, found in indexes_by_topic.items()
         ]
         group = OffsetFetchRequest.Group(group_id=group_id, topics=topics)
         request = OffsetFetchRequest(groups=[group], require_stable=True)
@@ -229,9 +232,9 @@ class Groups:
 
         return await self._cluster.retry(attempt)
 
-    async def lags(self, group_id: str, read: Iterable[tuple[str, int]] = ()) -> list[Lag]:
+    async def lags(self, group_id: str, extra_partitions: Iterable[tuple[str, int]] = ()) -> list[Lag]:
         """Return the lag in each partition for which the group has committed, and in the extra partitions given."""
-        committed = {**dict.fromkeys(read, -1), **await self.committed(group_id)}
+        committed = {**dict.fromkeys(extra_partitions, -1), **await self.committed(group_id)}
         consumer = Consumer(self._cluster)
         lags = []
         for topic in sorted({topic for topic, _ in committed}):

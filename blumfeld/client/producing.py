@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.producer.partitioner import partition_for
-from blumfeld.client.producer.sender import NO_ACKS, Delivery, Outcome
+from blumfeld.client.producer.sender import NO_ACKS, Outcome, Sender
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Header, Record
 
@@ -20,10 +20,10 @@ __all__ = ["NO_ACKS", "IdempotentProducer", "Message", "Outcome", "Producer"]
 
 BATCH_BYTES: Final = 16 << 10
 BUFFER_BYTES: Final = 32 << 20
-RECORD_BYTES: Final = 64
+RECORD_OVERHEAD_BYTES: Final = 64
 """The estimated overhead of a record, in addition to its key and value."""
 DELIVERY_TIMEOUT_S: Final = 120.0
-PARTITIONS_AGE_S: Final = 300.0
+METADATA_MAX_AGE_S: Final = 300.0
 
 
 @dataclass(slots=True)
@@ -63,10 +63,10 @@ class Producer:
     can write duplicates; use `IdempotentProducer` to avoid that.
     """
 
-    def __init__(self, cluster: ClusterClient, delivery: Delivery | None = None) -> None:
+    def __init__(self, cluster: ClusterClient, delivery: Sender | None = None) -> None:
         self._cluster = cluster
-        self._delivery = delivery or Delivery(cluster)
-        self._turn = 0
+        self._sender = delivery or Sender(cluster)
+        self._round_robin_index = 0
 
     async def send(
         self,
@@ -82,18 +82,18 @@ class Producer:
         Raises:
             RequestFailed: The broker returned a fatal error, or a retriable one until the client's timeout expired.
         """
-        placed: list[tuple[int, int]] = [(-1, -1)] * len(messages)
+        results: list[tuple[int, int]] = [(-1, -1)] * len(messages)
         for partition, positions in (await self.partitions_for(topic, messages)).items():
             chosen = [messages[position] for position in positions]
             base = await self.append(topic, partition, chosen, now_ms=now_ms, acks=acks, codec=codec)
             for delta, position in enumerate(positions):
-                placed[position] = (partition, base + delta if base >= 0 else -1)
-        return placed
+                results[position] = (partition, base + delta if base >= 0 else -1)
+        return results
 
     async def partitions_for(self, topic: str, messages: Sequence[Message]) -> dict[int, list[int]]:
         """Return the indexes of `messages` by target partition. The topic is created if auto-creation is enabled."""
         count = await self._partitions(topic)
-        self._turn += 1
+        self._round_robin_index += 1
         by_partition: dict[int, list[int]] = {}
         for position, message in enumerate(messages):
             by_partition.setdefault(self._partition_of(message, count), []).append(position)
@@ -105,7 +105,7 @@ class Producer:
     def _partition_of(self, message: Message, count: int) -> int:
         if message.partition is not None:
             return message.partition
-        return self._turn % count if message.key is None else partition_for(message.key, count)
+        return self._round_robin_index % count if message.key is None else partition_for(message.key, count)
 
     async def append(
         self,
@@ -118,8 +118,8 @@ class Producer:
         codec: Codec = Codec.NONE,
     ) -> int:
         """Produce `messages` to one partition as one batch and return the base offset, or -1 with acks=0."""
-        outcome = await self._delivery.deliver(topic, partition, records_of(messages, now_ms), acks=acks, codec=codec)
-        return outcome.placed()[1]
+        outcome = await self._sender.deliver(topic, partition, records_of(messages, now_ms), acks=acks, codec=codec)
+        return outcome.partition_and_offset()[1]
 
 
 class IdempotentProducer(Producer):
@@ -143,12 +143,12 @@ class IdempotentProducer(Producer):
         buffer_bytes: int = BUFFER_BYTES,
         codec: Codec = Codec.NONE,
     ) -> None:
-        super().__init__(cluster, Delivery(cluster, None, timeout_s=delivery_timeout_s))
+        super().__init__(cluster, Sender(cluster, None, timeout_s=delivery_timeout_s))
         self._batch_bytes = batch_bytes
         self._buffer_bytes = buffer_bytes
         self._codec = codec
         self._buffered = 0
-        self._in_turn = 0
+        self._sticky_bytes = 0
         self._counts: dict[str, tuple[int, float]] = {}
 
     async def post(self, topic: str, message: Message) -> asyncio.Future[Outcome]:
@@ -160,17 +160,19 @@ class IdempotentProducer(Producer):
         count, known_until = self._counts.get(topic, (0, now))
         if known_until <= now:
             count = await self._partitions(topic)
-            self._counts[topic] = count, now + PARTITIONS_AGE_S
-        size = len(message.key or b"") + len(message.value or b"") + RECORD_BYTES
+            self._counts[topic] = count, now + METADATA_MAX_AGE_S
+        size = len(message.key or b"") + len(message.value or b"") + RECORD_OVERHEAD_BYTES
         while self._buffered and self._buffered + size > self._buffer_bytes:
-            await self._delivery.settled()
+            await self._sender.wait_for_oldest()
         partition = self._partition_of(message, count)
         if message.partition is None and message.key is None:
-            self._in_turn += size
-            if self._in_turn >= self._batch_bytes:  # Stick to a partition until a batch is full (KIP-480, KIP-794).
-                self._turn, self._in_turn = self._turn + 1, 0
+            self._sticky_bytes += size
+            if (
+                self._sticky_bytes >= self._batch_bytes
+            ):  # Stick to a partition until a batch is full (KIP-480, KIP-794).
+                self._round_robin_index, self._sticky_bytes = self._round_robin_index + 1, 0
         (record,) = records_of([message], self._cluster.env.clock.time_ms())
-        future = self._delivery.add(topic, partition, record, size, largest=self._batch_bytes, codec=self._codec)
+        future = self._sender.add(topic, partition, record, size, max_batch_bytes=self._batch_bytes, codec=self._codec)
         self._buffered += size
         future.add_done_callback(lambda _: self._release(size))
         return future
@@ -180,8 +182,8 @@ class IdempotentProducer(Producer):
 
     async def flush(self) -> None:
         """Wait until every queued record has been acknowledged or has failed."""
-        await self._delivery.flush()
+        await self._sender.flush()
 
     async def close(self) -> None:
         """Fail all pending records. Call `flush` first to wait for their delivery."""
-        await self._delivery.close()
+        await self._sender.close()

@@ -17,12 +17,12 @@ from blumfeld.client.producing import Message
 
 Headers = Sequence[tuple[str, bytes | None]]
 
-_PLACE = {"topic", "partition", "offset", "timestamp"}
-_CONTENT = {"key", "key_base64", "value", "value_base64", "headers", "header_list"}
+_METADATA_FIELDS = {"topic", "partition", "offset", "timestamp"}
+_CONTENT_FIELDS = {"key", "key_base64", "value", "value_base64", "headers", "header_list"}
 _BASE64 = "_base64"
 
 
-class NotARecord(ValueError):
+class InvalidRecordJson(ValueError):
     """The input is not a valid JSON record; the message gives the reason."""
 
 
@@ -38,14 +38,14 @@ def to_fields(record: Consumed) -> dict[str, Any]:
         "partition": record.partition,
         "offset": record.offset,
         "timestamp": record.timestamp,
-        **_said("key", record.key),
-        **_said("value", record.value),
+        **_encode_field("key", record.key),
+        **_encode_field("value", record.value),
         "headers": {name: text(value) for name, value in record.headers},
         **_header_list(record.headers),
     }
 
 
-def _said(name: str, data: bytes | None) -> dict[str, str | None]:
+def _encode_field(name: str, data: bytes | None) -> dict[str, str | None]:
     shown = text(data)
     if data is None or shown is None or shown.encode("utf-8") == data:
         return {name: shown}
@@ -53,7 +53,7 @@ def _said(name: str, data: bytes | None) -> dict[str, str | None]:
 
 
 def _header_list(headers: Headers) -> dict[str, Any]:
-    listed = [{"name": name, **_said("value", value)} for name, value in headers]
+    listed = [{"name": name, **_encode_field("value", value)} for name, value in headers]
     if len({header["name"] for header in listed}) == len(listed) and all(len(header) == 2 for header in listed):
         return {}
     return {"header_list": listed}
@@ -64,30 +64,34 @@ def from_line(line: bytes) -> Message:
     try:
         fields = json.loads(line.decode("utf-8"), object_pairs_hook=_object)
     except UnicodeDecodeError as error:
-        raise NotARecord(
+        raise InvalidRecordJson(
             f"not UTF-8 ({error.reason} at byte {error.start}); use --encoding to specify the encoding"
         ) from None
-    except NotARecord:
+    except InvalidRecordJson:
         raise
     except (ValueError, RecursionError) as error:
-        why = f"{error.msg} at character {error.pos + 1}" if isinstance(error, json.JSONDecodeError) else str(error)
-        raise NotARecord(f"invalid JSON ({why}); expected one object per line, as written by `jq -c .`") from None
+        reason = f"{error.msg} at character {error.pos + 1}" if isinstance(error, json.JSONDecodeError) else str(error)
+        raise InvalidRecordJson(
+            f"invalid JSON ({reason}); expected one object per line, as written by `jq -c .`"
+        ) from None
     if not isinstance(fields, dict):
         hint = "; use `jq -c '.[]'` to write one element per line" if isinstance(fields, list) else ""
-        raise NotARecord(f"a JSON object was expected, not {_kind(fields)}{hint}")
+        raise InvalidRecordJson(f"a JSON object was expected, not {_describe_value(fields)}{hint}")
     return from_fields(fields)
 
 
 def from_fields(fields: dict[str, Any]) -> Message:
     """Convert a JSON object into a message. Raise InvalidRecordJson if the object is not a valid record."""
     if "value" not in fields and "value_base64" not in fields:
-        raise NotARecord(
+        raise InvalidRecordJson(
             "the object has no `value` field: --json expects the output of `consume --json`; omit --json "
             "to send each line as a value"
         )
-    unknown = sorted(fields.keys() - _PLACE - _CONTENT)
+    unknown = sorted(fields.keys() - _METADATA_FIELDS - _CONTENT_FIELDS)
     if unknown:
-        raise NotARecord(f"unknown field {unknown[0]!r}: expected one of {', '.join(sorted(_CONTENT | _PLACE))}")
+        raise InvalidRecordJson(
+            f"unknown field {unknown[0]!r}: expected one of {', '.join(sorted(_CONTENT_FIELDS | _METADATA_FIELDS))}"
+        )
     return Message(
         value=_bytes(fields, "value"),
         key=_bytes(fields, "key"),
@@ -98,21 +102,21 @@ def from_fields(fields: dict[str, Any]) -> Message:
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) < len(pairs):
+    fields = dict(pairs)
+    if len(fields) < len(pairs):
         names = [name for name, _ in pairs]
-        twice = next(name for name in names if names.count(name) > 1)
-        raise NotARecord(f"duplicate field {twice!r}; use `header_list` for repeated header names")
-    return found
+        duplicate = next(name for name in names if names.count(name) > 1)
+        raise InvalidRecordJson(f"duplicate field {duplicate!r}; use `header_list` for repeated header names")
+    return fields
 
 
 def _number(fields: dict[str, Any], name: str) -> int | None:
-    found = fields.get(name)
-    if found is None or found == -1:
+    number = fields.get(name)
+    if number is None or number == -1:
         return None
-    if not isinstance(found, int) or isinstance(found, bool) or not 0 <= found < 1 << 63:
-        raise NotARecord(f"`{name}` must be a non-negative integer, not {json.dumps(found)}")
-    return found
+    if not isinstance(number, int) or isinstance(number, bool) or not 0 <= number < 1 << 63:
+        raise InvalidRecordJson(f"`{name}` must be a non-negative integer, not {json.dumps(number)}")
+    return number
 
 
 def _bytes(fields: dict[str, Any], name: str) -> bytes | None:
@@ -121,44 +125,46 @@ def _bytes(fields: dict[str, Any], name: str) -> bytes | None:
         try:
             data = b64decode(encoded, validate=True)
         except (ValueError, TypeError):
-            raise NotARecord(f"`{name}{_BASE64}` is not valid base64") from None
+            raise InvalidRecordJson(f"`{name}{_BASE64}` is not valid base64") from None
         if plain is not None and plain != text(data):
-            raise NotARecord(f"`{name}` and `{name}{_BASE64}` do not match: remove one of them")
+            raise InvalidRecordJson(f"`{name}` and `{name}{_BASE64}` do not match: remove one of them")
         return data
     if plain is None:
         return None
     if not isinstance(plain, str):
-        raise NotARecord(f"`{name}` must be a string, not {_kind(plain)}; encode nested JSON as a string")
+        raise InvalidRecordJson(
+            f"`{name}` must be a string, not {_describe_value(plain)}; encode nested JSON as a string"
+        )
     try:
         return plain.encode("utf-8")
     except UnicodeEncodeError:
-        raise NotARecord(f"`{name}` contains a lone surrogate, which cannot be encoded as UTF-8") from None
+        raise InvalidRecordJson(f"`{name}` contains a lone surrogate, which cannot be encoded as UTF-8") from None
 
 
 def _headers(fields: dict[str, Any]) -> Headers:
     plain = fields.get("headers") or {}
     if not isinstance(plain, dict):
-        raise NotARecord(f"`headers` must be an object of names and values, not {_kind(plain)}")
+        raise InvalidRecordJson(f"`headers` must be an object of names and values, not {_describe_value(plain)}")
     listed = fields.get("header_list")
     if listed is None:
         return tuple((_name({"name": name}), _bytes({"value": value}, "value")) for name, value in plain.items())
     if not isinstance(listed, list) or not all(isinstance(header, dict) for header in listed):
-        raise NotARecord("`header_list` must be a list of objects with `name` and `value`")
+        raise InvalidRecordJson("`header_list` must be a list of objects with `name` and `value`")
     headers = tuple((_name(header), _bytes(header, "value")) for header in listed)
     if plain and plain != {name: text(value) for name, value in headers}:
-        raise NotARecord("`headers` and `header_list` do not match: remove one of them")
+        raise InvalidRecordJson("`headers` and `header_list` do not match: remove one of them")
     return headers
 
 
 def _name(header: dict[str, Any]) -> str:
     name = header.get("name")
     if not isinstance(name, str):
-        raise NotARecord("a header has no `name`")
+        raise InvalidRecordJson("a header has no `name`")
     _bytes(header, "name")  # Rejects lone surrogates.
     return name
 
 
-def _kind(value: object) -> str:
+def _describe_value(value: object) -> str:
     if value is None or isinstance(value, bool):
         return json.dumps(value)
     return "an object" if isinstance(value, dict) else "a list" if isinstance(value, list) else json.dumps(value)[:40]

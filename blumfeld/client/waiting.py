@@ -14,29 +14,29 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 
-class Seen(NamedTuple):
+class Observation(NamedTuple):
     """Whether a condition is met, and a description of the observed state for the timeout message."""
 
-    is_so: bool
-    instead: str
+    is_met: bool
+    observed: str
 
 
-async def assigned(cluster: ClusterClient, group: str, members: int) -> Seen:
+async def assigned(cluster: ClusterClient, group: str, members: int) -> Observation:
     """Check whether the group is Stable and at least `members` members have an assignment."""
     try:
-        found = await Groups(cluster).members(group)
+        description = await Groups(cluster).members(group)
     except RequestFailed as error:
         if error.code == ErrorCode.GROUP_ID_NOT_FOUND:
-            return Seen(False, "the group does not exist")
+            return Observation(False, "the group does not exist")
         raise
-    count = sum(found.assigned.values())
-    words = f"the group is {found.state} with {len(found.assigned)} member(s), {count} assigned"
-    return Seen(found.state == "Stable" and count >= members, words)
+    count = sum(description.assigned.values())
+    observed = f"the group is {description.state} with {len(description.assigned)} member(s), {count} assigned"
+    return Observation(description.state == "Stable" and count >= members, observed)
 
 
-async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping[int, int]) -> Seen:
+async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping[int, int]) -> Observation:
     """Check whether the group has committed at least the given end offsets of a topic."""
-    committed = {p: at for (name, p), at in (await Groups(cluster).committed(group)).items() if name == topic}
-    return Seen(
+    committed = {p: offset for (name, p), offset in (await Groups(cluster).committed(group)).items() if name == topic}
+    return Observation(
         all(committed.get(p, 0) >= end for p, end in ends.items()), f"the group has committed {committed or 'nothing'}"
     )

@@ -24,9 +24,9 @@ from typing import Final, Protocol
 
 BURST_S: Final = 0.001
 """The time that the event loop works before it polls its sockets again."""
-LOOK_S: Final = 0.01
+SAMPLE_INTERVAL_S: Final = 0.01
 LATENESS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000)
-OFTEN: Final = 10
+FREQUENT_LAG_COUNT: Final = 10
 """The number of delays of 2 ms or more that indicates real load rather than a few lazy imports."""
 
 
@@ -39,7 +39,7 @@ class Worker(Protocol):
     """A connection or other unit of work that the scheduler can run."""
 
     @property
-    def errand(self) -> int:
+    def queue_class(self) -> int:
         """The queue for the worker's next turn: `RECORDS`, `OTHERS` or `LONG`."""
         ...
 
@@ -48,7 +48,7 @@ class Worker(Protocol):
         ...
 
 
-class Turns:
+class Scheduler:
     """The scheduler that decides the order in which workers use one event loop.
 
     Args:
@@ -58,13 +58,13 @@ class Turns:
 
     def __init__(self, monotonic: Callable[[], float], on_often_late: Callable[[], None] | None = None) -> None:
         self._monotonic = monotonic
-        self._lines: tuple[deque[Worker], ...] = deque(), deque(), deque()
+        self._queues: tuple[deque[Worker], ...] = deque(), deque(), deque()
         self._is_scheduled = False
         self._burst_ends = 0.0
         self._is_long = False  # the burst is half used, so the next one waits for a socket poll
         self._extra_s = 0.0  # time used by Produce and Fetch after the burst ended
         self._is_extra = False
-        self.stalls = Stalls(monotonic, on_often_late)
+        self.stalls = LoopLagHistogram(monotonic, on_often_late)
 
     def may_work(self, worker: Worker, now: float) -> bool:
         """Return whether a worker may run immediately. Otherwise it must call `enqueue`."""
@@ -73,10 +73,10 @@ class Turns:
         if not self._is_scheduled and not self._is_long:  # the loop has polled its sockets since the last burst
             self._begin(now)
             return True
-        self._is_extra = self._extra_s < BURST_S / 2 and not self._lines[RECORDS] and worker.errand == RECORDS
+        self._is_extra = self._extra_s < BURST_S / 2 and not self._queues[RECORDS] and worker.queue_class == RECORDS
         return self._is_extra
 
-    def worked(self, since: float, until: float) -> None:
+    def record_turn(self, since: float, until: float) -> None:
         """Record the duration of a worker's turn."""
         if self._is_extra:
             self._is_extra = False
@@ -86,9 +86,9 @@ class Turns:
             asyncio.get_running_loop().call_soon(self._end)
             self.stalls.watch(since)
 
-    def stand_in_line(self, worker: Worker) -> None:
+    def enqueue(self, worker: Worker) -> None:
         """Queue a worker for a later call to its `take_turn`."""
-        self._lines[worker.errand].append(worker)
+        self._queues[worker.queue_class].append(worker)
         self._schedule()
 
     def _begin(self, now: float) -> None:
@@ -99,33 +99,33 @@ class Turns:
         self._is_long = False
 
     def _schedule(self) -> None:
-        if not self._is_scheduled and any(self._lines):
+        if not self._is_scheduled and any(self._queues):
             self._is_scheduled = True
             asyncio.get_running_loop().call_soon(self._call_next)
 
     def _call_next(self) -> None:
         """Run workers from each queue for one burst, and schedule the rest for after the next socket poll."""
         self._begin(self._monotonic())
-        waiting = [line for line in self._lines if line]
+        waiting = [queue for queue in self._queues if queue]
         try:
-            for line in waiting:
-                self._call(line, BURST_S / len(waiting))
+            for queue in waiting:
+                self._call(queue, BURST_S / len(waiting))
         finally:
             self._is_scheduled = False
             self._schedule()
 
-    def _call(self, line: deque[Worker], time_s: float) -> None:
+    def _call(self, queue: deque[Worker], time_s: float) -> None:
         """Run at least one worker from a queue, and more until `time_s` is used. Requeued workers wait for the next
         burst.
         """
-        ends = self._monotonic() + time_s
-        for _ in range(len(line)):
-            line.popleft().take_turn()
-            if self._monotonic() >= ends:
+        deadline = self._monotonic() + time_s
+        for _ in range(len(queue)):
+            queue.popleft().take_turn()
+            if self._monotonic() >= deadline:
                 break
 
 
-class Stalls:
+class LoopLagHistogram:
     """A histogram of event loop lag, with the buckets in `LATENESS_MS`.
 
     Lag is sampled every 10 ms, but only while the loop is busy, so that an almost idle loop gets no extra wake-ups.
@@ -143,13 +143,13 @@ class Stalls:
         """Schedule a lag sample after work that started at `now`, unless one is already scheduled."""
         if not self._is_watching:
             self._is_watching = True
-            self._due = now + LOOK_S
-            asyncio.get_running_loop().call_later(LOOK_S, self._look)
+            self._due = now + SAMPLE_INTERVAL_S
+            asyncio.get_running_loop().call_later(SAMPLE_INTERVAL_S, self._sample)
 
-    def _look(self) -> None:
+    def _sample(self) -> None:
         self._is_watching = False
         self.counts[bisect_right(LATENESS_MS, (self._monotonic() - self._due) * 1000)] += 1
-        if self._on_often_late is not None and sum(self.counts[2:]) >= OFTEN:
+        if self._on_often_late is not None and sum(self.counts[2:]) >= FREQUENT_LAG_COUNT:
             call, self._on_often_late = self._on_often_late, None
             call()
 

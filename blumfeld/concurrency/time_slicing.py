@@ -1,11 +1,11 @@
 """Time slicing: long work on the event loop stops regularly so that other connections are served.
 
-A coroutine yields with `yield_to_loop`, after a number of items (`unhurried`) or after a time (`TimeSlice`). Other code
-passes a generator to `Pace`. The sizes of all slices are in `budgets.py`.
+A coroutine yields with `yield_to_loop`, after a number of items (`yield_every`) or after a time (`TimeSlice`). Other code
+passes a generator to `TimeSlicer`. The sizes of all slices are in `budgets.py`.
 
 Invariants:
-- Work that takes less than one slice is complete when `Pace.do` returns, unless earlier work is still queued.
-- A `Pace` runs queued work in order. Work that raises an exception does not block the work behind it.
+- Work that takes less than one slice is complete when `TimeSlicer.do` returns, unless earlier work is still queued.
+- A `TimeSlicer` runs queued work in order. Work that raises an exception does not block the work behind it.
 """
 
 from __future__ import annotations
@@ -53,15 +53,15 @@ class TimeSlice:
         self.restart()
 
 
-async def unhurried(items: Iterable[T], at_once: int) -> AsyncIterator[T]:
+async def yield_every(items: Iterable[T], batch_size: int) -> AsyncIterator[T]:
     """Iterate over `items` asynchronously, yielding to the event loop after every `batch_size` items."""
     for number, item in enumerate(items, 1):
         yield item
-        if number % at_once == 0:
+        if number % batch_size == 0:
             await yield_to_loop()
 
 
-class Pace:
+class TimeSlicer:
     """A FIFO queue of generators that run on the event loop in time slices.
 
     Args:
@@ -69,65 +69,65 @@ class Pace:
         slice_s: The length of a time slice. The default is `budgets.DEFAULT_SLICE_S`.
     """
 
-    def __init__(self, monotonic: Callable[[], float], turn_s: float | None = None) -> None:
+    def __init__(self, monotonic: Callable[[], float], slice_s: float | None = None) -> None:
         self._monotonic = monotonic
-        self._turn_s = budgets.DEFAULT_SLICE_S if turn_s is None else turn_s
-        self._works: deque[Iterator[None]] = deque()
-        self._is_over = False
+        self._slice_s = budgets.DEFAULT_SLICE_S if slice_s is None else slice_s
+        self._queue: deque[Iterator[None]] = deque()
+        self._is_stopped = False
 
     def do(self, work: Iterator[None]) -> None:
         """Run a generator now, or after the work that is already queued."""
-        self._works.append(work)
-        if len(self._works) == 1:
-            self._go_on()
+        self._queue.append(work)
+        if len(self._queue) == 1:
+            self._run_slice()
 
     def result_of(self, work: Generator[None, None, T]) -> T | asyncio.Future[T]:
         """Run a generator for one slice immediately. Return its result, or a future if it needs more slices.
 
         Cancelling the future stops the generator.
         """
-        ends = self._monotonic() + self._turn_s
+        deadline = self._monotonic() + self._slice_s
         try:
             next(work)
-            while self._monotonic() < ends:
+            while self._monotonic() < deadline:
                 next(work)
         except StopIteration as end:
             result: T = end.value
             return result
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
-        self._works.append(_finishing(work, future))
-        if len(self._works) == 1:
-            loop.call_soon(self._go_on)
+        self._queue.append(_run_into_future(work, future))
+        if len(self._queue) == 1:
+            loop.call_soon(self._run_slice)
         return future
 
     async def done(self, work: Generator[None, None, T]) -> T:
         """Queue a generator like `do`, wait for it, and return its result or raise its exception."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self.do(_finishing(work, future))
+        self.do(_run_into_future(work, future))
         return await future
 
     async def stop(self) -> None:
         """Stop running queued work."""
-        self._is_over = True
+        self._is_stopped = True
 
-    def _go_on(self) -> None:
-        ends = self._monotonic() + self._turn_s
-        while self._works and not self._is_over:
+    def _run_slice(self) -> None:
+        deadline = self._monotonic() + self._slice_s
+        while self._queue and not self._is_stopped:
             try:
-                for _ in self._works[0]:
-                    if self._monotonic() >= ends:
-                        asyncio.get_running_loop().call_soon(self._go_on)
+                for _ in self._queue[0]:
+                    if self._monotonic() >= deadline:
+                        asyncio.get_running_loop().call_soon(self._run_slice)
                         return
             except Exception:
-                self._works.popleft()
-                if self._works:
-                    asyncio.get_running_loop().call_soon(self._go_on)
+                self._queue.popleft()
+                if self._queue:
+                    asyncio.get_running_loop().call_soon(self._run_slice)
                 raise
-            self._works.popleft()
+            self._queue.popleft()
 
 
-def _finishing(work: Generator[None, None, T], future: asyncio.Future[T]) -> Iterator[None]:
+def _run_into_future(work: Generator[None, None, T], future: asyncio.Future[T]) -> Iterator[None]:
     """Run the remaining steps of a generator and set its result or exception on `future`."""
     while not future.done():
         try:
@@ -135,8 +135,8 @@ def _finishing(work: Generator[None, None, T], future: asyncio.Future[T]) -> Ite
         except StopIteration as end:
             future.set_result(end.value)
         except Exception as error:  # noqa: BLE001  passed to the caller through the future
-            ours = error.__traceback__
+            traceback = error.__traceback__
             # drop this frame to avoid a reference cycle with the future
-            future.set_exception(error.with_traceback(ours and ours.tb_next))
-            del ours
+            future.set_exception(error.with_traceback(traceback and traceback.tb_next))
+            del traceback
         yield

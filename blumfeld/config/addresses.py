@@ -23,7 +23,7 @@ from blumfeld.config.sources import IMAGE, PLAN, Config, Layer
 from blumfeld.config.values import ConfigError
 
 DEFAULT_CONTROLLER_PORT = 9093
-FIRST_FREE_PORT = 1024
+FIRST_UNPRIVILEGED_PORT = 1024
 """The first unprivileged port. A lower advertised port is assumed to belong to a proxy or a port mapping."""
 _MAP = "listener.security.protocol.map"
 _METRICS = "blumfeld.metrics.port"
@@ -39,7 +39,7 @@ class _Address(NamedTuple):
         return f"{self.name}://{f'[{self.host}]' if ':' in self.host else self.host}:{self.port}"
 
 
-def settle(config: Config, port: int | None = None) -> Config:
+def derive_addresses(config: Config, port: int | None = None) -> Config:
     """Return the configuration with the derived listener addresses added.
 
     Args:
@@ -48,17 +48,17 @@ def settle(config: Config, port: int | None = None) -> Config:
     """
     if config.origin("listeners") == "--set":  # more specific than --port
         port = None
-    listeners, advertised = _read(config, "listeners"), _read(config, "advertised.listeners")
+    listeners, advertised = _parse_addresses(config, "listeners"), _parse_addresses(config, "advertised.listeners")
     if listeners is None or advertised is None or "broker" not in config.list("process.roles"):
         return config  # `parse_listeners` reports malformed addresses
     if advertised and config.origin("listeners") in ("default", PLAN, IMAGE):
-        return config.with_layer(_behind(config, listeners, advertised, port))
+        return config.with_layer(_from_advertised(config, listeners, advertised, port))
     if port is not None:
-        return config.with_layer(_moved(config, listeners, advertised, port))
+        return config.with_layer(_with_port(config, listeners, advertised, port))
     return config
 
 
-def _behind(config: Config, proposed: list[_Address], advertised: list[_Address], port: int | None) -> Layer:
+def _from_advertised(config: Config, proposed: list[_Address], advertised: list[_Address], port: int | None) -> Layer:
     """Derive `listeners` from the advertised addresses.
 
     The listeners bind to all interfaces, unless they come from the cluster plan and all advertised hosts are loopback.
@@ -72,20 +72,20 @@ def _behind(config: Config, proposed: list[_Address], advertised: list[_Address]
     own = {address.name: address.port for address in proposed if config.origin("listeners") == IMAGE}
     if port is not None and bound:
         own = {bound[0].name: port}
-    doors = []
+    extra_listeners = []
     for position, address in enumerate(bound):
         wanted = own.get(address.name)
         if wanted is not None and wanted not in {other.port for other in bound}:
             bound[position] = address._replace(port=wanted)
-            if address.port >= FIRST_FREE_PORT:
-                doors.append(address._replace(name=f"{address.name}_ADVERTISED"))
-    properties = {"listeners": _text([*bound, *doors, *_controllers(config, controllers, advertised)])}
-    if doors:
+            if address.port >= FIRST_UNPRIVILEGED_PORT:
+                extra_listeners.append(address._replace(name=f"{address.name}_ADVERTISED"))
+    properties = {"listeners": _text([*bound, *extra_listeners, *_controllers(config, controllers, advertised)])}
+    if extra_listeners:
         by_name = {f"{address.name}_ADVERTISED": address for address in advertised}
         properties["advertised.listeners"] = _text(
-            [*advertised, *(by_name[door.name]._replace(name=door.name) for door in doors)]
+            [*advertised, *(by_name[extra.name]._replace(name=extra.name) for extra in extra_listeners)]
         )
-        properties[_MAP] = _protocols(config, controllers, [door.name for door in doors])
+        properties[_MAP] = _protocols(config, controllers, [extra.name for extra in extra_listeners])
     return Layer(f"from advertised.listeners ({config.origin('advertised.listeners')})", properties)
 
 
@@ -100,17 +100,17 @@ def _controllers(config: Config, names: set[str], advertised: list[_Address]) ->
     return [_Address(name, "", ports.get(name, first)) for name in sorted(names)[:1]]
 
 
-def _protocols(config: Config, controllers: set[str], doors: list[str]) -> str:
+def _protocols(config: Config, controllers: set[str], extra_listeners: list[str]) -> str:
     """Return the security protocol map with each extra listener given the protocol of the listener that it mirrors."""
     text = config.str(_MAP)
     protocols = {name.strip().upper(): protocol for name, _, protocol in (i.partition(":") for i in text.split(","))}
-    added = [f"{door}:{protocols.get(door.removesuffix('_ADVERTISED'), 'PLAINTEXT')}" for door in doors]
+    added = [f"{extra}:{protocols.get(extra.removesuffix('_ADVERTISED'), 'PLAINTEXT')}" for extra in extra_listeners]
     if not config.is_given(_MAP):
         added += [f"{name}:PLAINTEXT" for name in sorted(controllers) if name not in protocols]
     return ",".join([text, *added])
 
 
-def _moved(config: Config, listeners: list[_Address], advertised: list[_Address], port: int) -> Layer:
+def _with_port(config: Config, listeners: list[_Address], advertised: list[_Address], port: int) -> Layer:
     """Move the first client listener to `port`, along with its advertised address if that had the same port."""
     controllers = {name.upper() for name in config.list("controller.listener.names")}
     position = next((i for i, address in enumerate(listeners) if address.name not in controllers), None)
@@ -119,13 +119,13 @@ def _moved(config: Config, listeners: list[_Address], advertised: list[_Address]
     old = listeners[position]
     listeners[position] = old._replace(port=port)
     properties = {"listeners": _text(listeners)}
-    follows = [a._replace(port=port) if (a.name, a.port) == (old.name, old.port) else a for a in advertised]
-    if follows != advertised:
-        properties["advertised.listeners"] = _text(follows)
+    updated = [a._replace(port=port) if (a.name, a.port) == (old.name, old.port) else a for a in advertised]
+    if updated != advertised:
+        properties["advertised.listeners"] = _text(updated)
     return Layer("--port", properties)
 
 
-def spread(config: Config, controller_ports: Sequence[int], host: str) -> list[dict[str, str]]:
+def per_broker_listeners(config: Config, controller_ports: Sequence[int], host: str) -> list[dict[str, str]]:
     """Return the listener properties of several brokers that share one configuration. Each uses the next higher ports.
 
     Args:
@@ -190,7 +190,7 @@ def _shift(endpoint: Endpoint, by: int) -> Endpoint:
     return endpoint._replace(port=endpoint.port and endpoint.port + by)
 
 
-def _read(config: Config, name: str) -> list[_Address] | None:
+def _parse_addresses(config: Config, name: str) -> list[_Address] | None:
     """Parse the listener addresses of a property, or return None if one of them is malformed."""
     found = []
     for text in config.list(name):

@@ -12,9 +12,9 @@ if TYPE_CHECKING:
 
 AUTHORIZER: Final = "authorizer.class.name"
 SUPER_USERS: Final = "super.users"
-EVERYBODY: Final = "allow.everyone.if.no.acl.found"
+ALLOW_EVERYONE: Final = "allow.everyone.if.no.acl.found"
 STANDARD: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-_FORMER: Final = ("kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer")
+_LEGACY_AUTHORIZERS: Final = ("kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer")
 _CONFLUENT: Final = "io.confluent.kafka.security.authorizer.ConfluentServerAuthorizer"
 _RULE_PROVIDERS: Final = "confluent.authorizer.access.rule.providers"
 _ANONYMOUS: Final = "User:ANONYMOUS"
@@ -29,7 +29,7 @@ class Authorization(NamedTuple):
     """
 
     super_users: frozenset[str]
-    everybody: bool
+    allow_everyone: bool
 
 
 def authorization(config: Config) -> Authorization | None:
@@ -40,8 +40,8 @@ def authorization(config: Config) -> Authorization | None:
     name = config.str(AUTHORIZER).strip()
     if not name:
         return None
-    everybody = config.unknown.get(EVERYBODY, "").strip().lower() == "true"
-    if name != STANDARD and not (everybody and _uses_only_acls(name, config)):
+    allow_everyone = config.unknown.get(ALLOW_EVERYONE, "").strip().lower() == "true"
+    if name != STANDARD and not (allow_everyone and _uses_only_acls(name, config)):
         allowed = f"{STANDARD}, which is the only supported authorizer"
         raise ConfigError(AUTHORIZER, name, config.origin(AUTHORIZER), allowed)
     given = config.unknown.get(SUPER_USERS, "")
@@ -50,14 +50,14 @@ def authorization(config: Config) -> Authorization | None:
         if ":" not in principal:
             allowed = "a list of principals such as User:name, separated by semicolons"
             raise ConfigError(SUPER_USERS, given, config.origin(SUPER_USERS), allowed)
-    return Authorization(super_users, everybody)
+    return Authorization(super_users, allow_everyone)
 
 
 def _uses_only_acls(authorizer: str, config: Config) -> bool:
     """Return whether the standard authorizer can replace this class. Any other class has rules that would be lost."""
     if authorizer == _CONFLUENT:
         return set(split_list(config.unknown.get(_RULE_PROVIDERS, ""))) <= {"ZK_ACL", "KRAFT_ACL"}
-    return authorizer in _FORMER
+    return authorizer in _LEGACY_AUTHORIZERS
 
 
 def check_authorization(config: Config, *, alone: bool) -> None:
@@ -66,7 +66,7 @@ def check_authorization(config: Config, *, alone: bool) -> None:
     `alone` is whether the cluster plan has no other nodes.
     """
     found = authorization(config)
-    if found is None or found.everybody or _ANONYMOUS in found.super_users:
+    if found is None or found.allow_everyone or _ANONYMOUS in found.super_users:
         return
     if alone and len(config.list("controller.quorum.voters")) < 2:
         return
@@ -81,13 +81,13 @@ def check_authorization(config: Config, *, alone: bool) -> None:
         raise ConfigError(SUPER_USERS, config.unknown.get(SUPER_USERS, ""), config.origin(SUPER_USERS), allowed)
 
 
-def advice(config: Config) -> Iterator[str]:
+def config_warnings(config: Config) -> Iterator[str]:
     """Yield warnings about authorizer settings that are accepted but are probably mistakes."""
     name = config.str(AUTHORIZER).strip()
     if name not in ("", STANDARD):
         yield f"{AUTHORIZER}: {name} is not available; ACLs are enforced as by {STANDARD}"
     if not name:
-        for ignored in (SUPER_USERS, EVERYBODY):
+        for ignored in (SUPER_USERS, ALLOW_EVERYONE):
             if ignored in config.unknown:
                 yield f"{ignored} has no effect without {AUTHORIZER}: all operations are allowed for all users"
     elif ",User:" in config.unknown.get(SUPER_USERS, ""):

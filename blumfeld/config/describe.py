@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import dropwhile
 from typing import NamedTuple
 
-from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS, option_behind
+from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS, find_option
 from blumfeld.config.sources import Config, Source
 from blumfeld.config.topics import topic_default
 from blumfeld.config.values import ConfigError, Dynamic, Option, Type, format_value, parse
@@ -43,7 +43,7 @@ class ConfigEntry(NamedTuple):
         return self.source is Source.DEFAULT
 
 
-_FAMILIES = {
+_EQUIVALENT_PROPERTIES = {
     name: tuple(other for other, _ in option.synonyms)
     for option in TOPIC_OPTIONS.values()
     if len(option.synonyms) > 1
@@ -56,11 +56,11 @@ def describe_broker(config: Config) -> Iterator[ConfigEntry]:
     """Yield an entry for every broker option, sorted by name."""
     for name in sorted(BROKER_OPTIONS):
         option = BROKER_OPTIONS[name]
-        family = _FAMILIES.get(name, (name,))
-        synonyms = tuple(_from(name, _settings(config, family)))
+        equivalents = _EQUIVALENT_PROPERTIES.get(name, (name,))
+        synonyms = tuple(_starting_at(name, _settings(config, equivalents)))
         yield ConfigEntry(
             name,
-            _shown(option, config.text(name)),
+            _redact(option, config.text(name)),
             synonyms[0].source if synonyms else Source.DEFAULT,
             option.dynamic is Dynamic.READ_ONLY,
             option.sensitive,
@@ -73,7 +73,7 @@ def describe_broker(config: Config) -> Iterator[ConfigEntry]:
 def describe_others(config: Config) -> Iterator[ConfigEntry]:
     """Yield an entry for each listener-specific or unknown property. Unknown values may be secrets and are hidden."""
     for name in sorted(config.unknown):
-        option = option_behind(name)
+        option = find_option(name)
         is_hidden = option is None or option.sensitive
         synonyms = [
             Synonym(name, None if is_hidden else str(layer.properties[name]), layer.source)
@@ -103,13 +103,13 @@ def describe_topic(config: Config, overrides: Mapping[str, str]) -> Iterator[Con
             continue
         synonyms = _topic_synonyms(config, option)
         if text is not None:
-            text = _normal(option, text)
-            synonyms.insert(0, Synonym(name, _shown(option, text), Source.DYNAMIC_TOPIC))
+            text = _normalize(option, text)
+            synonyms.insert(0, Synonym(name, _redact(option, text), Source.DYNAMIC_TOPIC))
         else:
             text = format_value(option, topic_default(config, option))
         yield ConfigEntry(
             name,
-            _shown(option, text),
+            _redact(option, text),
             synonyms[0].source if synonyms else Source.DEFAULT,
             False,
             option.sensitive,
@@ -124,13 +124,13 @@ def _settings(config: Config, names: Sequence[str]) -> list[Synonym]:
     found = []
     for name in names:
         option = BROKER_OPTIONS[name]
-        found += [Synonym(name, _shown(option, given.text), given.source) for given in config.settings(name)]
+        found += [Synonym(name, _redact(option, given.text), given.source) for given in config.settings(name)]
         if option.default is not None:
-            found.append(Synonym(name, _shown(option, format_value(option, option.default)), Source.DEFAULT))
+            found.append(Synonym(name, _redact(option, format_value(option, option.default)), Source.DEFAULT))
     return sorted(found, key=lambda synonym: synonym.source)
 
 
-def _from(name: str, synonyms: list[Synonym]) -> Iterator[Synonym]:
+def _starting_at(name: str, synonyms: list[Synonym]) -> Iterator[Synonym]:
     return dropwhile(lambda synonym: synonym.name != name, synonyms)
 
 
@@ -147,11 +147,11 @@ def _topic_synonyms(config: Config, option: Option) -> list[Synonym]:
     return [synonym for synonym in found if synonym.source is not Source.DEFAULT]
 
 
-def _shown(option: Option, text: str | None) -> str | None:
+def _redact(option: Option, text: str | None) -> str | None:
     return None if option.sensitive else text
 
 
-def _normal(option: Option, text: str) -> str | None:
+def _normalize(option: Option, text: str) -> str | None:
     try:
         return format_value(option, parse(option, text, "topic config"))
     except ConfigError:

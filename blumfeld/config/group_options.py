@@ -16,12 +16,12 @@ OFFSET_RESET: Final = "share.auto.offset.reset"
 class Bounds(NamedTuple):
     """The names of the broker properties that hold the minimum and maximum of a group config."""
 
-    least: str | None
-    most: str
+    minimum: str | None
+    maximum: str
 
 
-def _number(name: str, text: str, least: int, default: str) -> Option:
-    return Option(name, Type.INT, None, text, Between(least), synonyms=((default, 1),))
+def _number(name: str, text: str, minimum: int, default: str) -> Option:
+    return Option(name, Type.INT, None, text, Between(minimum), synonyms=((default, 1),))
 
 
 _ROWS: Final = (

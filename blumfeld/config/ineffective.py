@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.config.options import LISTENER_PREFIX, is_standard_plugin, option_behind
+from blumfeld.config.options import LISTENER_PREFIX, find_option, is_standard_plugin
 from blumfeld.config.restrictions import CLIENT_AUTH, bound_endpoints, declared_listeners
-from blumfeld.config.sources import is_proposed
+from blumfeld.config.sources import is_implicit_origin
 from blumfeld.config.tables.reasons import NO_JAVA, REASONS
 from blumfeld.config.values import format_value
 
@@ -28,17 +28,19 @@ def ineffective_settings(config: Config) -> Iterator[str]:
     given = {
         name: (text if isinstance(text, str) else ",".join(text), layer.origin)
         for layer in config.layers
-        if not is_proposed(layer.origin)
+        if not is_implicit_origin(layer.origin)
         for name, text in layer.properties.items()
     }
     tuning = []
     for name, (text, origin) in given.items():
-        option = option_behind(name)
+        option = find_option(name)
         if option is None:
             continue
         reason = _unused_listener_setting(config, name, option, text)
         if reason is None and not option.effect:
-            reason = next((why for start, why in REASONS.items() if option.name.startswith(start)), None)
+            reason = next(
+                (explanation for start, explanation in REASONS.items() if option.name.startswith(start)), None
+            )
             if reason is None:
                 tuning.append(name)
             elif _is_provided(config, option, text):

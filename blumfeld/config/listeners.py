@@ -16,7 +16,7 @@ from blumfeld.config.values import ConfigError
 
 SECURITY_PROTOCOLS = {"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}
 _ADDRESS = "NAME://host:port, separated by commas"
-_EVERY_ADDRESS = ("", "0.0.0.0", "::")  # noqa: S104 - recognised, not bound
+_WILDCARD_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104 - recognised, not bound
 _LOOPBACK = ("localhost", "localhost.localdomain", "ip6-localhost", "::1")
 
 
@@ -65,14 +65,14 @@ class Listeners(NamedTuple):
     controller_advertised: tuple[Endpoint, ...] = ()
 
 
-def is_every_address(host: str) -> bool:
+def is_wildcard_address(host: str) -> bool:
     """Return whether `host` is a wildcard address, which can be bound but not connected to."""
-    return host in _EVERY_ADDRESS
+    return host in _WILDCARD_ADDRESSES
 
 
 def is_loopback(host: str) -> bool:
     """Return whether `host` is a loopback or wildcard address or a well-known name of the local machine."""
-    return host.startswith("127.") or host.lower() in _LOOPBACK or is_every_address(host)
+    return host.startswith("127.") or host.lower() in _LOOPBACK or is_wildcard_address(host)
 
 
 def parse_listeners(config: Config) -> Listeners:
@@ -86,24 +86,30 @@ def parse_listeners(config: Config) -> Listeners:
     names = {endpoint.name for endpoint in bound}
     for name in controller_names:
         if "controller" in roles and config.is_given("listeners") and name not in names:
-            raise _wrong(
+            raise _config_error(
                 config, "controller.listener.names", f"a subset of the names in listeners: {', '.join(sorted(names))}"
             )
     controller = tuple(endpoint for endpoint in bound if endpoint.name in controller_names)
     broker = tuple(endpoint for endpoint in bound if endpoint.name not in controller_names)
     if "broker" not in roles:
         advertised = _advertised(config, protocols, controller)
-        return Listeners((), controller, {}, None, _preferring(advertised, controller))
+        return Listeners((), controller, {}, None, _advertised_or_bound(advertised, controller))
     if not broker:
-        raise _wrong(config, "listeners", "a list with at least one listener that is not in controller.listener.names")
+        raise _config_error(
+            config, "listeners", "a list with at least one listener that is not in controller.listener.names"
+        )
     if "controller" not in roles and controller:
-        raise _wrong(config, "listeners", "a list without controller listeners, because process.roles is broker only")
+        raise _config_error(
+            config, "listeners", "a list without controller listeners, because process.roles is broker only"
+        )
     advertised = _advertised(config, protocols, (*broker, *controller))
     to_clients = {name: endpoint for name, endpoint in advertised.items() if name not in controller_names}
-    return Listeners(broker, controller, to_clients, _inter_broker(config, broker), _preferring(advertised, controller))
+    return Listeners(
+        broker, controller, to_clients, _inter_broker(config, broker), _advertised_or_bound(advertised, controller)
+    )
 
 
-def _preferring(advertised: dict[str, Endpoint], bound: tuple[Endpoint, ...]) -> tuple[Endpoint, ...]:
+def _advertised_or_bound(advertised: dict[str, Endpoint], bound: tuple[Endpoint, ...]) -> tuple[Endpoint, ...]:
     return tuple(advertised.get(endpoint.name, endpoint) for endpoint in bound)
 
 
@@ -116,7 +122,7 @@ def _protocol_map(config: Config) -> dict[str, str]:
         listener, colon, protocol = (part.strip().upper() for part in item.partition(":"))
         if not colon or protocol not in SECURITY_PROTOCOLS or listener in protocols:
             allowed = "NAME:PROTOCOL, each name once, separated by commas, with PROTOCOL one of "
-            raise _wrong(config, name, allowed + ", ".join(SECURITY_PROTOCOLS))
+            raise _config_error(config, name, allowed + ", ".join(SECURITY_PROTOCOLS))
         protocols[listener] = protocol
     if not config.is_given(name):  # as in Apache Kafka, controller listeners then default to PLAINTEXT
         for listener in config.list("controller.listener.names"):
@@ -131,9 +137,9 @@ def _endpoints(config: Config, name: str, protocols: dict[str, str]) -> list[End
         listener = listener.strip().upper()
         host, port = split_address(address)
         if not separator or not listener or port is None:
-            raise _wrong(config, name, _ADDRESS)
+            raise _config_error(config, name, _ADDRESS)
         if listener not in protocols:
-            raise _wrong(
+            raise _config_error(
                 config,
                 name,
                 f"a list of listeners named in listener.security.protocol.map: {', '.join(sorted(protocols))}",
@@ -155,7 +161,7 @@ def split_address(text: str) -> tuple[str, int | None]:
 def _check_names(config: Config, endpoints: list[Endpoint]) -> None:
     names = [endpoint.name for endpoint in endpoints]
     if len(set(names)) < len(names):
-        raise _wrong(config, "listeners", "a list of listeners with distinct names")
+        raise _config_error(config, "listeners", "a list of listeners with distinct names")
 
 
 def _check_ports(config: Config, endpoints: list[Endpoint]) -> None:
@@ -165,7 +171,7 @@ def _check_ports(config: Config, endpoints: list[Endpoint]) -> None:
         is_v6 = ":" in endpoint.host
         kinds = seen.setdefault(endpoint.port, set())
         if endpoint.port != 0 and kinds and (is_v6 in kinds):
-            raise _wrong(config, "listeners", "a list of listeners with distinct ports")
+            raise _config_error(config, "listeners", "a list of listeners with distinct ports")
         kinds.add(is_v6)
 
 
@@ -177,16 +183,16 @@ def _advertised(config: Config, protocols: dict[str, str], listeners: tuple[Endp
         if not endpoint.host and endpoint.port == bound.get(endpoint.name):
             continue  # equivalent to not advertising this listener
         if endpoint.name not in bound:
-            raise _wrong(config, name, f"a list of listeners named in listeners: {', '.join(sorted(bound))}")
-        if is_every_address(endpoint.host):
-            raise _wrong(
+            raise _config_error(config, name, f"a list of listeners named in listeners: {', '.join(sorted(bound))}")
+        if is_wildcard_address(endpoint.host):
+            raise _config_error(
                 config,
                 name,
                 "a list of addresses that clients can connect to, which excludes 0.0.0.0 and an empty host "
                 "with a different port",
             )
         if endpoint.name in advertised:
-            raise _wrong(config, name, "a list of listeners with distinct names")
+            raise _config_error(config, name, "a list of listeners with distinct names")
         advertised[endpoint.name] = endpoint
     return advertised
 
@@ -196,14 +202,14 @@ def _inter_broker(config: Config, broker: tuple[Endpoint, ...]) -> str:
     wanted = config.optional_str(name)
     if wanted is not None:
         if config.is_given("security.inter.broker.protocol"):
-            raise _wrong(
+            raise _config_error(
                 config,
                 name,
                 "unset if security.inter.broker.protocol is set, because both select the inter-broker listener",
             )
         if all(endpoint.name != wanted.upper() for endpoint in broker):
             names = ", ".join(endpoint.name for endpoint in broker)
-            raise _wrong(config, name, f"the name of one of the broker's listeners: {names}")
+            raise _config_error(config, name, f"the name of one of the broker's listeners: {names}")
         return wanted.upper()
     protocol = config.str("security.inter.broker.protocol")
     for endpoint in broker:
@@ -212,7 +218,9 @@ def _inter_broker(config: Config, broker: tuple[Endpoint, ...]) -> str:
     for endpoint in broker:
         if endpoint.security_protocol == protocol:
             return endpoint.name
-    raise _wrong(config, "security.inter.broker.protocol", "the security protocol of one of the broker's listeners")
+    raise _config_error(
+        config, "security.inter.broker.protocol", "the security protocol of one of the broker's listeners"
+    )
 
 
 def check_roles(config: Config, node_id: int) -> None:
@@ -224,20 +232,20 @@ def check_roles(config: Config, node_id: int) -> None:
     voters = {voter.id for voter in parse_voters(config)}
     if "controller" not in roles:
         if not voters and not parse_bootstrap(config):
-            raise _wrong(
+            raise _config_error(
                 config,
                 "process.roles",
                 "broker,controller, unless controller.quorum.bootstrap.servers or controller.quorum.voters "
                 "gives the addresses of the controllers",
             )
         if node_id in voters:
-            raise _wrong(
+            raise _config_error(
                 config,
                 "controller.quorum.voters",
                 f"a list without node {node_id}, because its process.roles is broker only",
             )
     elif voters and node_id not in voters:
-        raise _wrong(
+        raise _config_error(
             config,
             "controller.quorum.voters",
             f"a list that includes node {node_id}, because its process.roles contains controller",
@@ -258,7 +266,7 @@ def parse_voters(config: Config) -> tuple[Voter, ...]:
         node, at, address = text.partition("@")
         host, port = split_address(address)
         if not at or not node.strip().isdigit() or port is None or int(node) in voters:
-            raise _wrong(config, name, "id@host:port, each id once, separated by commas")
+            raise _config_error(config, name, "id@host:port, each id once, separated by commas")
         voters[int(node)] = Voter(int(node), host, port)
     return tuple(voters[node] for node in sorted(voters))
 
@@ -270,10 +278,10 @@ def parse_bootstrap(config: Config) -> tuple[tuple[str, int], ...]:
     for text in config.list(name):
         host, port = split_address(text)
         if port is None or not host:
-            raise _wrong(config, name, "host:port, separated by commas")
+            raise _config_error(config, name, "host:port, separated by commas")
         servers.append((host, port))
     return tuple(servers)
 
 
-def _wrong(config: Config, name: str, allowed: str) -> ConfigError:
+def _config_error(config: Config, name: str, allowed: str) -> ConfigError:
     return ConfigError(name, config.text(name), config.origin(name), allowed)

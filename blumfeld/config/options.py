@@ -47,7 +47,7 @@ TOPIC_OPTIONS: dict[str, Option] = index(topic.OPTIONS)
 LISTENER_PREFIX = "listener.name."
 """The prefix of listener-specific overrides: `listener.name.<listener>.<property>`."""
 
-OF_AUTHORIZERS = frozenset({"allow.everyone.if.no.acl.found", "super.users"})
+AUTHORIZER_PROPERTIES = frozenset({"allow.everyone.if.no.acl.found", "super.users"})
 """The properties that Apache Kafka's authorizer reads. They are valid but are not broker options."""
 
 
@@ -68,16 +68,16 @@ def is_standard_plugin(name: str, text: str) -> bool:
 
 def is_known(name: str) -> bool:
     """Return whether a property is a broker option, a listener override, or an authorizer or provider setting."""
-    return name in OF_AUTHORIZERS or name.startswith("config.providers.") or option_behind(name) is not None
+    return name in AUTHORIZER_PROPERTIES or name.startswith("config.providers.") or find_option(name) is not None
 
 
-def shown(name: str, text: str) -> str:
+def redact_value(name: str, text: str) -> str:
     """Return a property's value for display, or `HIDDEN` if the property is sensitive or unknown."""
-    option = option_behind(name)
+    option = find_option(name)
     return HIDDEN if option is None or option.sensitive else text
 
 
-def option_behind(name: str) -> Option | None:
+def find_option(name: str) -> Option | None:
     """Return the option that a property sets, ignoring any listener and mechanism prefix, or None if it is unknown."""
     if not name.startswith(LISTENER_PREFIX):
         return BROKER_OPTIONS.get(name)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from blumfeld.config.values import ConfigError
 
-GATHERING_MS = "150"
+INITIAL_REBALANCE_DELAY_MS = "150"
 """The initial rebalance delay of the `test` and `dev` profiles.
 
 It is long enough for members that start together to need only one rebalance. It also lets kafka-python load its topic
@@ -33,7 +33,7 @@ def profile_properties(profile: str, brokers: int) -> dict[str, str]:
         case "test":
             return {
                 **common,
-                "group.initial.rebalance.delay.ms": GATHERING_MS,
+                "group.initial.rebalance.delay.ms": INITIAL_REBALANCE_DELAY_MS,
                 "offsets.topic.num.partitions": "5",
                 "transaction.state.log.num.partitions": "5",
                 "group.min.session.timeout.ms": "100",
@@ -58,7 +58,7 @@ def profile_properties(profile: str, brokers: int) -> dict[str, str]:
         case "dev":
             return {
                 **common,
-                "group.initial.rebalance.delay.ms": GATHERING_MS,
+                "group.initial.rebalance.delay.ms": INITIAL_REBALANCE_DELAY_MS,
                 "group.consumer.min.heartbeat.interval.ms": "1000",
                 "group.consumer.heartbeat.interval.ms": "1000",
                 "group.consumer.assignment.interval.ms": "0",

@@ -31,12 +31,12 @@ def parse_properties(content: bytes, source: str = "properties file") -> dict[st
         try:
             properties[unescape(name)] = unescape(value)
         except ValueError:
-            from blumfeld.config.options import shown
+            from blumfeld.config.options import redact_value
 
             allowed = (
                 r"written with \\ or / instead of a single backslash, because \u starts a four-digit Unicode escape"
             )
-            raise ConfigError(name, shown(name, value), f"{source}, line {number}", allowed) from None
+            raise ConfigError(name, redact_value(name, value), f"{source}, line {number}", allowed) from None
     return properties
 
 

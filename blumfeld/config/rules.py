@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-from blumfeld.config.options import is_standard_plugin, option_behind
+from blumfeld.config.options import find_option, is_standard_plugin
 from blumfeld.config.placeholders import find_placeholders, is_intended
 from blumfeld.config.values import HIDDEN, ConfigError
 
@@ -63,23 +63,23 @@ _CLEANER_MEMORY = 1 << 20
 
 def check_rules(config: Config) -> None:
     """Raise ConfigError for the first rule that the configuration violates."""
-    for error in refusals(config):
+    for error in rule_violations(config):
         raise error
 
 
-def refusals(config: Config) -> Iterator[ConfigError]:
+def rule_violations(config: Config) -> Iterator[ConfigError]:
     """Yield a ConfigError for each rule that the configuration violates."""
     for small, large in _AT_MOST:
         if config.int(small) > config.int(large):
-            yield _between(config, small, large, "at most", "at least")
+            yield _ordering_error(config, small, large, "at most", "at least")
     for small, large in _LESS:
         if config.int(small) >= config.int(large):
-            yield _between(config, small, large, "less than", "more than")
+            yield _ordering_error(config, small, large, "less than", "more than")
     for rule in _RULES:
         yield from rule(config)
 
 
-def advice(config: Config) -> Iterator[str]:
+def config_warnings(config: Config) -> Iterator[str]:
     """Yield warnings about settings that Apache Kafka also accepts with a warning."""
     interval, session = config.int("broker.heartbeat.interval.ms"), config.int("broker.session.timeout.ms")
     if interval * 2 > session:
@@ -89,13 +89,13 @@ def advice(config: Config) -> Iterator[str]:
         )
 
 
-def _between(config: Config, small: str, large: str, of_small: str, of_large: str) -> ConfigError:
-    if config.strength(small) >= config.strength(large):
-        return _refusal(config, small, f"{of_small} {large}, {config.text(large)}")
-    return _refusal(config, large, f"{of_large} {small}, {config.text(small)}")
+def _ordering_error(config: Config, small: str, large: str, small_relation: str, large_relation: str) -> ConfigError:
+    if config.precedence(small) >= config.precedence(large):
+        return _config_error(config, small, f"{small_relation} {large}, {config.text(large)}")
+    return _config_error(config, large, f"{large_relation} {small}, {config.text(small)}")
 
 
-def _refusal(config: Config, name: str, allowed: str) -> ConfigError:
+def _config_error(config: Config, name: str, allowed: str) -> ConfigError:
     return ConfigError(name, config.text(name), config.origin(name), allowed)
 
 
@@ -104,15 +104,15 @@ def _retention(config: Config) -> Iterator[ConfigError]:
     names = ("log.retention.ms", "log.retention.minutes", "log.retention.hours")
     name = next(name for name in names if config[name] is not None)
     if config[name] == 0:
-        yield _refusal(config, name, "at least 1, or -1 to keep everything")
+        yield _config_error(config, name, "at least 1, or -1 to keep everything")
 
 
 def _cleaner_memory(config: Config) -> Iterator[ConfigError]:
     size, threads = config.int("log.cleaner.dedupe.buffer.size"), config.int("log.cleaner.threads")
     if threads == 0:
-        yield _refusal(config, "log.cleaner.threads", "at least 1")
+        yield _config_error(config, "log.cleaner.threads", "at least 1")
     elif size // threads <= _CLEANER_MEMORY:
-        yield _refusal(
+        yield _config_error(
             config,
             "log.cleaner.dedupe.buffer.size",
             f"more than {_CLEANER_MEMORY} bytes per cleaner thread (log.cleaner.threads is {threads})",
@@ -122,18 +122,20 @@ def _cleaner_memory(config: Config) -> Iterator[ConfigError]:
 def _queued_bytes(config: Config) -> Iterator[ConfigError]:
     queued, largest = config.int("queued.max.request.bytes"), config.int("socket.request.max.bytes")
     if 0 < queued < largest:
-        yield _between(config, "socket.request.max.bytes", "queued.max.request.bytes", "at most", "at least")
+        yield _ordering_error(config, "socket.request.max.bytes", "queued.max.request.bytes", "at most", "at least")
 
 
 def _connections_per_address(config: Config) -> Iterator[ConfigError]:
     if config.int("max.connections.per.ip") == 0 and not config.str("max.connections.per.ip.overrides"):
-        yield _refusal(config, "max.connections.per.ip", "at least 1 unless max.connections.per.ip.overrides is set")
+        yield _config_error(
+            config, "max.connections.per.ip", "at least 1 unless max.connections.per.ip.overrides is set"
+        )
 
 
 def _idle_connections(config: Config) -> Iterator[ConfigError]:
     delay, idle = "connection.failed.authentication.delay.ms", "connections.max.idle.ms"
     if 0 <= config.int(idle) <= config.int(delay):
-        yield _between(config, delay, idle, "less than", "more than")
+        yield _ordering_error(config, delay, idle, "less than", "more than")
 
 
 def _cordoned_directories(config: Config) -> Iterator[ConfigError]:
@@ -141,15 +143,15 @@ def _cordoned_directories(config: Config) -> Iterator[ConfigError]:
     cordoned = config.list(name)
     if "*" in cordoned:
         if len(cordoned) > 1:
-            yield _refusal(config, name, "either * or a list of directories from log.dirs")
+            yield _config_error(config, name, "either * or a list of directories from log.dirs")
     elif "broker" in config.list("process.roles") and not set(cordoned) <= set(config.log_dirs):
-        yield _refusal(config, name, f"a subset of the directories in log.dirs: {', '.join(config.log_dirs)}")
+        yield _config_error(config, name, f"a subset of the directories in log.dirs: {', '.join(config.log_dirs)}")
 
 
 def _group_protocols(config: Config) -> Iterator[ConfigError]:
     name = "group.coordinator.rebalance.protocols"
     if "classic" not in config.list(name):
-        yield _refusal(config, name, "a list that includes classic")
+        yield _config_error(config, name, "a list that includes classic")
 
 
 def _ids(config: Config) -> Iterator[ConfigError]:
@@ -158,7 +160,7 @@ def _ids(config: Config) -> Iterator[ConfigError]:
         config.is_given(old) and config.is_given(new) and "cluster plan" not in (config.origin(old), config.origin(new))
     )
     if both and config[old] != config[new]:
-        yield _refusal(config, old, f"the same as {new}, {config.text(new)}, or unset")
+        yield _config_error(config, old, f"the same as {new}, {config.text(new)}, or unset")
 
 
 def _early_listeners(config: Config) -> Iterator[ConfigError]:
@@ -166,20 +168,20 @@ def _early_listeners(config: Config) -> Iterator[ConfigError]:
     names = {text.partition("://")[0].strip().upper() for text in config.list("listeners")}
     names.update(config.list("controller.listener.names"))
     if not names.issuperset(config.list(name)):
-        yield _refusal(config, name, f"a subset of the names in listeners: {', '.join(sorted(names))}")
+        yield _config_error(config, name, f"a subset of the names in listeners: {', '.join(sorted(names))}")
 
 
 def _joining_controllers(config: Config) -> Iterator[ConfigError]:
     name = "controller.quorum.auto.join.enable"
     if config.bool(name) and "controller" not in config.list("process.roles"):
-        yield _refusal(config, name, "false, because process.roles is broker only")
+        yield _config_error(config, name, "false, because process.roles is broker only")
 
 
 def _dynamic_security(config: Config) -> Iterator[ConfigError]:
     """Reject placeholders and Java plugins in dynamic configs, because both are handled only at startup."""
     for layer in config.layers:
         for name, text in layer.properties.items() if layer.is_dynamic else ():
-            option, value = option_behind(name), str(text)
+            option, value = find_option(name), str(text)
             if option is None:
                 continue
             if option.sensitive and any(is_intended(found, value) for found in find_placeholders(value)):

@@ -16,11 +16,20 @@ from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple, TypeAlias
 
-from blumfeld.config.options import BROKER_OPTIONS, LISTENER_PREFIX, is_known, option_behind
+from blumfeld.config.options import BROKER_OPTIONS, LISTENER_PREFIX, find_option, is_known
 from blumfeld.config.properties import parse_properties
-from blumfeld.config.rules import refusals
+from blumfeld.config.rules import rule_violations
 from blumfeld.config.tables.own import PREFIX as OWN_PREFIX
-from blumfeld.config.values import HIDDEN, OWN_LINE, ConfigError, Option, Value, format_value, has_comment_behind, parse
+from blumfeld.config.values import (
+    COMMENT_HINT,
+    HIDDEN,
+    ConfigError,
+    Option,
+    Value,
+    format_value,
+    has_trailing_comment,
+    parse,
+)
 from blumfeld.config.variables import environment_properties
 
 _Int: TypeAlias = int  # the getters `int`, `bool`, `str` and `list` shadow the builtins inside `Config`
@@ -34,7 +43,7 @@ IMAGE = "image"
 _PROFILE = "profile "
 
 
-def is_proposed(origin: str) -> bool:
+def is_implicit_origin(origin: str) -> bool:
     """Return whether a value with this origin is a default from the plan, image or profile, and not set by the user."""
     return origin in (PLAN, IMAGE) or origin.startswith(_PROFILE)
 
@@ -96,9 +105,9 @@ class Config(Mapping[str, Value]):
         self._ignored: list[str] = []
         for layer in layers:
             for name, text in layer.properties.items():
-                self._give(name, text, layer)
+                self._apply_property(name, text, layer)
 
-    def _give(self, name: str, given: str | list[str], layer: Layer) -> None:
+    def _apply_property(self, name: str, given: str | list[str], layer: Layer) -> None:
         text = given if isinstance(given, _STR) else ",".join(given)
         option = BROKER_OPTIONS.get(name)
         if option is None:
@@ -114,11 +123,11 @@ class Config(Mapping[str, Value]):
         if self._warnings is None:  # computed lazily, because the spelling suggestions are slow
             unknown = [(n, layer.origin) for layer in self._layers for n in layer.properties if n not in BROKER_OPTIONS]
             self._warnings = [warning for layer in self._layers for warning in layer.warnings]
-            self._warnings += [_unknown(name, origin) for name, origin in unknown if not is_known(name)]
+            self._warnings += [_unknown_warning(name, origin) for name, origin in unknown if not is_known(name)]
             self._warnings += [
-                f"{name} ({setting.origin}) has a value that contains `#`: {OWN_LINE}"
+                f"{name} ({setting.origin}) has a value that contains `#`: {COMMENT_HINT}"
                 for name, (setting, *_) in self._settings.items()
-                if has_comment_behind(setting.text)
+                if has_trailing_comment(setting.text)
             ]
         return [*self._warnings, *self._ignored]
 
@@ -184,13 +193,13 @@ class Config(Mapping[str, Value]):
 
     def origin(self, name: _Str) -> _Str:
         """Return the name of the source of a property's effective value. This also works for unknown properties."""
-        place = self.strength(name)
-        return self._layers[place].origin if place >= 0 else "default"
+        index = self.precedence(name)
+        return self._layers[index].origin if index >= 0 else "default"
 
     @property
     def has_secrets(self) -> _Bool:
         """Whether any configured property is sensitive, such as a password or a key."""
-        options = map(option_behind, (*self._settings, *self.unknown))
+        options = map(find_option, (*self._settings, *self.unknown))
         return any(option is not None and option.sensitive for option in options)
 
     @property
@@ -198,9 +207,9 @@ class Config(Mapping[str, Value]):
         """The configuration layers, from lowest to highest precedence."""
         return self._layers
 
-    def strength(self, name: _Str) -> _Int:
+    def precedence(self, name: _Str) -> _Int:
         """Return the index of the layer that supplies a property's effective value, or -1 for a default."""
-        return max((place for place, layer in enumerate(self._layers) if name in layer.properties), default=-1)
+        return max((index for index, layer in enumerate(self._layers) if name in layer.properties), default=-1)
 
     def text(self, name: _Str) -> _Str | None:
         """Return an option's effective value as property text, or `HIDDEN` if it is sensitive."""
@@ -216,14 +225,16 @@ class Config(Mapping[str, Value]):
         static = [layer for layer in self._layers if layer.source is Source.STATIC_BROKER]
         warnings: list[_Str] = []
         layers = [
-            _allowed(Layer("dynamic config of the cluster", cluster, Source.DYNAMIC_DEFAULT_BROKER), warnings),
-            _allowed(Layer("dynamic config of this broker", broker, Source.DYNAMIC_BROKER), warnings),
+            _drop_invalid(Layer("dynamic config of the cluster", cluster, Source.DYNAMIC_DEFAULT_BROKER), warnings),
+            _drop_invalid(Layer("dynamic config of this broker", broker, Source.DYNAMIC_BROKER), warnings),
         ]
         config = Config([*static, *layers])
-        refused = {error.name: error for error in refusals(config) if error.name in cluster or error.name in broker}
-        if refused:
-            warnings += [f"{error}; ignored" for error in refused.values()]
-            config = Config([*static, *(_without(refused, layer) for layer in layers)])
+        rejected = {
+            error.name: error for error in rule_violations(config) if error.name in cluster or error.name in broker
+        }
+        if rejected:
+            warnings += [f"{error}; ignored" for error in rejected.values()]
+            config = Config([*static, *(_without(rejected, layer) for layer in layers)])
         config._ignored = warnings
         return config
 
@@ -271,7 +282,7 @@ class Config(Mapping[str, Value]):
 _INT, _BOOL, _STR, _LIST = int, bool, str, list
 
 
-def _allowed(layer: Layer, warnings: list[str]) -> Layer:
+def _drop_invalid(layer: Layer, warnings: list[str]) -> Layer:
     kept = {}
     for name, text in layer.properties.items():
         option = BROKER_OPTIONS.get(name)
@@ -289,7 +300,7 @@ def _without(names: Container[str], layer: Layer) -> Layer:
     return layer._replace(properties={name: text for name, text in layer.properties.items() if name not in names})
 
 
-def _unknown(name: str, origin: str) -> str:
+def _unknown_warning(name: str, origin: str) -> str:
     from difflib import get_close_matches
 
     close = get_close_matches(name, BROKER_OPTIONS, n=1, cutoff=0.85)
@@ -352,6 +363,6 @@ def parse_settings(settings: Sequence[str]) -> dict[str, str]:
     return properties
 
 
-def is_own(option: Option) -> bool:
+def is_blumfeld_option(option: Option) -> bool:
     """Return whether the option is specific to Blumfeld."""
     return option.name.startswith(OWN_PREFIX)

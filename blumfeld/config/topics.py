@@ -13,13 +13,13 @@ from blumfeld.config.sources import Config
 from blumfeld.config.values import ConfigError, Option, Value, parse
 
 _TOPIC_CONFIG = "topic config"
-_LONGEST_NAME = 249
+_MAX_NAME_LENGTH = 249
 _NAME_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")
 
 
-SMALLEST_SEGMENT_BYTES: Final = 1 << 20
+MIN_SEGMENT_BYTES: Final = 1 << 20
 """The minimum value of a topic's `segment.bytes`."""
-OF_INTERNAL_TOPICS: Final = (
+INTERNAL_TOPIC_SEGMENT_PROPERTIES: Final = (
     "offsets.topic.segment.bytes",
     "share.coordinator.state.topic.segment.bytes",
     "transaction.state.log.segment.bytes",
@@ -31,7 +31,7 @@ def internal_segment_bytes(config: Config, name: str) -> str:
 
     As in Apache Kafka, the broker property itself accepts smaller values.
     """
-    return str(max(config.int(name), SMALLEST_SEGMENT_BYTES))
+    return str(max(config.int(name), MIN_SEGMENT_BYTES))
 
 
 def topic_default(config: Config, option: Option) -> Value:
@@ -73,7 +73,7 @@ class NewTopic(NamedTuple):
     configs: dict[str, str]
 
 
-def parse_create_topics(config: Config, wrong: list[ConfigError] | None = None) -> list[NewTopic]:
+def parse_create_topics(config: Config, errors: list[ConfigError] | None = None) -> list[NewTopic]:
     """Parse `KAFKA_CREATE_TOPICS`, a comma-separated list of `name[:partitions[:replicas[:cleanup policy]]]`.
 
     The ConfigError for a malformed entry is appended to `errors` if that list is given, and raised otherwise.
@@ -84,22 +84,22 @@ def parse_create_topics(config: Config, wrong: list[ConfigError] | None = None) 
         try:
             topics.append(_parse_new_topic(item, name, config.origin(name)))
         except ConfigError as error:
-            if wrong is None:
+            if errors is None:
                 raise
-            wrong.append(error)
+            errors.append(error)
     return topics
 
 
 def _parse_new_topic(item: str, name: str, origin: str) -> NewTopic:
-    form = ConfigError(name, item, origin, "name[:partitions[:replicas[:cleanup policy]]], separated by commas")
+    format_error = ConfigError(name, item, origin, "name[:partitions[:replicas[:cleanup policy]]], separated by commas")
     topic, *rest = item.split(":")
     if len(rest) > 3 or topic_name_error(topic) is not None:
-        raise form
+        raise format_error
     counts = [-1, -1]
     for position, text in enumerate(rest[:2]):
         if text:
             if not text.isascii() or not text.isdigit() or int(text) == 0:
-                raise form
+                raise format_error
             counts[position] = int(text)
     configs = {}
     if len(rest) == 3 and rest[2]:
@@ -115,8 +115,8 @@ def topic_name_error(name: str) -> str | None:
         return "the empty string is not allowed"
     if name in (".", ".."):
         return f"'{name}' is not allowed"
-    if len(name) > _LONGEST_NAME:
-        return f"the length of '{name}' is longer than the max allowed length {_LONGEST_NAME}"
+    if len(name) > _MAX_NAME_LENGTH:
+        return f"the length of '{name}' is longer than the max allowed length {_MAX_NAME_LENGTH}"
     if not _NAME_CHARACTERS.issuperset(name):
         return f"'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
     return None

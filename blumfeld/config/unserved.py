@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from blumfeld.config.ineffective import ineffective_settings
-from blumfeld.config.options import OF_AUTHORIZERS
+from blumfeld.config.options import AUTHORIZER_PROPERTIES
 from blumfeld.config.restrictions import check_restrictions
-from blumfeld.config.sources import is_proposed
-from blumfeld.config.topics import OF_INTERNAL_TOPICS, SMALLEST_SEGMENT_BYTES
+from blumfeld.config.sources import is_implicit_origin
+from blumfeld.config.topics import INTERNAL_TOPIC_SEGMENT_PROPERTIES, MIN_SEGMENT_BYTES
 from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import variable_of
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 _ZOOKEEPER = "zookeeper.connect"
 _ROLES = "process.roles"
-_OF_SEVERAL = (
+_MULTI_BROKER_HINTS = (
     "offsets.topic.replication.factor",
     "default.replication.factor",
     "min.insync.replicas",
@@ -30,7 +30,7 @@ _OF_SEVERAL = (
 )
 
 
-def check_served(config: Config, *, alone: bool = True) -> None:
+def check_supported(config: Config, *, alone: bool = True) -> None:
     """Raise ConfigError if the configuration requires an unsupported feature.
 
     `alone` is whether the cluster plan has no other nodes.
@@ -43,24 +43,24 @@ def check_served(config: Config, *, alone: bool = True) -> None:
     check_restrictions(config)
 
 
-def advice(config: Config) -> Iterator[str]:
+def config_warnings(config: Config) -> Iterator[str]:
     """Yield warnings about settings that are accepted but do not have the intended effect."""
-    if config.str("authorizer.class.name") or OF_AUTHORIZERS & config.unknown.keys():
+    if config.str("authorizer.class.name") or AUTHORIZER_PROPERTIES & config.unknown.keys():
         from blumfeld.config import authorizing
 
-        yield from authorizing.advice(config)
+        yield from authorizing.config_warnings(config)
     yield from ineffective_settings(config)
-    own = _said(config, "log.dir")
-    if own is not None and config.is_given("log.dirs") and is_proposed(config.origin("log.dirs")):
+    own = _user_setting(config, "log.dir")
+    if own is not None and config.is_given("log.dirs") and is_implicit_origin(config.origin("log.dirs")):
         yield (
             f"log.dir={own.text} ({own.origin}) has no effect, because log.dirs is already "
             f"{config.text('log.dirs')}. Set log.dirs instead"
         )
-    for name in OF_INTERNAL_TOPICS:
-        if config.int(name) < SMALLEST_SEGMENT_BYTES:
+    for name in INTERNAL_TOPIC_SEGMENT_PROPERTIES:
+        if config.int(name) < MIN_SEGMENT_BYTES:
             yield (
                 f"{name}={config.text(name)} is below the minimum segment size; the topic is created with "
-                f"{SMALLEST_SEGMENT_BYTES}"
+                f"{MIN_SEGMENT_BYTES}"
             )
     for directory in config.log_dirs:
         if directory[:1].isalpha() and directory[1:2] == ":":
@@ -76,11 +76,11 @@ def _check_zookeeper(config: Config, *, alone: bool) -> None:
     brokers, so they are rejected only if other settings suggest several brokers.
     """
     layer = next((layer for layer in reversed(config.layers) if layer.properties.get(_ZOOKEEPER)), None)
-    if layer is None or _said(config, _ROLES):
+    if layer is None or _user_setting(config, _ROLES):
         return
     is_variable = layer.origin == "environment"
-    sign = _sign_of_others(config) if alone else None
-    if is_variable and sign is None:
+    hint = _multi_broker_hint(config) if alone else None
+    if is_variable and hint is None:
         return
     clients = config.text("listeners") if config.origin("listeners") == layer.origin else "PLAINTEXT://:9092"
     lines = {
@@ -88,28 +88,28 @@ def _check_zookeeper(config: Config, *, alone: bool) -> None:
         "listeners": f"{clients},CONTROLLER://:9093",
         "controller.listener.names": "CONTROLLER",
     }
-    why = f"ZooKeeper is not supported, and {_ROLES} is missing"
-    if sign:
-        why += f"; {sign} suggests several brokers, which must all have the same controller.quorum.voters"
+    reason = f"ZooKeeper is not supported, and {_ROLES} is missing"
+    if hint:
+        reason += f"; {hint} suggests several brokers, which must all have the same controller.quorum.voters"
         lines["controller.quorum.voters"] = "1@HOST:9093,2@HOST:9093,…"
     written = "\n  ".join(f"{variable_of(name) if is_variable else name}={text}" for name, text in lines.items())
     allowed = (
-        f"replaced: as in Apache Kafka since 4.0, {why}. Replace "
+        f"replaced: as in Apache Kafka since 4.0, {reason}. Replace "
         f"{'the variables' if is_variable else 'the lines'} that begin with "
         f"{variable_of('zookeeper') if is_variable else 'zookeeper'} with:\n  {written}"
     )
     raise ConfigError(_ZOOKEEPER, config.unknown.get(_ZOOKEEPER), layer.origin, allowed)
 
 
-def _sign_of_others(config: Config) -> str | None:
+def _multi_broker_hint(config: Config) -> str | None:
     """Return a setting, as `name=value`, which suggests that the cluster has several brokers, or None."""
-    for name in _OF_SEVERAL:
-        setting = _said(config, name)
+    for name in _MULTI_BROKER_HINTS:
+        setting = _user_setting(config, name)
         if setting is not None and int(setting.text) > 1:
             return f"{name}={setting.text}"
     return None
 
 
-def _said(config: Config, name: str) -> Setting | None:
+def _user_setting(config: Config, name: str) -> Setting | None:
     """Return the value that the user set for an option, ignoring defaults from the plan, the image and the profile."""
-    return next((setting for setting in config.settings(name) if not is_proposed(setting.origin)), None)
+    return next((setting for setting in config.settings(name) if not is_implicit_origin(setting.origin)), None)

@@ -15,7 +15,7 @@ Value: TypeAlias = bool | int | float | str | list[str] | None
 
 HIDDEN = "[hidden]"
 """The text that is displayed instead of a sensitive value."""
-OWN_LINE = "a comment must be on its own line"
+COMMENT_HINT = "a comment must be on its own line"
 
 
 class Type(IntEnum):
@@ -65,13 +65,13 @@ class OneOf(NamedTuple):
     """A constraint to a fixed set of strings."""
 
     choices: tuple[str, ...]
-    case_matters: bool = True
+    case_sensitive: bool = True
 
     def __str__(self) -> str:
         return "one of " + ", ".join(self.choices)
 
     def allows(self, text: str) -> bool:
-        if self.case_matters:
+        if self.case_sensitive:
             return text in self.choices
         return text.lower() in {choice.lower() for choice in self.choices}
 
@@ -80,15 +80,15 @@ class Members(NamedTuple):
     """A constraint on a list: duplicates are removed, empty elements are invalid, and `choices` limits the elements."""
 
     choices: tuple[str, ...] = ()
-    can_be_none: bool = True
+    can_be_empty: bool = True
 
     def __str__(self) -> str:
-        least = "" if self.can_be_none else "at least one"
+        least = "" if self.can_be_empty else "at least one"
         return ", each ".join(part for part in (least, str(OneOf(self.choices)) if self.choices else "") if part)
 
     def allows(self, members: Sequence[str]) -> bool:
         if not members:
-            return self.can_be_none
+            return self.can_be_empty
         return "" not in members and (not self.choices or set(members) <= set(self.choices))
 
 
@@ -168,16 +168,16 @@ def parse(option: Option, text: str, source: str) -> Value:
         case Type.BOOLEAN:
             value = _BOOLEANS.get(stripped.lower())
             if value is None:
-                raise _refusal(option, text, source)
+                raise _invalid_value(option, text, source)
         case Type.INT | Type.SHORT | Type.LONG:
             value = _parse_integer(option, stripped, source)
         case Type.DOUBLE:
             try:
                 value = float(stripped)
             except ValueError:
-                raise _refusal(option, text, source) from None
+                raise _invalid_value(option, text, source) from None
             if "_" in stripped:
-                raise _refusal(option, text, source)
+                raise _invalid_value(option, text, source)
         case Type.LIST:
             value = split_list(stripped)
             if isinstance(option.valid, Members):
@@ -192,10 +192,10 @@ def _parse_integer(option: Option, text: str, source: str) -> int:
     try:
         value = int(text, 10)
     except ValueError:
-        raise _refusal(option, text, source) from None
+        raise _invalid_value(option, text, source) from None
     limit = 1 << _BITS[option.type]
     if not -limit <= value < limit or "_" in text:
-        raise _refusal(option, text, source)
+        raise _invalid_value(option, text, source)
     return value
 
 
@@ -212,16 +212,16 @@ def check(option: Option, value: Value, source: str) -> None:
             return
     elif isinstance(value, int | float) and valid.allows(value):
         return
-    raise _refusal(option, format_value(option, value), source)
+    raise _invalid_value(option, format_value(option, value), source)
 
 
-def _refusal(option: Option, text: str | None, source: str) -> ConfigError:
+def _invalid_value(option: Option, text: str | None, source: str) -> ConfigError:
     shown = HIDDEN if option.sensitive else text
-    has_comment = text is not None and has_comment_behind(text)
-    return ConfigError(option.name, shown, source, option.allowed + (f"; {OWN_LINE}" if has_comment else ""))
+    has_comment = text is not None and has_trailing_comment(text)
+    return ConfigError(option.name, shown, source, option.allowed + (f"; {COMMENT_HINT}" if has_comment else ""))
 
 
-def has_comment_behind(text: str) -> bool:
+def has_trailing_comment(text: str) -> bool:
     """Return whether a value seems to end in a `#` comment, which YAML and shells allow but properties do not."""
     return " #" in text or "\t#" in text
 
@@ -244,14 +244,14 @@ def format_value(option: Option, value: Value) -> str | None:
     return str(value)
 
 
-_NO_NUMBERS = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
+_NON_FINITE = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 
 
 def format_double(number: float) -> str:
     """Format a double as Java does, for example `0.5`, `1.0` or `1.7976931348623157E308`."""
     if number == 0 or 1e-3 <= abs(number) < 1e7:
         return repr(number)
-    if (named := _NO_NUMBERS.get(repr(number))) is not None:
+    if (named := _NON_FINITE.get(repr(number))) is not None:
         return named
     from decimal import Decimal
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from blumfeld.config.options import LISTENER_PREFIX, option_behind
+from blumfeld.config.options import LISTENER_PREFIX, find_option
 
 PREFIX = "KAFKA_"
 LONG_PREFIX = "KAFKA_CFG_"
@@ -107,7 +107,7 @@ _NOT_PROPERTIES = frozenset(
 _CLIENT_AUTH = r"KAFKA_TLS_(?:(.+)_)?CLIENT_AUTH"
 _UNDERSCORES = "_+"
 _SEPARATORS = {"_": ".", "__": "_", "___": "-"}
-_NODE = frozenset(
+_NODE_PROPERTIES = frozenset(
     {
         "advertised.host.name",
         "advertised.listeners",
@@ -155,7 +155,7 @@ def environment_properties(environment: Mapping[str, str]) -> dict[str, str | li
         elif variable.startswith(PREFIX) and variable not in _NOT_PROPERTIES:
             properties[_property(variable, PREFIX)] = value
     properties.update(long)
-    _name_advertised(properties)
+    _convert_legacy_advertised(properties)
     _restore_listener_names(properties)
     for prefix, value in client_auth.items():
         properties.setdefault(f"{prefix}ssl.client.auth", value)
@@ -174,14 +174,14 @@ def _restore_listener_names(properties: dict[str, str | list[str]]) -> None:
         for listener in sorted(listeners, key=len, reverse=True):
             dotted = f"{LISTENER_PREFIX}{listener.replace('_', '.').replace('-', '.')}."
             candidate = f"{LISTENER_PREFIX}{listener}.{restored.removeprefix(dotted)}"
-            if restored.startswith(dotted) and option_behind(candidate) is not None:
+            if restored.startswith(dotted) and find_option(candidate) is not None:
                 restored = candidate
                 break
         if restored != name:
             properties.setdefault(restored, properties.pop(name))
 
 
-def _name_advertised(properties: dict[str, str | list[str]]) -> None:
+def _convert_legacy_advertised(properties: dict[str, str | list[str]]) -> None:
     """Convert `advertised.host.name` and `advertised.port`, which Kafka 3.0 removed, to `advertised.listeners`."""
     host = properties.pop("advertised.host.name", None)
     port = properties.pop("advertised.port", None)
@@ -199,10 +199,10 @@ def without_node(environment: Mapping[str, str]) -> dict[str, str]:
 
     This is used for brokers that are started alongside the node that those variables configure.
     """
-    return {variable: value for variable, value in environment.items() if not _names_a_node(variable)}
+    return {variable: value for variable, value in environment.items() if not _is_node_specific(variable)}
 
 
-def _names_a_node(variable: str) -> bool:
+def _is_node_specific(variable: str) -> bool:
     if variable in (CLUSTER_ID, *CLUSTER_ID_SYNONYMS, CREATE_TOPICS, CREATE_TOPICS_SEPARATOR, INITIAL_CONTROLLERS):
         return True
     if variable.startswith((DEFAULT_PREFIX, MOUNTED_CONFIG, MOUNTED_DATA, *_BITNAMI_ONLY)):
@@ -210,7 +210,7 @@ def _names_a_node(variable: str) -> bool:
     if variable in FILE_VARIABLES and variable not in USERS:
         return True
     prefix = LONG_PREFIX if variable.startswith(LONG_PREFIX) else PREFIX
-    return variable.startswith(prefix) and _property(variable, prefix) in _NODE
+    return variable.startswith(prefix) and _property(variable, prefix) in _NODE_PROPERTIES
 
 
 def _property(variable: str, prefix: str) -> str:

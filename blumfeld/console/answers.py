@@ -18,57 +18,57 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-KEPT_S: Final = 3.0
-MOST: Final = 200
+TTL_S: Final = 3.0
+MAX_ENTRIES: Final = 200
 """The maximum number of cached results. The oldest are evicted first."""
 
 
-class _Answer:
+class _Entry:
     def __init__(self, task: asyncio.Future[Any]) -> None:
         self.task = task
-        self.until: float | None = None
+        self.expires_at: float | None = None
         """The monotonic time at which the entry expires, or None while its request is in flight."""
 
 
-class Answers:
+class ResponseCache:
     """A cache of request results that expire after `TTL_S` seconds."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._known: dict[Hashable, _Answer] = {}
-        self._asking: set[asyncio.Future[Any]] = set()
+        self._entries: dict[Hashable, _Entry] = {}
+        self._in_flight: set[asyncio.Future[Any]] = set()
 
-    async def of(self, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T:
+    async def get(self, key: Hashable, load: Callable[[], Awaitable[T]]) -> T:
         """Return the cached result for `key`, or call `load` and cache its result.
 
         An exception propagates to all current waiters and is not cached.
         """
-        known = self._known.get(question)
-        if known is None or (known.until is not None and known.until < self._clock.monotonic()):
-            self._known.pop(question, None)
-            while len(self._known) >= MOST:
-                self._known.pop(next(iter(self._known)))
-            known = self._known[question] = _Answer(asyncio.ensure_future(ask()))
-            self._asking.add(known.task)
-            known.task.add_done_callback(partial(self._answered, question, known))
-        found: T = await asyncio.shield(known.task)
-        return found
+        entry = self._entries.get(key)
+        if entry is None or (entry.expires_at is not None and entry.expires_at < self._clock.monotonic()):
+            self._entries.pop(key, None)
+            while len(self._entries) >= MAX_ENTRIES:
+                self._entries.pop(next(iter(self._entries)))
+            entry = self._entries[key] = _Entry(asyncio.ensure_future(load()))
+            self._in_flight.add(entry.task)
+            entry.task.add_done_callback(partial(self._on_done, key, entry))
+        result: T = await asyncio.shield(entry.task)
+        return result
 
-    def _answered(self, question: Hashable, answer: _Answer, _: asyncio.Future[Any]) -> None:
-        self._asking.discard(answer.task)
-        answer.until = self._clock.monotonic() + KEPT_S
-        has_failed = answer.task.cancelled() or answer.task.exception() is not None
-        if has_failed and self._known.get(question) is answer:
-            del self._known[question]
+    def _on_done(self, key: Hashable, entry: _Entry, _: asyncio.Future[Any]) -> None:
+        self._in_flight.discard(entry.task)
+        entry.expires_at = self._clock.monotonic() + TTL_S
+        has_failed = entry.task.cancelled() or entry.task.exception() is not None
+        if has_failed and self._entries.get(key) is entry:
+            del self._entries[key]
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Drop all cached results, for example after a change to the cluster."""
-        self._known.clear()
+        self._entries.clear()
 
     async def close(self) -> None:
         """Cancel the in-flight requests and wait for them to finish."""
-        asking = list(self._asking)
-        for task in asking:
+        tasks = list(self._in_flight)
+        for task in tasks:
             task.cancel()
-        if asking:
-            await asyncio.wait(asking)
+        if tasks:
+            await asyncio.wait(tasks)

@@ -29,34 +29,34 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-_OPEN = ("/login", "/static/")
+_PUBLIC_PATHS = ("/login", "/static/")
 """The path prefixes that are served without authentication."""
 
 
 def make_app(console: Console) -> ASGIApp:
     """Create the ASGI application for a console."""
-    first = next(page.path for page in console.pages if page.title and not page.menu)
+    first_page = next(page.path for page in console.pages if page.title and not page.menu)
 
-    async def start(request: Request) -> Response:
-        return RedirectResponse(first, HTTPStatus.SEE_OTHER)
+    async def index(request: Request) -> Response:
+        return RedirectResponse(first_page, HTTPStatus.SEE_OTHER)
 
-    async def nothing(request: Request, error: Exception) -> Response:
+    async def http_error(request: Request, error: Exception) -> Response:
         assert isinstance(error, HTTPException)
         status = HTTPStatus(error.status_code)
         reason = f"There is no page at {request.url.path}." if status == HTTPStatus.NOT_FOUND else error.detail
         return Visit(console, request).fail(Failure(status, status.phrase, reason))
 
     routes = [
-        Route("/", start),
+        Route("/", index),
         Mount("/static", StaticFiles(directory=STATIC)),
         *(route for page in console.pages for route in page.routes),
     ]
-    app = Starlette(routes=routes, exception_handlers={HTTPException: nothing})
+    app = Starlette(routes=routes, exception_handlers={HTTPException: http_error})
     app.state.console = console
-    return _Guarded(app, console)
+    return _SecurityMiddleware(app, console)
 
 
-class _Guarded:
+class _SecurityMiddleware:
     """ASGI middleware that checks origin and authentication, adds security headers and handles unexpected errors."""
 
     def __init__(self, app: ASGIApp, console: Console) -> None:
@@ -66,42 +66,42 @@ class _Guarded:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         assert scope["type"] == "http", "the server is configured for HTTP only"
         is_static = scope["path"].startswith("/static/") and bool(scope["query_string"])
-        has_begun = False
+        response_started = False
 
-        async def answer(message: Message) -> None:
-            nonlocal has_begun
+        async def send_with_headers(message: Message) -> None:
+            nonlocal response_started
             if message["type"] == "http.response.start":
-                has_begun = True
+                response_started = True
                 headers = MutableHeaders(scope=message)
                 headers.raw.extend(HEADERS)
-                is_lasting = is_static and message["status"] < HTTPStatus.BAD_REQUEST
-                headers.setdefault("cache-control", "max-age=31536000, immutable" if is_lasting else "no-store")
+                is_cacheable = is_static and message["status"] < HTTPStatus.BAD_REQUEST
+                headers.setdefault("cache-control", "max-age=31536000, immutable" if is_cacheable else "no-store")
             await send(message)
 
         request = Request(scope, receive)
         try:
-            response = self._refusal(request) or self._app
-            await response(scope, receive, answer)
+            response = self._rejection(request) or self._app
+            await response(scope, receive, send_with_headers)
         except ClientDisconnect:
             pass  # the client disconnected
         except Exception:  # noqa: BLE001  log the error and keep serving other requests
             _log.exception("Failed to render the page %s", request.url.path)
-            if not has_begun:
+            if not response_started:
                 reason = (
                     "The console hit an internal error. See its log for details, and check whether your change "
                     "was applied."
                 )
                 status = HTTPStatus.INTERNAL_SERVER_ERROR
-                await PlainTextResponse(reason, status)(scope, receive, answer)
+                await PlainTextResponse(reason, status)(scope, receive, send_with_headers)
 
-    def _refusal(self, request: Request) -> Response | None:
+    def _rejection(self, request: Request) -> Response | None:
         """Return a 403 response or a login redirect if the request is not allowed, or None if it is."""
         auth = self._console.auth
-        reason = auth.refusal(request.method, request.headers)
+        reason = auth.check_origin(request.method, request.headers)
         if reason:
             return PlainTextResponse(reason, HTTPStatus.FORBIDDEN)
         path: str = request.scope["path"]  # older Starlette versions let the Host header alter `request.url.path`
-        if auth.knows(request.cookies.get(auth.cookie, "")) or path.startswith(_OPEN):
+        if auth.is_valid_session(request.cookies.get(auth.cookie, "")) or path.startswith(_PUBLIC_PATHS):
             return None
-        wanted = f"{path}?{request.url.query}" if request.url.query else path
-        return RedirectResponse(url("login", to=wanted if request.method == "GET" else "/"), HTTPStatus.SEE_OTHER)
+        target = f"{path}?{request.url.query}" if request.url.query else path
+        return RedirectResponse(url("login", to=target if request.method == "GET" else "/"), HTTPStatus.SEE_OTHER)

@@ -1,7 +1,7 @@
 """Group the connections that brokers report into clients.
 
 Connections belong to the same client if they have the same client ID, software, host and user. The input is the
-response of the control ports' `clients` endpoint. This module does no I/O.
+response of the control ports' `group_into_clients` endpoint. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from typing import Any, Final, NamedTuple
 
 from blumfeld.protocol.errors import ErrorCode
 
-LATELY_MS: Final = 60_000
+RECENT_MS: Final = 60_000
 """How long an error or a throttle counts as recent."""
 
-_CURES: Final[Mapping[str, str]] = {
+_EXPLANATIONS: Final[Mapping[str, str]] = {
     "NOT_ENOUGH_REPLICAS": "The write was rejected because the ISR is smaller than min.insync.replicas.",
     "NOT_ENOUGH_REPLICAS_AFTER_APPEND": "The records were written, but the ISR shrank below min.insync.replicas.",
     "NOT_LEADER_OR_FOLLOWER": "The partition has a new leader. Clients refresh their metadata and retry automatically.",
@@ -37,7 +37,7 @@ _CURES: Final[Mapping[str, str]] = {
 """Explanations of the error codes whose standard Kafka message is not helpful to application developers."""
 
 
-class Who(NamedTuple):
+class ClientIdentity(NamedTuple):
     """The fields that identify a client across connections and brokers."""
 
     client_id: str
@@ -59,7 +59,7 @@ class Connection(NamedTuple):
 
 
 @dataclass(slots=True)
-class Refusal:
+class ErrorSummary:
     """All occurrences of one error code that a client received from one API."""
 
     api: str
@@ -73,7 +73,7 @@ class Refusal:
     def reason(self) -> str:
         """An explanation of the error code, or an empty string if the code is unknown."""
         known = ErrorCode.__members__.get(self.error)
-        return _CURES.get(self.error) or ("" if known is None else known.text)
+        return _EXPLANATIONS.get(self.error) or ("" if known is None else known.text)
 
 
 @dataclass(slots=True)
@@ -83,7 +83,7 @@ class Client:
     `writes` and `reads` map each topic to the time of the last access, in Unix milliseconds.
     """
 
-    identity: Who
+    identity: ClientIdentity
     connections: list[Connection] = field(default_factory=list)
     writes: dict[str, int] = field(default_factory=dict)
     reads: dict[str, int] = field(default_factory=dict)
@@ -91,74 +91,74 @@ class Client:
     transactions: set[str] = field(default_factory=set)
     throttled: tuple[int, int] = (0, 0)
     """The time and the duration of the most recent quota throttle, both in milliseconds."""
-    refusals: dict[tuple[str, str], Refusal] = field(default_factory=dict)
+    errors: dict[tuple[str, str], ErrorSummary] = field(default_factory=dict)
 
     @property
     def is_open(self) -> bool:
         """Whether the client has at least one open connection."""
-        return any(each.is_open for each in self.connections)
+        return any(item.is_open for item in self.connections)
 
     @property
     def last_ms(self) -> int:
         """The time of the client's last request, or 0 if it has sent none since request logging began."""
-        return max(each.last_ms for each in self.connections)
+        return max(item.last_ms for item in self.connections)
 
     def throttled_ms(self, now_ms: int) -> int:
         """Return the duration of the last quota throttle if it was recent, or 0 otherwise."""
         at_ms, wait_ms = self.throttled
-        return wait_ms if now_ms - at_ms < LATELY_MS else 0
+        return wait_ms if now_ms - at_ms < RECENT_MS else 0
 
     @property
-    def last_refusal(self) -> Refusal | None:
+    def last_error(self) -> ErrorSummary | None:
         """The most recent error that the client received, if any."""
-        return max(self.refusals.values(), key=lambda each: each.last_ms, default=None)
+        return max(self.errors.values(), key=lambda item: item.last_ms, default=None)
 
-    def add(self, broker: int, told: Mapping[str, Any]) -> None:
+    def add(self, broker: int, report: Mapping[str, Any]) -> None:
         """Merge one connection, as reported by `broker`, into this client."""
         self.connections.append(
             Connection(
                 broker,
-                told["port"],
-                told["listener"],
-                told["open"],
-                told["requests"],
-                told["last_api"],
-                told["last_ms"],
+                report["port"],
+                report["listener"],
+                report["open"],
+                report["requests"],
+                report["last_api"],
+                report["last_ms"],
             )
         )
-        for mine, names in (self.writes, told["writes"]), (self.reads, told["reads"]):
+        for last_access, names in (self.writes, report["writes"]), (self.reads, report["reads"]):
             for name, at_ms in names.items():
-                mine[name] = max(mine.get(name, 0), at_ms)
-        self.groups.update(told["groups"])
-        self.transactions.update(filter(None, (told["transaction"],)))
-        self.throttled = max(self.throttled, (told["throttled_at_ms"], told["throttled_ms"]))
-        for each in told["refusals"]:
-            key = each["api"], each["error"]
-            known = self.refusals.get(key)
+                last_access[name] = max(last_access.get(name, 0), at_ms)
+        self.groups.update(report["groups"])
+        self.transactions.update(filter(None, (report["transaction"],)))
+        self.throttled = max(self.throttled, (report["throttled_at_ms"], report["throttled_ms"]))
+        for item in report["refusals"]:
+            key = item["api"], item["error"]
+            known = self.errors.get(key)
             if known is None:
-                self.refusals[key] = Refusal(
-                    *key, set(each["topics"]), each["first_ms"], each["last_ms"], each["times"]
+                self.errors[key] = ErrorSummary(
+                    *key, set(item["topics"]), item["first_ms"], item["last_ms"], item["times"]
                 )
                 continue
-            known.topics.update(each["topics"])
-            known.first_ms = min(known.first_ms, each["first_ms"])
-            known.last_ms = max(known.last_ms, each["last_ms"])
-            known.times += each["times"]
+            known.topics.update(item["topics"])
+            known.first_ms = min(known.first_ms, item["first_ms"])
+            known.last_ms = max(known.last_ms, item["last_ms"])
+            known.times += item["times"]
 
 
-def clients(told: Mapping[int, Iterable[Mapping[str, Any]]]) -> list[Client]:
-    """Build the list of clients from each broker's response to the `clients` endpoint."""
-    found: dict[Who, Client] = {}
-    for broker, answer in told.items():
-        for each in answer:
-            software = f"{each['software']} {each['version']}".strip()
-            identity = Who(each["client_id"], software, each["host"], each["user"].removeprefix("User:"))
-            found.setdefault(identity, Client(identity)).add(broker, each)
+def group_into_clients(responses: Mapping[int, Iterable[Mapping[str, Any]]]) -> list[Client]:
+    """Build the list of clients from each broker's response to the `group_into_clients` endpoint."""
+    found: dict[ClientIdentity, Client] = {}
+    for broker, response in responses.items():
+        for item in response:
+            software = f"{item['software']} {item['version']}".strip()
+            identity = ClientIdentity(item["client_id"], software, item["host"], item["user"].removeprefix("User:"))
+            found.setdefault(identity, Client(identity)).add(broker, item)
     return list(found.values())
 
 
-def some(names: Iterable[str], most: int = 3) -> str:
+def abbreviate(names: Iterable[str], limit: int = 3) -> str:
     """Join the first `limit` names in sorted order and count the rest, as in `bills, orders and 4 more`."""
-    known = sorted(names)
-    more = len(known) - most
-    return ", ".join(known[:most]) + (f" and {more} more" if more > 0 else "")
+    ordered = sorted(names)
+    more = len(ordered) - limit
+    return ", ".join(ordered[:limit]) + (f" and {more} more" if more > 0 else "")

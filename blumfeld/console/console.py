@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.console.answers import Answers
+from blumfeld.console.answers import ResponseCache
 from blumfeld.console.control import Controls
-from blumfeld.console.disturbances import Disturbances
+from blumfeld.console.disturbances import ActiveFaults
 from blumfeld.console.overview import Overview
 from blumfeld.console.pages import pages
 from blumfeld.console.schemas import Schemas
@@ -16,9 +16,9 @@ from blumfeld.console.templating import Templates
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.console.door import Door
+    from blumfeld.console.door import Authenticator
 
-READERS: Final = 2
+MAX_CONCURRENT_SCANS: Final = 2
 
 
 class Console:
@@ -35,7 +35,7 @@ class Console:
     def __init__(
         self,
         connect: Callable[[], ClusterClient],
-        auth: Door,
+        auth: Authenticator,
         *,
         is_read_only: bool = False,
         controls: Controls | None = None,
@@ -43,19 +43,19 @@ class Console:
     ) -> None:
         self.cluster = connect()
         self.overview = Overview(connect())
-        self.answers = Answers(self.cluster.env.clock)
+        self.cache = ResponseCache(self.cluster.env.clock)
         self.auth = auth
         self.is_read_only = is_read_only
         self.controls = Controls() if controls is None else controls
-        self.active_faults = Disturbances(self.controls, self.answers)
+        self.active_faults = ActiveFaults(self.controls, self.cache)
         self.schemas = Schemas() if schemas is None else schemas
-        self.turns = asyncio.Semaphore(READERS)
+        self.scan_slots = asyncio.Semaphore(MAX_CONCURRENT_SCANS)
         """Limits concurrent record scans, because one fetch response can take many megabytes."""
         self.pages = pages()
         self.templates = Templates(self.pages)
 
     async def close(self) -> None:
         """Cancel in-flight requests and close the broker connections."""
-        await self.answers.close()
+        await self.cache.close()
         await self.overview.close()
         await self.cluster.close()

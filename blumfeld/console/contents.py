@@ -14,22 +14,22 @@ from typing import Any, Final, NamedTuple
 
 VIEWS: Final = {"": "auto-detect", "text": "text", "json": "JSON", "hex": "hex"}
 """The values of the `as` query parameter and their labels."""
-LARGEST_JSON: Final = 1 << 20
+MAX_JSON_BYTES: Final = 1 << 20
 """The size in bytes above which JSON is shown as plain text."""
-LINE: Final = 250
+MAX_SUMMARY_CHARS: Final = 250
 """The maximum number of characters in a one-line summary."""
-MOST_FOLDS: Final = 400
-DEEPEST: Final = 30
+MAX_JSON_LINES: Final = 400
+MAX_DEPTH: Final = 30
 OPEN_DEPTH: Final = 2
 """The number of JSON nesting levels that are expanded initially."""
 _HEX_ROW: Final = 16
-_SIGNED: Final = {4: "int32", 8: "int64"}
-_CONTROLS: Final = {chr(code) for code in range(32)} - set("\t\n\r\x1b")
-_FRAME: Final = 5
+_INTEGER_TYPES: Final = {4: "int32", 8: "int64"}
+_CONTROL_CHARS: Final = {chr(code) for code in range(32)} - set("\t\n\r\x1b")
+_PREFIX_BYTES: Final = 5
 """The length of the schema registry prefix: a zero magic byte and a four-byte schema ID."""
 
 
-class Fold(NamedTuple):
+class JsonLine(NamedTuple):
     """One line of rendered JSON. `kind` is "line", or "opens" or "closes" for the ends of a collapsible block."""
 
     kind: str
@@ -37,19 +37,19 @@ class Fold(NamedTuple):
     is_open: bool = False
 
 
-class Seen(NamedTuple):
+class RenderedContent(NamedTuple):
     """A key or value prepared for display: collapsible JSON lines if there are any, and `text` otherwise."""
 
     kind: str
     line: str
     text: str = ""
-    folds: Sequence[Fold] = ()
+    folds: Sequence[JsonLine] = ()
     is_truncated: bool = False
     """Whether the content was truncated."""
     problem: str = ""
 
 
-class Opened(NamedTuple):
+class DecodeResult(NamedTuple):
     """The result of decoding bytes with a schema or an internal record format: a JSON-like value or an error."""
 
     kind: str
@@ -57,66 +57,74 @@ class Opened(NamedTuple):
     problem: str = ""
 
 
-def seen(data: bytes | None, view: str = "", most: int = 4096, opened: Opened | None = None) -> Seen:
+def render_content(
+    data: bytes | None, view: str = "", limit: int = 4096, decoded: DecodeResult | None = None
+) -> RenderedContent:
     """Prepare a key or value for display in the given view, truncated to `limit` bytes."""
     if data is None:
-        return Seen("null", "null")
+        return RenderedContent("null", "null")
     problem = ""
-    if opened is not None and view in ("", "json"):
-        problem = opened.problem
+    if decoded is not None and view in ("", "json"):
+        problem = decoded.problem
         if not problem:
-            return _json(opened.kind, opened.value, most)
-    framed = schema_id(data) if len(data) not in _SIGNED else None  # 4 or 8 bytes are more likely an integer
+            return _json(decoded.kind, decoded.value, limit)
+    prefix_id = schema_id(data) if len(data) not in _INTEGER_TYPES else None  # 4 or 8 bytes are more likely an integer
     if not view:
-        view = _recognised(data, framed is not None)
-    start = data[:most]
-    is_truncated = len(data) > most
+        view = _detect_view(data, prefix_id is not None)
+    start = data[:limit]
+    is_truncated = len(data) > limit
     if view == "json":
-        body = data[_FRAME:] if framed is not None and data[_FRAME:].lstrip()[:1] in (b"{", b"[") else data
+        body = (
+            data[_PREFIX_BYTES:]
+            if prefix_id is not None and data[_PREFIX_BYTES:].lstrip()[:1] in (b"{", b"[")
+            else data
+        )
         try:
-            if len(body) <= LARGEST_JSON:
+            if len(body) <= MAX_JSON_BYTES:
                 value = json.loads(
                     body, object_pairs_hook=Pairs, parse_float=Number, parse_int=Number, parse_constant=Number
                 )
-                return _json("JSON" if body is data else f"JSON with schema ID {framed}", value, most)
+                return _json("JSON" if body is data else f"JSON with schema ID {prefix_id}", value, limit)
             problem = problem or "The content is too large to show as JSON."
         except (ValueError, RecursionError):
             problem = problem or "The content is not valid JSON."
         view = "text"
     if view == "number":
         number = str(int.from_bytes(data, "big", signed=True))
-        return Seen(_SIGNED[len(data)], number, f"{number}\n\n{hex_dump(data)}")
+        return RenderedContent(_INTEGER_TYPES[len(data)], number, f"{number}\n\n{hex_dump(data)}")
     if view == "text":
         text = codecs.getincrementaldecoder("utf-8")("backslashreplace").decode(start, not is_truncated)
-        return Seen("text", _line(text), text, is_truncated=is_truncated, problem=problem)
-    kind = "bytes" if framed is None else f"bytes with schema ID {framed}"
-    return Seen(kind, start[: LINE // 3].hex(" "), hex_dump(start), is_truncated=is_truncated, problem=problem)
+        return RenderedContent("text", _summary(text), text, is_truncated=is_truncated, problem=problem)
+    kind = "bytes" if prefix_id is None else f"bytes with schema ID {prefix_id}"
+    return RenderedContent(
+        kind, start[: MAX_SUMMARY_CHARS // 3].hex(" "), hex_dump(start), is_truncated=is_truncated, problem=problem
+    )
 
 
 def schema_id(data: bytes) -> int | None:
     """Return the schema ID from a schema registry prefix, or None if the data has no such prefix."""
-    if len(data) <= _FRAME or data[0]:
+    if len(data) <= _PREFIX_BYTES or data[0]:
         return None
-    return int.from_bytes(data[1:_FRAME], "big") or None
+    return int.from_bytes(data[1:_PREFIX_BYTES], "big") or None
 
 
-def _recognised(data: bytes, is_framed: bool) -> str:
+def _detect_view(data: bytes, has_prefix: bool) -> str:
     """Choose the view that suits the data: "json", "number", "hex" or "text"."""
     start = data[:4096]
     try:
         text = codecs.getincrementaldecoder("utf-8")().decode(start, len(start) == len(data))
     except UnicodeDecodeError:
         text = "\0"
-    if is_framed and data[_FRAME:].lstrip()[:1] in (b"{", b"["):
+    if has_prefix and data[_PREFIX_BYTES:].lstrip()[:1] in (b"{", b"["):
         return "json"
-    if "\0" in text or sum(letter in _CONTROLS for letter in text) * 8 > len(text):
+    if "\0" in text or sum(char in _CONTROL_CHARS for char in text) * 8 > len(text):
         is_small = data[0] in (0, 255)  # small integers of either sign start with 0x00 or 0xff
-        return "number" if len(data) in _SIGNED and is_small else "hex"
+        return "number" if len(data) in _INTEGER_TYPES and is_small else "hex"
     return "json" if text.lstrip()[:1] in ("{", "[") and text and _is_json(data) else "text"
 
 
 def _is_json(data: bytes) -> bool:
-    if len(data) > LARGEST_JSON:
+    if len(data) > MAX_JSON_BYTES:
         return False
     try:
         json.loads(data)
@@ -125,10 +133,14 @@ def _is_json(data: bytes) -> bool:
     return True
 
 
-def _line(text: str) -> str:
+def _summary(text: str) -> str:
     """Return the start of `text` as a single line with collapsed whitespace."""
-    short = " ".join(text[: LINE * 2].split())
-    return short if len(short) <= LINE and len(text) <= LINE * 2 else f"{short[:LINE]} …"
+    short = " ".join(text[: MAX_SUMMARY_CHARS * 2].split())
+    return (
+        short
+        if len(short) <= MAX_SUMMARY_CHARS and len(text) <= MAX_SUMMARY_CHARS * 2
+        else f"{short[:MAX_SUMMARY_CHARS]} …"
+    )
 
 
 def hex_dump(data: bytes) -> str:
@@ -156,12 +168,12 @@ class Pairs(list[tuple[str, Any]]):
     __slots__ = ()
 
 
-def plain(value: Any) -> Any:
+def to_json_value(value: Any) -> Any:
     """Convert a decoded value to JSON-compatible types. Bytes become UTF-8 text if possible, and hex otherwise."""
     if isinstance(value, Mapping):
-        return Pairs((str(key), plain(each)) for key, each in value.items())
+        return Pairs((str(key), to_json_value(item)) for key, item in value.items())
     if isinstance(value, list | tuple | set):
-        return [plain(each) for each in value]
+        return [to_json_value(item) for item in value]
     if isinstance(value, bytes | bytearray | memoryview):
         data = bytes(value)
         try:
@@ -171,73 +183,80 @@ def plain(value: Any) -> Any:
     return value if value is None or isinstance(value, str | bool | int | float) else str(value)
 
 
-def written(value: Any) -> str:
+def to_json_text(value: Any) -> str:
     """Serialize a value as a single line of JSON."""
-    return "".join(_written(value))
+    return "".join(_json_chunks(value))
 
 
-def _written(value: Any) -> Iterator[str]:
+def _json_chunks(value: Any) -> Iterator[str]:
     if isinstance(value, Number):
         yield value
     elif isinstance(value, Pairs):
         yield "{"
-        for number, (name, each) in enumerate(value):
+        for number, (name, item) in enumerate(value):
             yield f"{', ' if number else ''}{json.dumps(name, ensure_ascii=False)}: "
-            yield from _written(each)
+            yield from _json_chunks(item)
         yield "}"
     elif isinstance(value, list):
         yield "["
-        for number, each in enumerate(value):
+        for number, item in enumerate(value):
             if number:
                 yield ", "
-            yield from _written(each)
+            yield from _json_chunks(item)
         yield "]"
     else:
         yield json.dumps(value, ensure_ascii=False)
 
 
-def _json(kind: str, value: Any, most: int) -> Seen:
+def _json(kind: str, value: Any, limit: int) -> RenderedContent:
     """Render a value as collapsible JSON lines of about `limit` characters in total."""
     line = ""
     try:
-        for piece in _written(value):
-            line += piece
-            if len(line) > LINE:
+        for chunk in _json_chunks(value):
+            line += chunk
+            if len(line) > MAX_SUMMARY_CHARS:
                 break
-        folds: list[Fold] = []
-        room = [most]
-        _fold(value, "", "", 0, folds, room)
+        folds: list[JsonLine] = []
+        budget = [limit]
+        _append_lines(value, "", "", 0, folds, budget)
     except RecursionError:
-        return Seen(kind, _line(line), line, is_truncated=True, problem="The content is nested too deeply to show.")
-    return Seen(kind, line if len(line) <= LINE else f"{line[:LINE]} …", folds=folds, is_truncated=room[0] < 0)
+        return RenderedContent(
+            kind, _summary(line), line, is_truncated=True, problem="The content is nested too deeply to show."
+        )
+    return RenderedContent(
+        kind,
+        line if len(line) <= MAX_SUMMARY_CHARS else f"{line[:MAX_SUMMARY_CHARS]} …",
+        folds=folds,
+        is_truncated=budget[0] < 0,
+    )
 
 
-def _fold(value: Any, name: str, end: str, depth: int, folds: list[Fold], room: list[int]) -> None:
+def _append_lines(value: Any, name: str, end: str, depth: int, folds: list[JsonLine], budget: list[int]) -> None:
     """Append the rendered lines of one JSON value.
 
     `budget[0]` is the number of characters left. It becomes negative when content is omitted.
     """
-    if isinstance(value, list) and any(isinstance(_own(each), list) or len(value) > 4 for each in value):
+    if isinstance(value, list) and any(isinstance(_item_value(item), list) or len(value) > 4 for item in value):
         brackets = "{}" if isinstance(value, Pairs) else "[]"
-        folds.append(Fold("opens", name + brackets[0], depth < OPEN_DEPTH))
-        for number, each in enumerate(value):
-            if room[0] <= 0 or len(folds) > MOST_FOLDS or depth > DEEPEST:
-                folds.append(Fold("line", f"… {len(value) - number:,} more"))
-                room[0] = -1
+        folds.append(JsonLine("opens", name + brackets[0], depth < OPEN_DEPTH))
+        for number, item in enumerate(value):
+            if budget[0] <= 0 or len(folds) > MAX_JSON_LINES or depth > MAX_DEPTH:
+                folds.append(JsonLine("line", f"… {len(value) - number:,} more"))
+                budget[0] = -1
                 break
             comma = "," if number + 1 < len(value) else ""
-            label = f"{json.dumps(each[0], ensure_ascii=False)}: " if isinstance(value, Pairs) else ""
-            _fold(_own(each), label, comma, depth + 1, folds, room)
-        folds.append(Fold("closes", brackets[1] + end))
+            label = f"{json.dumps(item[0], ensure_ascii=False)}: " if isinstance(value, Pairs) else ""
+            _append_lines(_item_value(item), label, comma, depth + 1, folds, budget)
+        folds.append(JsonLine("closes", brackets[1] + end))
         return
-    text = written(value)
-    if len(text) > max(room[0], 0):
-        text, room[0] = f"{text[: max(room[0], 0)]} …", -1
+    text = to_json_text(value)
+    if len(text) > max(budget[0], 0):
+        text, budget[0] = f"{text[: max(budget[0], 0)]} …", -1
     else:
-        room[0] -= len(text) + len(name)
-    folds.append(Fold("line", name + text + end))
+        budget[0] -= len(text) + len(name)
+    folds.append(JsonLine("line", name + text + end))
 
 
-def _own(each: Any) -> Any:
+def _item_value(item: Any) -> Any:
     """Return the value of an object's name-value pair, or an array element unchanged."""
-    return each[1] if isinstance(each, tuple) else each
+    return item[1] if isinstance(item, tuple) else item

@@ -18,19 +18,19 @@ if TYPE_CHECKING:
     from blumfeld.client.admin.snapshots import Steps
 
 TIMEOUT_S: Final = 10.0
-STEP_S: Final = 60.0
+STEP_TIMEOUT_S: Final = 60.0
 """The timeout of one snapshot step. It is long because a step covers all of a broker's data and an abandoned step is
 left half done.
 """
-LARGEST_BYTES: Final = 16 << 20
+MAX_RESPONSE_BYTES: Final = 16 << 20
 """The maximum response size. The description of 500 clients can exceed one megabyte."""
-SHORTLY_S: Final = 2.0
+SHORT_TIMEOUT_S: Final = 2.0
 """The timeout of `ask_each`, whose callers can render a page without the unresponsive nodes."""
-REST_S: Final = 10.0
+BACKOFF_S: Final = 10.0
 """How long `ask_each` skips a node after a request to it timed out."""
 
 
-class Told(NamedTuple):
+class NodeResponses(NamedTuple):
     """The responses of the nodes that succeeded and the error messages of those that failed, by node ID."""
 
     answers: dict[int, Any]
@@ -48,7 +48,7 @@ class Controls:
     def __init__(self, find: Callable[[], Mapping[int, str]] = dict, ready_files: Sequence[str] = ()) -> None:
         self._find = find
         self._ready_files = ready_files
-        self._silent: dict[int, tuple[float, ControlError]] = {}
+        self._unresponsive: dict[int, tuple[float, ControlError]] = {}
         """The nodes that recently timed out, with the time until which they are skipped and the error."""
 
     @property
@@ -64,57 +64,59 @@ class Controls:
     def __bool__(self) -> bool:
         return bool(self._find())
 
-    async def ask(self, node: int, verb: str, /, **arguments: Any) -> Any:
+    async def ask(self, node: int, endpoint: str, /, **arguments: Any) -> Any:
         """Call an endpoint on one node and return its JSON response. Raises `ControlError` on failure."""
-        return await self._ask(node, verb, arguments, TIMEOUT_S)
+        return await self._request(node, endpoint, arguments, TIMEOUT_S)
 
-    async def _ask(self, node: int, verb: str, arguments: Mapping[str, Any], timeout_s: float) -> Any:
+    async def _request(self, node: int, endpoint: str, arguments: Mapping[str, Any], timeout_s: float) -> Any:
         name = f"node {node}"
-        url = endpoint_url(name, self._find().get(node), verb)
+        url = endpoint_url(name, self._find().get(node), endpoint)
         try:
-            response = await web.ask(url, data=arguments, timeout_s=timeout_s, largest_bytes=LARGEST_BYTES)
+            response = await web.http_request(
+                url, data=arguments, timeout_s=timeout_s, max_response_bytes=MAX_RESPONSE_BYTES
+            )
         except (OSError, ValueError) as error:
             raise no_response(name, error) from error
         return decode_response(name, response.status, response.body)
 
-    async def take(self, steps: Steps[int]) -> None:
+    async def run_steps(self, steps: Steps[int]) -> None:
         """Send the requests that the `steps` generator yields, in order, and pass each response or error back to it."""
         try:
-            node, verb, what = next(steps)
+            node, endpoint, arguments = next(steps)
             while True:
                 try:
-                    answer = await self._ask(node, verb, what, STEP_S)
+                    response = await self._request(node, endpoint, arguments, STEP_TIMEOUT_S)
                 except BaseException as error:  # noqa: BLE001  the generator cleans up and re-raises the error
-                    node, verb, what = steps.throw(error)
+                    node, endpoint, arguments = steps.throw(error)
                 else:
-                    node, verb, what = steps.send(answer)
+                    node, endpoint, arguments = steps.send(response)
         except StopIteration:
             return
 
-    async def ask_each(self, verb: str, /, **arguments: Any) -> Told:
+    async def ask_each(self, endpoint: str, /, **arguments: Any) -> NodeResponses:
         """Call an endpoint on all nodes concurrently. A failure of one node does not affect the others."""
         nodes = self.nodes
-        asked = (self._ask_shortly(node, verb, arguments) for node in nodes)
-        told = Told({}, {})
-        for node, answer in zip(nodes, await asyncio.gather(*asked, return_exceptions=True), strict=True):
-            if isinstance(answer, ControlError):
-                told.failures[node] = str(answer)
-            elif isinstance(answer, BaseException):
-                raise answer
+        calls = (self._request_with_backoff(node, endpoint, arguments) for node in nodes)
+        results = NodeResponses({}, {})
+        for node, response in zip(nodes, await asyncio.gather(*calls, return_exceptions=True), strict=True):
+            if isinstance(response, ControlError):
+                results.failures[node] = str(response)
+            elif isinstance(response, BaseException):
+                raise response
             else:
-                told.answers[node] = answer
-        return told
+                results.answers[node] = response
+        return results
 
-    async def _ask_shortly(self, node: int, verb: str, arguments: Mapping[str, Any]) -> Any:
+    async def _request_with_backoff(self, node: int, endpoint: str, arguments: Mapping[str, Any]) -> Any:
         now = asyncio.get_running_loop().time
-        until, failure = self._silent.get(node, (0.0, None))
+        until, failure = self._unresponsive.get(node, (0.0, None))
         if failure is not None and now() < until:
             raise failure
         try:
-            answer = await self._ask(node, verb, arguments, SHORTLY_S)
+            response = await self._request(node, endpoint, arguments, SHORT_TIMEOUT_S)
         except ControlError as error:
             if isinstance(error.__cause__, TimeoutError):
-                self._silent[node] = now() + REST_S, error
+                self._unresponsive[node] = now() + BACKOFF_S, error
             raise
-        self._silent.pop(node, None)
-        return answer
+        self._unresponsive.pop(node, None)
+        return response

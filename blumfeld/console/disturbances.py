@@ -14,17 +14,17 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from blumfeld.console.texts import duration
 
 if TYPE_CHECKING:
-    from blumfeld.console.answers import Answers
+    from blumfeld.console.answers import ResponseCache
     from blumfeld.console.control import Controls
 
-MOMENT_S: Final = 0.3
-AHEAD_MS: Final = 1000
+REFRESH_WAIT_S: Final = 0.3
+CLOCK_TOLERANCE_MS: Final = 1000
 """The largest offset of a node's clock from real time that is not reported as a fault."""
-FAULT, TROUBLE, CLOCK = "fault", "trouble", "clock"
-_UNDO: Final = {FAULT: "faults/remove", TROUBLE: "troubles/end", CLOCK: "clock/resume"}
+FAULT, CLUSTER_FAULT, CLOCK = "fault", "trouble", "clock"
+_UNDO: Final = {FAULT: "faults/remove", CLUSTER_FAULT: "troubles/end", CLOCK: "clock/resume"}
 
 
-class Disturbance(NamedTuple):
+class ActiveFault(NamedTuple):
     """One active request fault, cluster fault or clock change on a node.
 
     `command` holds the CLI arguments that recreate the fault. It is empty if the CLI has no such command.
@@ -37,53 +37,55 @@ class Disturbance(NamedTuple):
     command: tuple[str, ...] = ()
 
 
-class Disturbances:
+class ActiveFaults:
     """The active faults of one cluster, as of the last refresh."""
 
-    def __init__(self, controls: Controls, answers: Answers) -> None:
+    def __init__(self, controls: Controls, cache: ResponseCache) -> None:
         self._controls = controls
-        self._answers = answers
-        self.known: Sequence[Disturbance] = ()
+        self._cache = cache
+        self.known: Sequence[ActiveFault] = ()
         self.clocks: Mapping[int, Mapping[str, Any]] = {}
         """The state of each node's clock, by node ID."""
 
-    async def look(self) -> None:
+    async def refresh(self) -> None:
         """Refresh the faults unless a recent result is cached. Slow responses appear on the next page load."""
         if self._controls:
             with suppress(TimeoutError):
-                async with asyncio.timeout(MOMENT_S):
-                    await self._answers.of("disturbances", self._ask)
+                async with asyncio.timeout(REFRESH_WAIT_S):
+                    await self._cache.get("disturbances", self._load)
 
-    async def _ask(self) -> None:
-        faults, troubles, clocks = await asyncio.gather(
-            *(self._controls.ask_each(verb) for verb in ("faults", "troubles", "clock"))
+    async def _load(self) -> None:
+        faults, cluster_faults, clocks = await asyncio.gather(
+            *(self._controls.ask_each(endpoint) for endpoint in ("faults", "troubles", "clock"))
         )
         self.clocks = clocks.answers
         self.known = [
-            *(_of_fault(node, each) for node, found in faults.answers.items() for each in found),
-            *(_of_trouble(node, each) for node, found in troubles.answers.items() for each in found),
-            *(each for node, clock in clocks.answers.items() for each in _of_clock(node, clock)),
+            *(_from_request_fault(node, fault) for node, found in faults.answers.items() for fault in found),
+            *(_from_cluster_fault(node, fault) for node, found in cluster_faults.answers.items() for fault in found),
+            *(fault for node, clock in clocks.answers.items() for fault in _from_clock(node, clock)),
         ]
 
     async def undo(self, only: str = "") -> int:
         """Remove all faults, or only the fault whose ID is `only`, and return the number removed."""
-        self._answers.forget()
-        await self._ask()
-        found = [each for each in self.known if not only or each.id == only]
-        for each in found:
-            await self._controls.ask(each.node, _UNDO[each.kind], **({} if each.kind == CLOCK else {"id": each.id}))
+        self._cache.invalidate()
+        await self._load()
+        found = [fault for fault in self.known if not only or fault.id == only]
+        for fault in found:
+            await self._controls.ask(fault.node, _UNDO[fault.kind], **({} if fault.kind == CLOCK else {"id": fault.id}))
         return len(found)
 
 
-def _of_fault(node: int, fault: Mapping[str, Any]) -> Disturbance:
-    what = {name: value for name, value in fault.items() if name not in ("id", "done", "api")}
+def _from_request_fault(node: int, fault: Mapping[str, Any]) -> ActiveFault:
+    options = {name: value for name, value in fault.items() if name not in ("id", "done", "api")}
     command = ["fault", "add", *filter(None, (fault.get("api"),))]
-    for name, value in what.items():
+    for name, value in options.items():
         command += [f"--{name.replace('_', '-')}", *(() if value is True else (f"{value}",))]
-    return Disturbance(node, FAULT, fault["id"], f"{_whom(fault)} {_effect(fault)}", tuple(command))
+    return ActiveFault(
+        node, FAULT, fault["id"], f"{_describe_requests(fault)} {_describe_effect(fault)}", tuple(command)
+    )
 
 
-def _whom(fault: Mapping[str, Any]) -> str:
+def _describe_requests(fault: Mapping[str, Any]) -> str:
     text = f"{fault['api'].replace(',', ', ')} requests" if "api" in fault else "all requests"
     if "client_id" in fault:
         text += f" from {fault['client_id']}"
@@ -92,7 +94,7 @@ def _whom(fault: Mapping[str, Any]) -> str:
     return text
 
 
-def _effect(fault: Mapping[str, Any]) -> str:
+def _describe_effect(fault: Mapping[str, Any]) -> str:
     effects = []
     if "error" in fault:
         effects.append(f"fail with {fault['error']}" + (" after being applied" if "applied" in fault else ""))
@@ -112,29 +114,31 @@ def _effect(fault: Mapping[str, Any]) -> str:
     return f"{text}; {fault['done']} affected so far"
 
 
-def _of_trouble(node: int, trouble: Mapping[str, Any]) -> Disturbance:
-    match trouble:
+def _from_cluster_fault(node: int, fault: Mapping[str, Any]) -> ActiveFault:
+    match fault:
         case {"trouble": "cut", "to": to}:
-            text = f"the link to {_others(to)} is cut"
+            text = f"the link to {_describe_peer(to)} is cut"
         case {"trouble": "delay", "to": to, "seconds": seconds}:
-            text = f"requests to {_others(to)} are delayed by {seconds:g} s"
+            text = f"requests to {_describe_peer(to)} are delayed by {seconds:g} s"
         case {"trouble": "isr", "topic": topic, "partition": partition, "isr": isr}:
             text = f"the ISR of {topic}-{partition} is restricted to {', '.join(map(str, isr))}"
         case _:
-            text = ", ".join(str(value) for name, value in trouble.items() if name != "id")
-    return Disturbance(node, TROUBLE, trouble["id"], text)
+            text = ", ".join(str(value) for name, value in fault.items() if name != "id")
+    return ActiveFault(node, CLUSTER_FAULT, fault["id"], text)
 
 
-def _others(to: int | None) -> str:
+def _describe_peer(to: int | None) -> str:
     return "all other nodes" if to is None else f"node {to}"
 
 
-def _of_clock(node: int, clock: Mapping[str, Any]) -> list[Disturbance]:
+def _from_clock(node: int, clock: Mapping[str, Any]) -> list[ActiveFault]:
     ahead_ms = clock["ahead_ms"]
     ahead = (
-        f"{duration(abs(ahead_ms) / 1000)} {'ahead' if ahead_ms > 0 else 'behind'}" if abs(ahead_ms) > AHEAD_MS else ""
+        f"{duration(abs(ahead_ms) / 1000)} {'ahead' if ahead_ms > 0 else 'behind'}"
+        if abs(ahead_ms) > CLOCK_TOLERANCE_MS
+        else ""
     )
     if not (clock["frozen"] or ahead):
         return []
     text = " and ".join(filter(None, ("is frozen" if clock["frozen"] else "", f"is {ahead}" if ahead else "")))
-    return [Disturbance(node, CLOCK, f"clock-{node}", f"the clock {text}")]
+    return [ActiveFault(node, CLOCK, f"clock-{node}", f"the clock {text}")]

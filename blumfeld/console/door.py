@@ -33,18 +33,18 @@ HEADERS: Final = (
 )
 """The security headers that are added to every response."""
 SESSION_S: Final = 7 * 86_400
-GUESS_S: Final = 1.0
+FAILED_LOGIN_DELAY_S: Final = 1.0
 """The delay after a wrong password. Login attempts are serialized, so the next attempt waits too."""
-MOST_GUESSES: Final = 10
+MAX_PENDING_LOGINS: Final = 10
 """The maximum number of login attempts that can be queued."""
-_READING: Final = ("GET", "HEAD")
+_SAFE_METHODS: Final = ("GET", "HEAD")
 
 
-class Busy(Exception):
+class TooManyAttempts(Exception):
     """Too many login attempts are in progress."""
 
 
-class Door:
+class Authenticator:
     """The authentication and cross-site checks of one console.
 
     `password` is empty if authentication is disabled. `port` is part of the cookie name, so that consoles on the same
@@ -55,8 +55,8 @@ class Door:
         self._clock = env.clock
         self._password = password
         self._key = env.entropy.token(32)
-        self._guess = asyncio.Lock()
-        self._guesses = 0
+        self._login_lock = asyncio.Lock()
+        self._pending_logins = 0
         self.cookie = f"blumfeld-{port}"
         """The name of the session cookie."""
 
@@ -65,29 +65,29 @@ class Door:
         """Whether users must log in."""
         return bool(self._password)
 
-    def refusal(self, method: str, headers: Mapping[str, str]) -> str:
+    def check_origin(self, method: str, headers: Mapping[str, str]) -> str:
         """Check the Host, Origin and Sec-Fetch headers, and return the reason for rejection or an empty string.
 
         The header names must be lowercase.
         """
         host = headers.get("host", "")
-        if not self._is_ours(host):
+        if not self._is_allowed_host(host):
             return (
                 f"The host name {host!r} is not allowed. Open the console as localhost or by IP address, or "
                 "start it with a password to allow any host name."
             )
         origin = headers.get("origin")
         is_link = (
-            method in _READING
+            method in _SAFE_METHODS
             and headers.get("sec-fetch-mode") == "navigate"
             and headers.get("sec-fetch-dest") == "document"
         )
-        is_foreign = headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link
-        if is_foreign or (origin is not None and origin.partition("://")[2] != host):
+        is_cross_site = headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link
+        if is_cross_site or (origin is not None and origin.partition("://")[2] != host):
             return "Cross-site requests are not allowed. Open the console directly and try again."
         return ""
 
-    def _is_ours(self, host: str) -> bool:
+    def _is_allowed_host(self, host: str) -> bool:
         name = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]
         if self._password or name.lower() == "localhost":
             return bool(name)
@@ -97,42 +97,42 @@ class Door:
             return False
         return True
 
-    async def admits(self, password: str) -> bool:
+    async def check_password(self, password: str) -> bool:
         """Return whether the password is correct. Attempts run one at a time; raises `TooManyAttempts` if too many
         wait.
         """
-        if self._guesses >= MOST_GUESSES:
-            raise Busy("Too many login attempts are in progress. Try again in a minute.")
-        self._guesses += 1
+        if self._pending_logins >= MAX_PENDING_LOGINS:
+            raise TooManyAttempts("Too many login attempts are in progress. Try again in a minute.")
+        self._pending_logins += 1
         try:
-            async with self._guess:
+            async with self._login_lock:
                 if compare_digest(password.encode(errors="replace"), self._password.encode(errors="replace")):
                     return True
-                await asyncio.sleep(GUESS_S)
+                await asyncio.sleep(FAILED_LOGIN_DELAY_S)
                 return False
         finally:
-            self._guesses -= 1
+            self._pending_logins -= 1
 
-    def session(self) -> str:
+    def create_session(self) -> str:
         """Create a signed session cookie value for a user who has logged in."""
-        until = str(self._clock.time_ms() // 1000 + SESSION_S)
-        return f"{until}.{self._signed('session', until)}"
+        expires_at = str(self._clock.time_ms() // 1000 + SESSION_S)
+        return f"{expires_at}.{self._sign('session', expires_at)}"
 
-    def knows(self, cookie: str) -> bool:
+    def is_valid_session(self, cookie: str) -> bool:
         """Return whether the session cookie is genuine and unexpired. Without a password, always return True."""
         if not self._password:
             return True
-        until, _, signature = cookie.partition(".")
-        is_ours = compare_digest(signature.encode(errors="replace"), self._signed("session", until).encode())
-        return is_ours and int(until) > self._clock.time_ms() // 1000
+        expires_at, _, signature = cookie.partition(".")
+        is_genuine = compare_digest(signature.encode(errors="replace"), self._sign("session", expires_at).encode())
+        return is_genuine and int(expires_at) > self._clock.time_ms() // 1000
 
     def token(self, cookie: str) -> str:
         """Return the CSRF token for forms that are served to the session with this cookie."""
-        return self._signed("form", cookie)
+        return self._sign("form", cookie)
 
-    def is_token(self, token: str, cookie: str) -> bool:
+    def is_valid_token(self, token: str, cookie: str) -> bool:
         """Return whether a form's CSRF token belongs to the session with this cookie."""
         return compare_digest(token.encode(errors="replace"), self.token(cookie).encode())
 
-    def _signed(self, use: str, text: str) -> str:
-        return hmac.digest(self._key, f"{use}:{text}".encode(errors="replace"), "sha256").hex()
+    def _sign(self, purpose: str, text: str) -> str:
+        return hmac.digest(self._key, f"{purpose}:{text}".encode(errors="replace"), "sha256").hex()

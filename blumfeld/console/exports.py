@@ -23,17 +23,17 @@ from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.record_json import to_fields
 from blumfeld.console import texts
 
-LARGE: Final = 256 << 10
+LARGE_VALUE_BYTES: Final = 256 << 10
 """The size in bytes from which a value is written in chunks."""
-_PIECE: Final = 3 << 14  # a multiple of three, so base64 chunks need no padding
-_COMPUTED: Final = re.compile(r"[=+\-@\t\r\n＝＋－＠]")
+_CHUNK_BYTES: Final = 3 << 14  # a multiple of three, so base64 chunks need no padding
+_FORMULA_START: Final = re.compile(r"[=+\-@\t\r\n＝＋－＠]")
 _NUMBER: Final = re.compile(r"[+-]?[0-9]+(?:\.[0-9]+)?")
 
 
 def json_line(record: Consumed) -> Iterator[bytes]:
     """Yield one record as a JSON line in the format of `blumfeld consume --json`."""
     value = record.value
-    if value is None or len(value) < LARGE:
+    if value is None or len(value) < LARGE_VALUE_BYTES:
         yield json.dumps(to_fields(record), ensure_ascii=False).encode() + b"\n"
         return
     fields = to_fields(replace(record, value=None))
@@ -41,10 +41,10 @@ def json_line(record: Consumed) -> Iterator[bytes]:
     yield json.dumps(fields, ensure_ascii=False).encode()[:-1]
     if _is_text(value):
         yield b', "value": "'
-        yield from (json.dumps(piece, ensure_ascii=False).encode()[1:-1] for piece in _text(value))
+        yield from (json.dumps(chunk, ensure_ascii=False).encode()[1:-1] for chunk in _text(value))
     else:
         yield b', "value_base64": "'
-        yield from (b64encode(value[start : start + _PIECE]) for start in range(0, len(value), _PIECE))
+        yield from (b64encode(value[start : start + _CHUNK_BYTES]) for start in range(0, len(value), _CHUNK_BYTES))
     yield b'"}\n'
 
 
@@ -68,28 +68,28 @@ def _cell(data: bytes | None) -> Iterator[bytes]:
         return
     yield b'"'
     is_first = True
-    for piece in _text(data):
-        if is_first and _COMPUTED.match(piece) and not (len(data) < 40 and _NUMBER.fullmatch(piece)):
+    for chunk in _text(data):
+        if is_first and _FORMULA_START.match(chunk) and not (len(data) < 40 and _NUMBER.fullmatch(chunk)):
             yield b"'"
         is_first = False
-        yield piece.replace('"', '""').encode()
+        yield chunk.replace('"', '""').encode()
     yield b'"'
 
 
 def _text(data: bytes) -> Iterator[str]:
     """Decode bytes as UTF-8 in chunks, with backslash escapes for invalid bytes."""
     decoder = codecs.getincrementaldecoder("utf-8")("backslashreplace")
-    for start in range(0, len(data), _PIECE):
-        piece = decoder.decode(data[start : start + _PIECE], start + _PIECE >= len(data))
-        if piece:
-            yield piece
+    for start in range(0, len(data), _CHUNK_BYTES):
+        chunk = decoder.decode(data[start : start + _CHUNK_BYTES], start + _CHUNK_BYTES >= len(data))
+        if chunk:
+            yield chunk
 
 
 def _is_text(data: bytes) -> bool:
     decoder = codecs.getincrementaldecoder("utf-8")()
     try:
-        for start in range(0, len(data), _PIECE):
-            decoder.decode(data[start : start + _PIECE], start + _PIECE >= len(data))
+        for start in range(0, len(data), _CHUNK_BYTES):
+            decoder.decode(data[start : start + _CHUNK_BYTES], start + _CHUNK_BYTES >= len(data))
     except UnicodeDecodeError:
         return False
     return True

@@ -5,7 +5,7 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
-from blumfeld.client.admin.group_offsets import HasMembers
+from blumfeld.client.admin.group_offsets import GroupNotEmpty
 from blumfeld.client.errors import (
     ClientError,
     Closed,
@@ -20,7 +20,7 @@ from blumfeld.client.errors import (
 )
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
-TROUBLES: Final = (ClientError, LinkError, ProtocolError)
+CLUSTER_ERRORS: Final = (ClientError, LinkError, ProtocolError)
 """The exceptions that the client raises when the cluster is unreachable or rejects a request."""
 _MISSING: Final = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
@@ -45,12 +45,12 @@ class Failure(NamedTuple):
     hint: str = ""
 
 
-def explained(error: Exception, servers: str) -> Failure:
+def describe_error(error: Exception, servers: str) -> Failure:
     """Describe an exception for display. `servers` is the console's list of bootstrap servers."""
-    refused = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
-    if isinstance(refused, LoginFailed | HandshakeFailed):
+    cause = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
+    if isinstance(cause, LoginFailed | HandshakeFailed):
         hint = "Check the TLS and SASL settings in the file passed to --command-config."
-        return Failure(HTTPStatus.BAD_GATEWAY, "Authentication with the cluster failed", str(refused), hint)
+        return Failure(HTTPStatus.BAD_GATEWAY, "Authentication with the cluster failed", str(cause), hint)
     if isinstance(error, OutOfReach):
         hint = "If the broker is running, check that its advertised.listeners address is reachable from the console."
         return Failure(HTTPStatus.BAD_GATEWAY, "Broker unreachable", str(error), hint)
@@ -74,8 +74,8 @@ def explained(error: Exception, servers: str) -> Failure:
         return Failure(HTTPStatus.NOT_IMPLEMENTED, "Not supported by this cluster's version", str(error))
     if isinstance(error, RequestFailed):
         return Failure(HTTPStatus.BAD_REQUEST, "The cluster rejected the request", str(error))
-    if isinstance(error, HasMembers):
+    if isinstance(error, GroupNotEmpty):
         return Failure(HTTPStatus.CONFLICT, "The group has active members", str(error))
-    if isinstance(error, TROUBLES):
+    if isinstance(error, CLUSTER_ERRORS):
         return Failure(HTTPStatus.BAD_GATEWAY, "A broker did not respond", str(error))
     return Failure(HTTPStatus.BAD_REQUEST, "Invalid request", str(error))

@@ -10,12 +10,12 @@ from urllib.parse import parse_qsl
 if TYPE_CHECKING:
     from starlette.requests import Request
 
-LARGEST: Final = 16 << 20
+MAX_BYTES: Final = 16 << 20
 """The maximum size of a form in bytes. URL encoding can take nine bytes per character."""
-LARGEST_OF_STRANGERS: Final = 16 << 10
+MAX_UNAUTHENTICATED_BYTES: Final = 16 << 10
 """The maximum size in bytes of a form from a user who has not logged in."""
-MOST_FIELDS: Final = 10_000
-PATIENCE_S: Final = 30.0
+MAX_FIELDS: Final = 10_000
+READ_TIMEOUT_S: Final = 30.0
 
 
 class Form(Mapping[str, str]):
@@ -36,14 +36,14 @@ class Form(Mapping[str, str]):
     def __len__(self) -> int:
         return len(self._fields)
 
-    def number(self, name: str, *, least: int = 0, otherwise: int | None = None) -> int:
+    def number(self, name: str, *, least: int = 0, default: int | None = None) -> int:
         """Parse a field as an integer of at least `least`. Return `default`, if given, for an empty field."""
-        typed = self[name].strip()
-        if not typed and otherwise is not None:
-            return otherwise
-        text = typed.replace(",", "").replace(" ", "")
+        raw = self[name].strip()
+        if not raw and default is not None:
+            return default
+        text = raw.replace(",", "").replace(" ", "")
         if not text.removeprefix("-").isdecimal() or len(text) > 19 or int(text) < least:
-            raise ValueError(f"{name.replace('_', ' ')}: expected an integer of at least {least}, got {typed!r}")
+            raise ValueError(f"{name.replace('_', ' ')}: expected an integer of at least {least}, got {raw!r}")
         return int(text)
 
     def pairs(self, name: str) -> dict[str, str]:
@@ -57,18 +57,18 @@ class Form(Mapping[str, str]):
         return found
 
 
-async def read(request: Request, largest: int = LARGEST) -> Form:
+async def read(request: Request, max_bytes: int = MAX_BYTES) -> Form:
     """Read the form in a POST request. Raises ValueError if it is too large, too slow or not URL-encoded."""
     if not request.headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
         raise ValueError("the form's content type must be application/x-www-form-urlencoded")
     body = bytearray()
     try:
-        async with asyncio.timeout(PATIENCE_S):
-            async for piece in request.stream():
-                body += piece
-                if len(body) > largest:
-                    raise ValueError(f"the form exceeds the limit of {largest:,} bytes")
+        async with asyncio.timeout(READ_TIMEOUT_S):
+            async for chunk in request.stream():
+                body += chunk
+                if len(body) > max_bytes:
+                    raise ValueError(f"the form exceeds the limit of {max_bytes:,} bytes")
     except TimeoutError:
-        raise ValueError(f"timed out after {PATIENCE_S:.0f} s waiting for the form data") from None
-    fields = parse_qsl(body.decode("latin-1"), keep_blank_values=True, max_num_fields=MOST_FIELDS)
+        raise ValueError(f"timed out after {READ_TIMEOUT_S:.0f} s waiting for the form data") from None
+    fields = parse_qsl(body.decode("latin-1"), keep_blank_values=True, max_num_fields=MAX_FIELDS)
     return Form(dict(fields))

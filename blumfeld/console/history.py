@@ -14,10 +14,10 @@ from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias
 
 STEP_S: Final = 15.0
-MOST: Final = 240
-LATELY: Final = 5
+MAX_POINTS: Final = 240
+GROWTH_POINTS: Final = 5
 """The number of samples used to compute lag growth, which is about one minute."""
-GAP_S: Final = 90.0
+MAX_GAP_S: Final = 90.0
 """The largest interval between two samples that the chart connects with a line."""
 WIDTH: Final = 600
 HEIGHT: Final = 60
@@ -38,11 +38,11 @@ class Curve(NamedTuple):
     """The time between the first and the last sample."""
 
 
-class History:
+class LagHistory:
     """The recent lag samples of every group."""
 
     def __init__(self) -> None:
-        self._times: deque[float] = deque(maxlen=MOST)
+        self._times: deque[float] = deque(maxlen=MAX_POINTS)
         self._lags: dict[str, array[int]] = {}
         """Each group's samples, aligned with the end of `_times`."""
 
@@ -52,17 +52,17 @@ class History:
         if not is_next:
             self._times.pop()
         self._times.append(now_s)
-        seen = {}
+        updated = {}
         for group, lag in lags.items():
-            points = seen[group] = self._lags.get(group) or array("q")
+            points = updated[group] = self._lags.get(group) or array("q")
             if points and not is_next:
                 points.pop()
             points.append(lag)
-            if len(points) > MOST:
+            if len(points) > MAX_POINTS:
                 del points[0]
-        self._lags = seen
+        self._lags = updated
 
-    def of(self, group: str) -> Points:
+    def samples(self, group: str) -> Points:
         """Return the lag samples of a group, oldest first."""
         lags = self._lags.get(group, ())
         return list(zip(list(self._times)[len(self._times) - len(lags) :], lags, strict=True))
@@ -72,7 +72,7 @@ class History:
         lags = self._lags.get(group)
         if lags is None or len(lags) < 2:
             return None
-        first = -min(LATELY, len(lags))
+        first = -min(GROWTH_POINTS, len(lags))
         return (lags[-1] - lags[first]) / max(self._times[-1] - self._times[first], 1e-9)
 
 
@@ -83,9 +83,11 @@ def curve(points: Points) -> Curve | None:
     first, last = points[0][0], points[-1][0]
     span, top = max(last - first, 1e-9), max(lag for _, lag in points)
 
-    def at(point: tuple[float, int]) -> str:
+    def coordinates(point: tuple[float, int]) -> str:
         return f"{(point[0] - first) / span * WIDTH:.1f} {HEIGHT - point[1] / max(top, 1) * HEIGHT:.1f}"
 
-    parts = [f"M{at(points[0])}"]
-    parts += [f"{'M' if after[0] - before[0] > GAP_S else 'L'}{at(after)}" for before, after in pairwise(points)]
+    parts = [f"M{coordinates(points[0])}"]
+    parts += [
+        f"{'M' if after[0] - before[0] > MAX_GAP_S else 'L'}{coordinates(after)}" for before, after in pairwise(points)
+    ]
     return Curve("".join(parts), top, last - first)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.console.contents import Opened, plain
+from blumfeld.console.contents import DecodeResult, to_json_value
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.schema import Struct
@@ -15,12 +15,12 @@ from blumfeld.protocol.schema import Struct
 if TYPE_CHECKING:
     from blumfeld.protocol.messages.coordinator_log import RecordTypes
 
-TOPICS: Final = ("__consumer_offsets", "__transaction_state", "__share_group_state")
+INTERNAL_TOPICS: Final = ("__consumer_offsets", "__transaction_state", "__share_group_state")
 
 
-def opened(topic: str, key: bytes | None, value: bytes | None) -> tuple[Opened, Opened] | None:
+def decode_internal(topic: str, key: bytes | None, value: bytes | None) -> tuple[DecodeResult, DecodeResult] | None:
     """Decode the key and value of an internal record, or return None if the topic or record type is unknown."""
-    if topic not in TOPICS or key is None:
+    if topic not in INTERNAL_TOPICS or key is None:
         return None
     types = _types(topic)
     try:
@@ -28,11 +28,11 @@ def opened(topic: str, key: bytes | None, value: bytes | None) -> tuple[Opened, 
         if name is None:
             return None
         kind = type(name).__name__.removesuffix("Key")
-        what = None if value is None else _fields(types.decode_value(name, value))
+        fields = None if value is None else _fields(types.decode_value(name, value))
     except ProtocolError as error:
-        problem = Opened("", problem=f"Failed to decode the record: {error}")
+        problem = DecodeResult("", problem=f"Failed to decode the record: {error}")
         return problem, problem
-    return Opened(kind, plain(_fields(name))), Opened(kind, plain(what))
+    return DecodeResult(kind, to_json_value(_fields(name))), DecodeResult(kind, to_json_value(fields))
 
 
 def _types(topic: str) -> RecordTypes:
@@ -48,20 +48,22 @@ def _types(topic: str) -> RecordTypes:
 def _fields(value: Any) -> Any:
     """Convert a protocol message to nested dictionaries and lists."""
     if isinstance(value, list):
-        return [_fields(each) for each in value]
+        return [_fields(item) for item in value]
     if not isinstance(value, Struct):
         return value
     found: dict[str, Any] = {}
     for field in type(value).fields:
-        own = getattr(value, field.name)
-        found[field.name] = uuid_to_text(own) if field.type == "Uuid" and not field.is_array else _fields(own)
+        field_value = getattr(value, field.name)
+        found[field.name] = (
+            uuid_to_text(field_value) if field.type == "Uuid" and not field.is_array else _fields(field_value)
+        )
     if "subscription" in found and "assignment" in found:  # a classic group member's embedded consumer protocol
-        from blumfeld.protocol.messages import consumer_protocol as of_consumers
+        from blumfeld.protocol.messages import consumer_protocol as consumer_protocol
         from blumfeld.protocol.messages.coordinator_log import decode_versioned
 
         for name, kind in (
-            ("subscription", of_consumers.ConsumerProtocolSubscription),
-            ("assignment", of_consumers.ConsumerProtocolAssignment),
+            ("subscription", consumer_protocol.ConsumerProtocolSubscription),
+            ("assignment", consumer_protocol.ConsumerProtocolAssignment),
         ):
             try:
                 found[name] = _fields(decode_versioned(kind, found[name]))

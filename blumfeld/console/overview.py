@@ -20,14 +20,14 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from blumfeld.client.admin.bulk_queries import Known, Place, offsets, sizes
+from blumfeld.client.admin.bulk_queries import PartitionValue, TopicPartitions, list_offsets, sizes
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.client.groups import Groups, Summary
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import yield_to_loop
-from blumfeld.console.failures import TROUBLES
-from blumfeld.console.history import History
+from blumfeld.console.failures import CLUSTER_ERRORS
+from blumfeld.console.history import LagHistory
 
 if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
@@ -35,23 +35,23 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-PAUSE_S: Final = 4.0
+MIN_INTERVAL_S: Final = 4.0
 """The minimum interval between refreshes."""
-REST: Final = 10.0
+REST_FACTOR: Final = 10.0
 """The ratio of the time that a result is cached to the time that it took to fetch."""
-AGAIN_S: Final = 1.0
+RETRY_DELAY_S: Final = 1.0
 """The delay before retrying a failed refresh."""
-FIRST_S: Final = 0.3
+PAGE_WAIT_S: Final = 0.3
 """How long a page waits for the first refresh, or for the refresh that follows a change."""
-ABSENCE_S: Final = 10.0
+IDLE_S: Final = 10.0
 """The idle time after which the next page waits for fresh data instead of showing the cached data."""
-PATIENCE_S: Final = 2.0
-PIECE_MS: Final = 3000
+RETRY_TIMEOUT_S: Final = 2.0
+BATCH_TIMEOUT_MS: Final = 3000
 """The broker timeout of one batch. `RETRY_TIMEOUT_S` limits the retries of a batch."""
-RECENT_S: Final = 300.0
+MAX_RATE_WINDOW_S: Final = 300.0
 """The maximum age of the previous end offset sample from which a produce rate is computed."""
 
-Ask: TypeAlias = Callable[[int, list[Place]], AsyncIterator[Known]]
+PartitionQuery: TypeAlias = Callable[[int, list[TopicPartitions]], AsyncIterator[PartitionValue]]
 
 
 @dataclass(slots=True, eq=False)
@@ -75,7 +75,7 @@ class Topic:
     """The size in bytes of the leader replicas."""
     rate: float | None = None
     """The produce rate in records per second."""
-    counted: tuple[float, int] | None = None
+    last_end_sample: tuple[float, int] | None = None
     """The time and value of the last sum of the end offsets."""
     lag: int | None = None
     """The largest lag of any group on this topic, or None if no group consumes it."""
@@ -97,7 +97,7 @@ class Broker:
     rack: str = ""
     leads: int = 0
     replicas: int = 0
-    places: list[Place] = field(default_factory=list)
+    led_partitions: list[TopicPartitions] = field(default_factory=list)
     """The partitions that this broker leads, grouped by topic."""
 
     @property
@@ -115,17 +115,17 @@ class Overview:
 
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
-        self._in_pieces = cluster.patient(PATIENCE_S, PIECE_MS)
+        self._batch_client = cluster.patient(RETRY_TIMEOUT_S, BATCH_TIMEOUT_MS)
         self._clock: Clock = cluster.env.clock
-        self._rounds: asyncio.Task[None] | None = None
-        self._wanted = asyncio.Event()
-        self._told = asyncio.Event()
+        self._refresh_task: asyncio.Task[None] | None = None
+        self._refresh_requested = asyncio.Event()
+        self._is_fresh = asyncio.Event()
         """Set once a refresh has succeeded or failed since the last change or idle period."""
-        self._looked_at = 0.0
-        self._hurry = asyncio.Event()
-        self._had: dict[str, float] = {}
+        self._last_view_at = 0.0
+        self._invalidated = asyncio.Event()
+        self._fetched_at: dict[str, float] = {}
         """The time of each part's last successful fetch."""
-        self._due: dict[str, float] = {}
+        self._due_at: dict[str, float] = {}
         """The time at which each part is next due to be fetched."""
         self.topics: dict[str, Topic] = {}
         self.brokers: dict[int, Broker] = {}
@@ -138,7 +138,7 @@ class Overview:
         """The number of under-replicated partitions in the cluster."""
         self.groups: dict[str, Summary] | None = None
         """The groups by ID, or None until they have been fetched."""
-        self.history = History()
+        self.history = LagHistory()
         self.failure: Exception | None = None
         """The error of the last refresh, or None if it succeeded."""
         self.gaps: dict[str, str] = {}
@@ -147,87 +147,87 @@ class Overview:
     @property
     def is_known(self) -> bool:
         """Whether any refresh has ever succeeded."""
-        return bool(self._had)
+        return bool(self._fetched_at)
 
     @property
     def age_s(self) -> float | None:
         """The age of the oldest cached part, or None if nothing is cached."""
-        return self._clock.monotonic() - min(self._had.values()) if self._had else None
+        return self._clock.monotonic() - min(self._fetched_at.values()) if self._fetched_at else None
 
-    async def look(self) -> None:
+    async def ensure_fresh(self) -> None:
         """Request a background refresh for a page view, and wait briefly if the cached data is missing or stale."""
-        if self._rounds is None:
-            self._rounds = asyncio.get_running_loop().create_task(self._run())
-        self._wanted.set()
+        if self._refresh_task is None:
+            self._refresh_task = asyncio.get_running_loop().create_task(self._run())
+        self._refresh_requested.set()
         now = self._clock.monotonic()
-        if now - self._looked_at > ABSENCE_S:
-            self._told.clear()
-        self._looked_at = now
-        if not self._told.is_set():
+        if now - self._last_view_at > IDLE_S:
+            self._is_fresh.clear()
+        self._last_view_at = now
+        if not self._is_fresh.is_set():
             with suppress(TimeoutError):  # render the page with the cached data
-                async with asyncio.timeout(FIRST_S):
-                    await self._told.wait()
+                async with asyncio.timeout(PAGE_WAIT_S):
+                    await self._is_fresh.wait()
 
-    def changed(self) -> None:
+    def invalidate(self) -> None:
         """Mark the cached data as stale after the console changed the cluster, and refresh it early."""
-        self._told.clear()
-        self._hurry.set()
+        self._is_fresh.clear()
+        self._invalidated.set()
 
     async def close(self) -> None:
         """Stop refreshing and close the connections."""
-        if self._rounds is not None:
-            self._rounds.cancel()
-            await asyncio.wait({self._rounds})
+        if self._refresh_task is not None:
+            self._refresh_task.cancel()
+            await asyncio.wait({self._refresh_task})
         await self._cluster.close()
 
     async def _run(self) -> None:
         while True:
-            await self._wanted.wait()
-            self._wanted.clear()
-            self._hurry.clear()
+            await self._refresh_requested.wait()
+            self._refresh_requested.clear()
+            self._invalidated.clear()
             try:
-                pause = await self._learn()
+                delay_s = await self._refresh()
             except Exception as error:  # noqa: BLE001  pages show the error, and the next refresh retries
-                if not isinstance(error, TROUBLES):
+                if not isinstance(error, CLUSTER_ERRORS):
                     _log.exception("Failed to refresh the cluster overview")
                 self.failure = error
-                pause = AGAIN_S
-            if not self._hurry.is_set():  # otherwise this refresh may predate a change
-                self._told.set()
+                delay_s = RETRY_DELAY_S
+            if not self._invalidated.is_set():  # otherwise this refresh may predate a change
+                self._is_fresh.set()
             with suppress(TimeoutError):
-                async with asyncio.timeout(pause):
-                    await self._hurry.wait()
+                async with asyncio.timeout(delay_s):
+                    await self._invalidated.wait()
 
-    async def _learn(self) -> float:
+    async def _refresh(self) -> float:
         """Refresh the overview once and return the number of seconds to wait before the next refresh."""
-        began = self._clock.monotonic()
-        await self._take(await self._cluster.metadata())
-        self._had["metadata"] = now = self._clock.monotonic()
+        started_at = self._clock.monotonic()
+        await self._apply_metadata(await self._cluster.metadata())
+        self._fetched_at["metadata"] = now = self._clock.monotonic()
         self.failure = None
-        await self._fill("offsets", self._count)
-        await self._fill("sizes", self._weigh)
-        await self._fill("groups", self._follow)
-        return max(PAUSE_S, REST * (now - began))
+        await self._refresh_part("offsets", self._refresh_offsets)
+        await self._refresh_part("sizes", self._refresh_sizes)
+        await self._refresh_part("groups", self._refresh_groups)
+        return max(MIN_INTERVAL_S, REST_FACTOR * (now - started_at))
 
-    async def _fill(self, what: str, ask: Callable[[], Awaitable[None]]) -> None:
+    async def _refresh_part(self, part: str, fetch: Callable[[], Awaitable[None]]) -> None:
         """Fetch one part of the overview if it is due or a page is waiting for fresh data."""
-        began = self._clock.monotonic()
-        if began < self._due.get(what, began) and self._told.is_set():
+        started_at = self._clock.monotonic()
+        if started_at < self._due_at.get(part, started_at) and self._is_fresh.is_set():
             return
         try:
-            await ask()
-        except TROUBLES as error:
-            self.gaps[what] = str(error)
-            self._had.pop(what, None)
+            await fetch()
+        except CLUSTER_ERRORS as error:
+            self.gaps[part] = str(error)
+            self._fetched_at.pop(part, None)
         else:
-            self.gaps.pop(what, None)
-            self._had[what] = now = self._clock.monotonic()
-            self._due[what] = now + REST * (now - began)
+            self.gaps.pop(part, None)
+            self._fetched_at[part] = now = self._clock.monotonic()
+            self._due_at[part] = now + REST_FACTOR * (now - started_at)
 
-    async def _take(self, metadata: MetadataResponse) -> None:
+    async def _apply_metadata(self, metadata: MetadataResponse) -> None:
         """Rebuild the topics and brokers from a Metadata response, keeping their cached statistics."""
         brokers = {
-            each.node_id: Broker(each.node_id, each.host, each.port, each.rack or "") for each in metadata.brokers
+            item.node_id: Broker(item.node_id, item.host, item.port, item.rack or "") for item in metadata.brokers
         }
         topics = {}
         for number, found in enumerate(metadata.topics):
@@ -243,9 +243,9 @@ class Overview:
             for leader, partitions in led.items():
                 if leader in brokers:
                     brokers[leader].leads += len(partitions)
-                    brokers[leader].places.append((topic.name, partitions))
-            for each in found.partitions:
-                for replica in each.replica_nodes:
+                    brokers[leader].led_partitions.append((topic.name, partitions))
+            for item in found.partitions:
+                for replica in item.replica_nodes:
                     if replica not in brokers:
                         brokers[replica] = Broker(replica)
                     brokers[replica].replicas += 1
@@ -255,22 +255,24 @@ class Overview:
         self.leaderless = sum(topic.leaderless for topic in topics.values())
         self.under_replicated = sum(topic.under_replicated for topic in topics.values())
 
-    async def _everywhere(self, ask: Ask, take: Callable[[Topic, int, int], None]) -> list[BaseException]:
+    async def _query_leaders(
+        self, fetch: PartitionQuery, store: Callable[[Topic, int, int], None]
+    ) -> list[BaseException]:
         """Query all online brokers concurrently about the partitions that they lead, and return the errors."""
         topics = self.topics
 
-        async def one(broker: Broker) -> None:
-            async for name, partition, number in ask(broker.id, broker.places):
+        async def query_broker(broker: Broker) -> None:
+            async for name, partition, number in fetch(broker.id, broker.led_partitions):
                 topic = topics.get(name)
                 if topic is not None and partition < topic.partitions:
-                    take(topic, partition, number)
+                    store(topic, partition, number)
 
-        answers = await asyncio.gather(
-            *(one(each) for each in self.brokers.values() if each.is_alive), return_exceptions=True
+        results = await asyncio.gather(
+            *(query_broker(item) for item in self.brokers.values() if item.is_alive), return_exceptions=True
         )
-        return [answer for answer in answers if answer is not None]
+        return [result for result in results if result is not None]
 
-    async def _count(self) -> None:
+    async def _refresh_offsets(self) -> None:
         """Fetch the start and end offsets, and update each topic's record count and produce rate."""
 
         def ends(topic: Topic, partition: int, offset: int) -> None:
@@ -281,37 +283,46 @@ class Overview:
 
         topics = self.topics
         failures = [
-            *await self._everywhere(lambda broker, places: offsets(self._in_pieces, broker, places, EARLIEST), starts),
-            *await self._everywhere(lambda broker, places: offsets(self._in_pieces, broker, places, LATEST), ends),
+            *await self._query_leaders(
+                lambda broker, led_partitions: list_offsets(self._batch_client, broker, led_partitions, EARLIEST),
+                starts,
+            ),
+            *await self._query_leaders(
+                lambda broker, led_partitions: list_offsets(self._batch_client, broker, led_partitions, LATEST), ends
+            ),
         ]
         now = self._clock.monotonic()
         for topic in topics.values():
             if min(topic.ends, default=0) < 0 or min(topic.starts, default=0) < 0:
-                topic.records = topic.rate = topic.counted = None
+                topic.records = topic.rate = topic.last_end_sample = None
                 continue
             total = sum(topic.ends)
             topic.records = total - sum(topic.starts)
-            if topic.counted is not None:
-                elapsed = now - topic.counted[0]
-                topic.rate = max(total - topic.counted[1], 0) / elapsed if 0 < elapsed < RECENT_S else None
-            topic.counted = now, total
+            if topic.last_end_sample is not None:
+                elapsed = now - topic.last_end_sample[0]
+                topic.rate = (
+                    max(total - topic.last_end_sample[1], 0) / elapsed if 0 < elapsed < MAX_RATE_WINDOW_S else None
+                )
+            topic.last_end_sample = now, total
         if failures:
             raise failures[0]
 
-    async def _weigh(self) -> None:
-        weights = dict.fromkeys(self.topics, 0)
+    async def _refresh_sizes(self) -> None:
+        totals = dict.fromkeys(self.topics, 0)
 
         def add(topic: Topic, _: int, number: int) -> None:
-            weights[topic.name] += number
+            totals[topic.name] += number
 
         topics = self.topics
-        failures = await self._everywhere(lambda broker, places: sizes(self._in_pieces, broker, places), add)
+        failures = await self._query_leaders(
+            lambda broker, led_partitions: sizes(self._batch_client, broker, led_partitions), add
+        )
         if failures:
             raise failures[0]
         for name, topic in topics.items():
-            topic.size = weights[name]
+            topic.size = totals[name]
 
-    async def _follow(self) -> None:
+    async def _refresh_groups(self) -> None:
         """Fetch the groups and update the lag of each group and topic."""
 
         def end(name: str, partition: int) -> int | None:
@@ -320,7 +331,7 @@ class Overview:
                 return None
             return topic.ends[partition]
 
-        found = await Groups(self._in_pieces).summaries(end)
+        found = await Groups(self._batch_client).summaries(end)
         self.groups = {group.group_id: group for group in found}
         self.history.add(self._clock.monotonic(), {group.group_id: group.lag for group in found})
         lags: dict[str, list[int]] = {}
@@ -328,25 +339,25 @@ class Overview:
             for name, lag in group.lags.items():
                 lags.setdefault(name, []).append(lag)
         for name, topic in self.topics.items():
-            theirs = lags.get(name, ())
-            topic.lag, topic.groups = max(theirs, default=None), len(theirs)
+            topic_lags = lags.get(name, ())
+            topic.lag, topic.groups = max(topic_lags, default=None), len(topic_lags)
 
 
 def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
     """Build a topic's summary from its metadata, keeping the statistics of `before` if the topic ID is the same."""
     count = len(found.partitions)
     leaders = array("i", [-1]) * count
-    for each in found.partitions:
-        if each.partition_index < count:
-            leaders[each.partition_index] = each.leader_id
+    for item in found.partitions:
+        if item.partition_index < count:
+            leaders[item.partition_index] = item.leader_id
     topic = Topic(
         name=found.name or "",
         id=found.topic_id,
         is_internal=found.is_internal,
-        replicas=max((len(each.replica_nodes) for each in found.partitions), default=0),
+        replicas=max((len(item.replica_nodes) for item in found.partitions), default=0),
         leaders=leaders,
         leaderless=sum(leader < 0 for leader in leaders),
-        under_replicated=sum(len(each.isr_nodes) < len(each.replica_nodes) for each in found.partitions),
+        under_replicated=sum(len(item.isr_nodes) < len(item.replica_nodes) for item in found.partitions),
         starts=array("q", [-1]) * count,
         ends=array("q", [-1]) * count,
     )
@@ -354,6 +365,6 @@ def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
         topic.starts[: before.partitions] = before.starts[:count]
         topic.ends[: before.partitions] = before.ends[:count]
         topic.records, topic.size = before.records, before.size
-        topic.rate, topic.counted = before.rate, before.counted
+        topic.rate, topic.last_end_sample = before.rate, before.last_end_sample
         topic.lag, topic.groups = before.lag, before.groups
     return topic

@@ -17,7 +17,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from blumfeld.console import forms
-from blumfeld.console.failures import TROUBLES, Failure, explained
+from blumfeld.console.failures import CLUSTER_ERRORS, Failure, describe_error
 from blumfeld.console.visit import Visit
 
 if TYPE_CHECKING:
@@ -53,11 +53,11 @@ class Page:
         """Return a decorator that registers a GET handler for a Starlette path such as `/topics/{topic}`."""
 
         def add(handler: Handler) -> Handler:
-            async def answer(request: Request) -> Response:
+            async def endpoint(request: Request) -> Response:
                 visit = Visit(_console(request), request)
-                return await _shown(handler, visit)
+                return await _handle_get(handler, visit)
 
-            self.routes.append(Route(path, answer, methods=["GET"]))
+            self.routes.append(Route(path, endpoint, methods=["GET"]))
             return handler
 
         return add
@@ -72,11 +72,11 @@ class Page:
         """
 
         def add(handler: Handler) -> Handler:
-            async def answer(request: Request) -> Response:
+            async def endpoint(request: Request) -> Response:
                 visit = Visit(_console(request), request)
-                return await _done(handler, on, visit, changes=changes)
+                return await _handle_post(handler, on, visit, changes=changes)
 
-            self.routes.append(Route(path, answer, methods=["POST"]))
+            self.routes.append(Route(path, endpoint, methods=["POST"]))
             return handler
 
         return add
@@ -87,28 +87,28 @@ def _console(request: Request) -> Console:
     return console
 
 
-async def _shown(handler: Handler, visit: Visit) -> Response:
+async def _handle_get(handler: Handler, visit: Visit) -> Response:
     """Run a GET handler, and render an error page if the cluster or the input causes it to fail."""
     overview = visit.overview
     try:
         if visit.is_authenticated:
-            await overview.look()
+            await overview.ensure_fresh()
             if overview.failure is not None and not overview.is_known:
                 raise overview.failure
-            await visit.console.active_faults.look()
+            await visit.console.active_faults.refresh()
         return await handler(visit)
-    except (*TROUBLES, ValueError) as error:
-        return visit.fail(explained(error, visit.servers))
+    except (*CLUSTER_ERRORS, ValueError) as error:
+        return visit.fail(describe_error(error, visit.servers))
 
 
-async def _done(handler: Handler, on: Handler, visit: Visit, *, changes: bool) -> Response:
+async def _handle_post(handler: Handler, on: Handler, visit: Visit, *, changes: bool) -> Response:
     """Read a form, check its CSRF token and run the POST handler. Render `on` with the error if the handler fails."""
     try:
         visit.form = await forms.read(
-            visit.request, forms.LARGEST if visit.is_authenticated else forms.LARGEST_OF_STRANGERS
+            visit.request, forms.MAX_BYTES if visit.is_authenticated else forms.MAX_UNAUTHENTICATED_BYTES
         )
     except ValueError as error:
-        return visit.fail(explained(error, visit.servers))
+        return visit.fail(describe_error(error, visit.servers))
     if not visit.has_valid_csrf_token:
         reason = (
             "The console was restarted or you logged out after this page was loaded. Reload the page and try again."
@@ -118,10 +118,10 @@ async def _done(handler: Handler, on: Handler, visit: Visit, *, changes: bool) -
         return visit.fail(Failure(HTTPStatus.FORBIDDEN, "Nothing was changed", READ_ONLY))
     try:
         response = await handler(visit)
-    except (*TROUBLES, ValueError) as error:
+    except (*CLUSTER_ERRORS, ValueError) as error:
         _log.info("Rejected a form submission: %s", error)
-        visit.failure = explained(error, visit.servers)
-        response = await _shown(on, visit)
+        visit.failure = describe_error(error, visit.servers)
+        response = await _handle_get(on, visit)
         response.status_code = max(response.status_code, visit.failure.status)
     if changes:
         visit.invalidate()

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.client.admin.transactions import Active, Transactions
+from blumfeld.client.admin.transactions import ActiveProducer, Transactions
 from blumfeld.client.groups import SHARE
-from blumfeld.console.connections import LATELY_MS
-from blumfeld.console.failures import TROUBLES
-from blumfeld.console.pages.clients import Seen, home, look, name_of
+from blumfeld.console.connections import RECENT_MS
+from blumfeld.console.failures import CLUSTER_ERRORS
+from blumfeld.console.pages.clients import ClientList, client_name, client_url, load_clients
 from blumfeld.console.templating import url
 from blumfeld.console.texts import duration
 
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from blumfeld.client.admin.group_members import Group
-    from blumfeld.client.admin.lag import Standing
+    from blumfeld.client.admin.lag import PartitionLag
     from blumfeld.console.visit import Visit
 
-MOST: Final = 5
+MAX_LISTED: Final = 5
 """The maximum number of partitions or clients that a diagnosis covers."""
 
 
-class Reason(NamedTuple):
+class Diagnosis(NamedTuple):
     """One diagnosis, with an optional link. Its severity is "warn", or empty if it is only informational."""
 
     text: str
@@ -32,67 +32,73 @@ class Reason(NamedTuple):
     severity: str = "warn"
 
 
-async def reasons(visit: Visit, group: Group, places: Sequence[Standing]) -> list[Reason]:
+async def diagnose_group(visit: Visit, group: Group, offsets: Sequence[PartitionLag]) -> list[Diagnosis]:
     """Return all diagnoses for a group, the most severe first."""
-    held, slow, rebalanced = await asyncio.gather(
-        _transactions(visit, [place for place in places if place.is_held and group.members]),
+    blocked, client_problems, rebalanced = await asyncio.gather(
+        _transactions(visit, [partition for partition in offsets if partition.is_held and group.members]),
         _clients(visit, group),
         _rebalances(visit, group),
     )
-    return [*_unread(group, places), *held, *slow, *rebalanced]
+    return [*_unassigned(group, offsets), *blocked, *client_problems, *rebalanced]
 
 
-def _unread(group: Group, places: Sequence[Standing]) -> list[Reason]:
+def _unassigned(group: Group, offsets: Sequence[PartitionLag]) -> list[Diagnosis]:
     """Report partitions that have lag but are not assigned to any member."""
-    waiting = [place for place in places if place.lag]
+    lagging = [partition for partition in offsets if partition.lag]
     if not group.members:
         return (
-            [Reason("The group has no active members, so its lag will remain until a consumer joins.")]
-            if waiting
+            [Diagnosis("The group has no active members, so its lag will remain until a consumer joins.")]
+            if lagging
             else []
         )
     if group.kind == SHARE:
         return []
-    read = {place for member in group.members for place in member.has}
-    alone = [place for place in waiting if (place.topic, place.partition) not in read]
-    if not alone:
+    assigned = {partition for member in group.members for partition in member.has}
+    unassigned = [partition for partition in lagging if (partition.topic, partition.partition) not in assigned]
+    if not unassigned:
         return []
-    names = ", ".join(f"{place.topic}-{place.partition}" for place in alone[:MOST])
-    more = f" and {len(alone) - MOST} more partitions" if len(alone) > MOST else ""
+    names = ", ".join(f"{partition.topic}-{partition.partition}" for partition in unassigned[:MAX_LISTED])
+    more = f" and {len(unassigned) - MAX_LISTED} more partitions" if len(unassigned) > MAX_LISTED else ""
     reason = "the group is rebalancing" if not _is_settled(group) else "no member subscribes to the topic"
-    return [Reason(f"There are unconsumed records in {names}{more}, but no member is assigned: {reason}.")]
+    return [Diagnosis(f"There are unconsumed records in {names}{more}, but no member is assigned: {reason}.")]
 
 
 def _is_settled(group: Group) -> bool:
     return all(member.is_settled for member in group.members)
 
 
-async def _transactions(visit: Visit, held: list[Standing]) -> list[Reason]:
+async def _transactions(visit: Visit, blocked: list[PartitionLag]) -> list[Diagnosis]:
     """Report the open transactions that block the group's read_committed consumers."""
-    if not held:
+    if not blocked:
         return []
 
-    async def ask() -> tuple[list[Active], dict[int, str]]:
-        asked = Transactions(visit.cluster)
-        found = await asked.producers([(place.topic, place.partition) for place in held[:MOST]])
-        found = [each for each in found if each.first_offset >= 0]
-        return found, await asked.names({each.producer_id for each in found})
+    async def load() -> tuple[list[ActiveProducer], dict[int, str]]:
+        admin = Transactions(visit.cluster)
+        found = await admin.producers([(partition.topic, partition.partition) for partition in blocked[:MAX_LISTED]])
+        found = [producer for producer in found if producer.first_offset >= 0]
+        return found, await admin.transactional_ids({producer.producer_id for producer in found})
 
     try:
-        found, names = await visit.cached(("held", *((place.topic, place.partition) for place in held[:MOST])), ask)
-    except TROUBLES:
+        found, names = await visit.cached(
+            ("held", *((partition.topic, partition.partition) for partition in blocked[:MAX_LISTED])), load
+        )
+    except CLUSTER_ERRORS:
         return []
     diagnoses = []
-    for place in held[:MOST]:
-        here = [each for each in found if (each.topic, each.partition) == (place.topic, place.partition)]
-        for first in sorted(here, key=lambda each: each.first_offset)[:1]:
+    for partition in blocked[:MAX_LISTED]:
+        here = [
+            producer
+            for producer in found
+            if (producer.topic, producer.partition) == (partition.topic, partition.partition)
+        ]
+        for first in sorted(here, key=lambda producer: producer.first_offset)[:1]:
             name = names.get(first.producer_id)
             who = f"transaction {name}" if name else "a hanging transaction"
-            link = url("transactions", "transaction", id=name) if name else url("topics", place.topic, "producers")
-            where = f"{place.topic}-{place.partition}"
+            link = url("transactions", "transaction", id=name) if name else url("topics", partition.topic, "producers")
+            topic_partition = f"{partition.topic}-{partition.partition}"
             diagnoses.append(
-                Reason(
-                    f"Consumers with read_committed are blocked in {where} at offset "
+                Diagnosis(
+                    f"Consumers with read_committed are blocked in {topic_partition} at offset "
                     f"{first.first_offset:,}: {who} of producer {first.producer_id} is still open.",
                     link,
                 )
@@ -100,37 +106,37 @@ async def _transactions(visit: Visit, held: list[Standing]) -> list[Reason]:
     return diagnoses
 
 
-async def _clients(visit: Visit, group: Group) -> list[Reason]:
+async def _clients(visit: Visit, group: Group) -> list[Diagnosis]:
     """Report the recent errors and quota throttling of the group's clients."""
     if not (visit.controls and group.members):
         return []
-    seen: Seen = await look(visit)
+    client_list: ClientList = await load_clients(visit)
     now_ms, diagnoses = visit.cluster.env.clock.time_ms(), []
-    for client in seen.clients:
+    for client in client_list.clients:
         if group.id not in client.groups:
             continue
         if client.throttled_ms(now_ms):
-            diagnoses.append(Reason(f"{name_of(client)} is throttled by a quota.", home(client.identity)))
-        refusal = client.last_refusal
-        if refusal is not None and now_ms - refusal.last_ms < LATELY_MS:
-            text = f"{name_of(client)} recently received the error {refusal.error}. {refusal.reason}"
-            diagnoses.append(Reason(text, home(client.identity)))
-    return diagnoses[:MOST]
+            diagnoses.append(Diagnosis(f"{client_name(client)} is throttled by a quota.", client_url(client.identity)))
+        error = client.last_error
+        if error is not None and now_ms - error.last_ms < RECENT_MS:
+            text = f"{client_name(client)} recently received the error {error.error}. {error.reason}"
+            diagnoses.append(Diagnosis(text, client_url(client.identity)))
+    return diagnoses[:MAX_LISTED]
 
 
-async def _rebalances(visit: Visit, group: Group) -> list[Reason]:
+async def _rebalances(visit: Visit, group: Group) -> list[Diagnosis]:
     """Report the causes of the group's recent rebalances."""
     if group.coordinator not in visit.controls.nodes:
         return []
 
-    async def ask() -> list[dict[str, object]]:
-        told = await visit.controls.ask_each("rebalances", group=group.id)
-        found: list[dict[str, object]] = told.answers.get(group.coordinator, [])
+    async def load() -> list[dict[str, object]]:
+        results = await visit.controls.ask_each("rebalances", group=group.id)
+        found: list[dict[str, object]] = results.answers.get(group.coordinator, [])
         return found
 
     now_ms, diagnoses = visit.cluster.env.clock.time_ms(), []
-    for cause in reversed(await visit.cached(("rebalances", group.id), ask)):
+    for cause in reversed(await visit.cached(("rebalances", group.id), load)):
         at_ms, reason = cause["at_ms"], cause["why"]
         assert isinstance(at_ms, int)
-        diagnoses.append(Reason(f"Rebalanced {duration(max(now_ms - at_ms, 0) / 1000)} ago: {reason}.", severity=""))
+        diagnoses.append(Diagnosis(f"Rebalanced {duration(max(now_ms - at_ms, 0) / 1000)} ago: {reason}.", severity=""))
     return diagnoses

@@ -24,24 +24,24 @@ from io import BytesIO
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from blumfeld.console.contents import LARGEST_JSON, Opened, plain, schema_id
+from blumfeld.console.contents import MAX_JSON_BYTES, DecodeResult, schema_id, to_json_value
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import decode_varint
 
 PARTS: Final = ("value", "key")
 FORMATS: Final = {"avsc": "Avro", "proto": "Protobuf"}
-LARGEST: Final = 1 << 20
+MAX_SCHEMA_CHARS: Final = 1 << 20
 """The maximum length of a schema in characters."""
-MOST: Final = 1000
+MAX_SCHEMAS: Final = 1000
 """The maximum number of in-memory schemas, and of cached readers."""
-PATIENCE_S: Final = 20.0
+COMPILE_TIMEOUT_S: Final = 20.0
 """The timeout of the Protobuf compiler."""
-_FRAME: Final = 5
+_PREFIX_BYTES: Final = 5
 _UNKNOWN: Final = -1
 _NAME: Final = r"-(key|value)(?:\.([0-9]{1,10}))?(?:\.([A-Za-z_][A-Za-z0-9_.]*))?\.(avsc|proto)"
 _MESSAGE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
 
-Read: TypeAlias = Callable[[bytes, bool], Any]
+Reader: TypeAlias = Callable[[bytes, bool], Any]
 """A function that decodes bytes or raises ValueError. Its flag is True if the data had a schema registry prefix."""
 
 
@@ -59,7 +59,7 @@ class Schema(NamedTuple):
 
     def file_name(self, topic: str) -> str:
         """Return the name of this schema's file in the schema directory."""
-        middle = "".join(f".{each}" for each in (self.id, self.message) if each not in (None, ""))
+        middle = "".join(f".{item}" for item in (self.id, self.message) if item not in (None, ""))
         return f"{topic}-{self.part}{middle}.{self.format}"
 
     @property
@@ -71,36 +71,38 @@ class Schema(NamedTuple):
 class Decoder:
     """A decoder for the keys and values of one topic."""
 
-    def __init__(self, readers: Sequence[tuple[Schema, Read | ValueError]]) -> None:
+    def __init__(self, readers: Sequence[tuple[Schema, Reader | ValueError]]) -> None:
         self._readers = readers
 
     def __bool__(self) -> bool:
         return bool(self._readers)
 
-    def open(self, part: str, data: bytes | None) -> Opened | None:
+    def decode(self, part: str, data: bytes | None) -> DecodeResult | None:
         """Decode a key or value with the first schema that fits. Return None if no schema applies."""
         if data is None:
             return None
-        framed = schema_id(data)
-        if len(data) > LARGEST_JSON:
+        prefix_id = schema_id(data)
+        if len(data) > MAX_JSON_BYTES:
             return None
-        mine = [each for each in self._readers if each[0].part == part and each[0].id in (None, framed)]
-        mine.sort(key=lambda each: each[0].id is None)
+        candidates = [item for item in self._readers if item[0].part == part and item[0].id in (None, prefix_id)]
+        candidates.sort(key=lambda item: item[0].id is None)
         problem = ""
-        for schema, read in mine:
+        for schema, read in candidates:
             if isinstance(read, ValueError):
                 problem = problem or str(read)
                 continue
-            for is_framed in (True, False) if framed is not None else (False,):
+            for has_prefix in (True, False) if prefix_id is not None else (False,):
                 try:
-                    return Opened(schema.kind, plain(read(data[_FRAME:] if is_framed else data, is_framed)))
+                    return DecodeResult(
+                        schema.kind, to_json_value(read(data[_PREFIX_BYTES:] if has_prefix else data, has_prefix))
+                    )
                 except (ValueError, RecursionError) as error:
                     problem = problem or f"The data does not match the schema ({schema.kind}): {error}"
-        return Opened("", problem=problem) if problem else None
+        return DecodeResult("", problem=problem) if problem else None
 
 
 @contextmanager
-def _explained() -> Iterator[None]:
+def _wrap_os_errors() -> Iterator[None]:
     """Convert an OSError to a ValueError, so that it is shown to the user instead of logged as a bug."""
     try:
         yield
@@ -114,15 +116,15 @@ class Schemas:
     def __init__(self, directory: str | None = None) -> None:
         self._directory = None if directory is None else Path(directory)
         self._texts: dict[str, str] = {}
-        self._readers: dict[Schema, Read | ValueError] = {}
+        self._readers: dict[Schema, Reader | ValueError] = {}
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The path of the schema directory, or an empty string if schemas are kept in memory."""
         return "" if self._directory is None else str(self._directory)
 
-    @_explained()
-    def of(self, topic: str) -> list[Schema]:
+    @_wrap_os_errors()
+    def for_topic(self, topic: str) -> list[Schema]:
         """Return the schemas of a topic."""
         found = []
         pattern = re.compile(re.escape(topic) + _NAME)
@@ -137,7 +139,7 @@ class Schemas:
     def _text(self, name: str) -> str:
         if self._directory is None:
             return self._texts[name]
-        return (self._directory / name).read_text(encoding="utf-8", errors="replace")[: LARGEST + 1]
+        return (self._directory / name).read_text(encoding="utf-8", errors="replace")[: MAX_SCHEMA_CHARS + 1]
 
     async def put(self, topic: str, schema: Schema) -> None:
         """Store a schema, replacing any with the same file name. Raises ValueError if the schema is invalid."""
@@ -148,19 +150,19 @@ class Schemas:
             raise reader
         name = schema.file_name(topic)
         if self._directory is not None:
-            with _explained():
+            with _wrap_os_errors():
                 (self._directory / name).write_text(schema.text, encoding="utf-8")
-        elif len(self._texts) < MOST or name in self._texts:
+        elif len(self._texts) < MAX_SCHEMAS or name in self._texts:
             self._texts[name] = schema.text
         else:
             raise ValueError(
-                f"The console keeps at most {MOST} schemas in memory. Start it with --schemas DIR to store more."
+                f"The console keeps at most {MAX_SCHEMAS} schemas in memory. Start it with --schemas DIR to store more."
             )
 
-    @_explained()
+    @_wrap_os_errors()
     def remove(self, topic: str, name: str) -> None:
         """Remove the topic's schema with the given file name, if it exists."""
-        if name in [schema.file_name(topic) for schema in self.of(topic)]:
+        if name in [schema.file_name(topic) for schema in self.for_topic(topic)]:
             if self._directory is None:
                 del self._texts[name]
             else:
@@ -168,60 +170,60 @@ class Schemas:
 
     async def decoder(self, topic: str) -> Decoder:
         """Return a decoder for the topic's current schemas."""
-        return Decoder([(schema, await self._reader(schema)) for schema in self.of(topic)])
+        return Decoder([(schema, await self._reader(schema)) for schema in self.for_topic(topic)])
 
-    async def _reader(self, schema: Schema) -> Read | ValueError:
+    async def _reader(self, schema: Schema) -> Reader | ValueError:
         """Return the cached reader for a schema, or the ValueError that prevented creating it."""
         if schema not in self._readers:
-            while len(self._readers) >= MOST:
+            while len(self._readers) >= MAX_SCHEMAS:
                 self._readers.pop(next(iter(self._readers)))
             try:
-                if len(schema.text) > LARGEST:
-                    raise ValueError(f"The schema exceeds the limit of {LARGEST >> 20} MB.")
+                if len(schema.text) > MAX_SCHEMA_CHARS:
+                    raise ValueError(f"The schema exceeds the limit of {MAX_SCHEMA_CHARS >> 20} MB.")
                 if schema.format == "avsc":
                     self._readers[schema] = avro(schema.text)
                 else:
-                    self._readers[schema] = await protobuf(schema.text, schema.message, self.place)
+                    self._readers[schema] = await protobuf(schema.text, schema.message, self.location)
             except ValueError as error:
-                if isinstance(error, Missing):
+                if isinstance(error, MissingDependency):
                     return error  # not cached, because the library may be installed later
                 self._readers[schema] = error
         return self._readers[schema]
 
 
-class Missing(ValueError):
+class MissingDependency(ValueError):
     """An optional library that a schema format needs is not installed."""
 
 
-def _need(what: str, *modules: str) -> None:
+def _require(format_name: str, *modules: str) -> None:
     """Raise `MissingDependency` unless all of the modules can be imported."""
     try:
         if all(map(find_spec, modules)):
             return
     except ModuleNotFoundError:  # the parent package is missing too
         pass
-    raise Missing(
-        f"{what} support requires additional packages. Install them and restart the console:"
+    raise MissingDependency(
+        f"{format_name} support requires additional packages. Install them and restart the console:"
         " pip install 'fastavro>=1.9' 'grpcio-tools>=1.60' 'protobuf>=4.25'"
     )
 
 
-def avro(text: str) -> Read:
+def avro(text: str) -> Reader:
     """Create a reader for an Avro schema. Raises ValueError if the schema is invalid."""
-    _need("Avro", "fastavro")
+    _require("Avro", "fastavro")
     from fastavro import parse_schema, schemaless_reader
     from fastavro.schema import SchemaParseException, UnknownType
 
     sizes: dict[str, int | None] = {}
     try:
         schema = parse_schema(json.loads(text))
-        _least_bytes(schema, sizes)
+        _min_encoded_bytes(schema, sizes)
     except (SchemaParseException, UnknownType, ValueError, TypeError, KeyError, RecursionError) as error:
         raise ValueError(f"Invalid Avro schema: {error or type(error).__name__}") from None
     if None in sizes.values():  # the compiled reader crashes on deeply nested records; the Python reader raises
         from fastavro._read_py import schemaless_reader
 
-    def read(data: bytes, is_framed: bool) -> Any:
+    def read(data: bytes, has_prefix: bool) -> Any:
         stream = BytesIO(data)
         try:
             value = schemaless_reader(stream, schema, None)
@@ -234,7 +236,7 @@ def avro(text: str) -> Read:
     return read
 
 
-def _least_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
+def _min_encoded_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
     """Return the minimum encoded size of a value in bytes.
 
     `sizes` collects the sizes of named types, with None for recursive types. Raises ValueError for an array whose items
@@ -248,20 +250,20 @@ def _least_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
             return 1 if size is None else size
         return int(schema != "null")
     if isinstance(schema, list):
-        return 1 + min((_least_bytes(each, sizes) for each in schema), default=0)
+        return 1 + min((_min_encoded_bytes(item, sizes) for item in schema), default=0)
     match schema["type"]:
         case "record" | "error":
             sizes[schema["name"]] = _UNKNOWN
-            size = sum(_least_bytes(each["type"], sizes) for each in schema["fields"])
+            size = sum(_min_encoded_bytes(item["type"], sizes) for item in schema["fields"])
             if sizes[schema["name"]] is not None:
                 sizes[schema["name"]] = size
             return size
         case "array":
-            if not _least_bytes(schema["items"], sizes):
+            if not _min_encoded_bytes(schema["items"], sizes):
                 raise ValueError("arrays of zero-length items cannot be decoded safely")
             return 1
         case "map":
-            _least_bytes(schema["values"], sizes)
+            _min_encoded_bytes(schema["values"], sizes)
             return 1
         case "fixed":
             sizes[schema["name"]] = int(schema["size"])
@@ -270,40 +272,40 @@ def _least_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
             sizes[schema["name"]] = 1
             return 1
         case kind:
-            return _least_bytes(kind, sizes)
+            return _min_encoded_bytes(kind, sizes)
 
 
-async def protobuf(text: str, message: str, imports: str = "") -> Read:
+async def protobuf(text: str, message: str, imports: str = "") -> Reader:
     """Create a reader for a Protobuf message, or for the file's first message if `message` is empty.
 
     `imports` is the directory in which imported files are looked up.
     """
-    _need("Protobuf", "google.protobuf", "grpc_tools")
+    _require("Protobuf", "google.protobuf", "grpc_tools")
     from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, unknown_fields
     from google.protobuf.message import DecodeError
 
-    files = descriptor_pb2.FileDescriptorSet.FromString(await asyncio.to_thread(_compiled, text, imports))
+    files = descriptor_pb2.FileDescriptorSet.FromString(await asyncio.to_thread(_compile, text, imports))
     pool = descriptor_pool.DescriptorPool()
     for file in files.file:
         pool.AddSerializedFile(file.SerializeToString())
-    own = pool.FindFileByName(files.file[-1].name)
-    messages = list(own.message_types_by_name.values())
+    file_descriptor = pool.FindFileByName(files.file[-1].name)
+    messages = list(file_descriptor.message_types_by_name.values())
     if not messages:
         raise ValueError("The Protobuf file defines no message.")
     if message:
         try:
-            plain = pool.FindMessageTypeByName(message)
+            default_type = pool.FindMessageTypeByName(message)
         except KeyError:
-            names = ", ".join(each.full_name for each in messages[:10])
+            names = ", ".join(item.full_name for item in messages[:10])
             raise ValueError(f"The Protobuf file has no message {message}. It defines: {names}") from None
     else:
-        plain = messages[0]
+        default_type = messages[0]
 
-    def read(data: bytes, is_framed: bool) -> Any:
-        kind = plain
-        if is_framed:
+    def read(data: bytes, has_prefix: bool) -> Any:
+        kind = default_type
+        if has_prefix:
             path, data = _message_path(data)
-            kind = messages[path[0]] if path[0] < len(messages) else plain
+            kind = messages[path[0]] if path[0] < len(messages) else default_type
             for index in path[1:]:
                 kind = kind.nested_types[index] if index < len(kind.nested_types) else kind
         found = message_factory.GetMessageClass(kind)()
@@ -335,25 +337,25 @@ def _message_path(data: bytes) -> tuple[list[int], bytes]:
     return path or [0], data[position:]
 
 
-def _compiled(text: str, imports: str) -> bytes:
+def _compile(text: str, imports: str) -> bytes:
     """Compile a Protobuf file and its imports to a descriptor set. Raises ValueError with the compiler's errors."""
     with tempfile.TemporaryDirectory(prefix="blumfeld-") as scratch:
         Path(scratch, "schema.proto").write_text(text, encoding="utf-8", errors="replace")
-        places = ["-I.", f"-I{Path(imports).absolute()}"] if imports else ["-I."]
-        options = [*places, "--include_imports", "--descriptor_set_out=set", "schema.proto"]
+        include_options = ["-I.", f"-I{Path(imports).absolute()}"] if imports else ["-I."]
+        options = [*include_options, "--include_imports", "--descriptor_set_out=set", "schema.proto"]
         try:
-            done = subprocess.run(  # noqa: S603  runs the compiler of the schemas extra
+            process = subprocess.run(  # noqa: S603  runs the compiler of the schemas extra
                 [sys.executable, "-P", "-m", "grpc_tools.protoc", *options],
                 cwd=scratch,
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
-                timeout=PATIENCE_S,
+                timeout=COMPILE_TIMEOUT_S,
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            raise ValueError(f"The Protobuf compiler timed out after {PATIENCE_S:.0f} s.") from None
-        if done.returncode:
-            said = done.stderr.decode(errors="replace").splitlines()  # includes unrelated warnings
+            raise ValueError(f"The Protobuf compiler timed out after {COMPILE_TIMEOUT_S:.0f} s.") from None
+        if process.returncode:
+            said = process.stderr.decode(errors="replace").splitlines()  # includes unrelated warnings
             reason = [line.removeprefix("schema.proto:") for line in said if line.startswith("schema.proto:")] or said
             raise ValueError(f"Invalid Protobuf file: line {'; line '.join(reason)[:500]}")
         return Path(scratch, "set").read_bytes()

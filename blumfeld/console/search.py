@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from blumfeld.client.consumer.consumer import LATEST, Consumed
 from blumfeld.client.consumer.filters import Content, Filter
-from blumfeld.client.consumer.scanning import Extent, Piece, Scan, Topic, look_up, positions_at
+from blumfeld.client.consumer.scanning import Extent, Scan, ScanPage, Topic, describe_topic, positions_at
 from blumfeld.client.errors import no_such_partition
 from blumfeld.client.record_json import text
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console import texts
-from blumfeld.console.contents import VIEWS, Opened, Seen, seen, written
-from blumfeld.console.internal_records import TOPICS, opened
+from blumfeld.console.contents import VIEWS, DecodeResult, RenderedContent, render_content, to_json_text
+from blumfeld.console.internal_records import INTERNAL_TOPICS, decode_internal
 from blumfeld.console.templating import url
 
 if TYPE_CHECKING:
@@ -35,18 +35,18 @@ if TYPE_CHECKING:
 
 ROWS: Final = 100
 """The maximum number of records on one page."""
-PIECE_S: Final = 0.3
+SCAN_TIME_S: Final = 0.3
 """How long one request scans before it returns its results and progress."""
-NEWS_S: Final = 10.0
+TAIL_WAIT_S: Final = 10.0
 """How long a live tail request waits for new records."""
-PAUSE_S: Final = 0.25
-KEPT: Final = 32 << 10
+POLL_INTERVAL_S: Final = 0.25
+MAX_KEPT_BYTES: Final = 32 << 10
 """The maximum number of bytes of a key or value that a result keeps."""
-SHOWN: Final = 2000
+MAX_SHOWN_CHARS: Final = 2000
 """The maximum number of characters of a key or value that the result list shows."""
-MOST_HEADERS: Final = 50
-MOST_PARTITIONS: Final = 300
-WAYS: Final = {
+MAX_HEADERS: Final = 50
+MAX_PARTITIONS: Final = 300
+START_MODES: Final = {
     "newest": "newest",
     "live": "live tail",
     "start": "oldest",
@@ -69,24 +69,26 @@ class Search:
         self.start_mode = self.query.get("from", "newest")
         self.view = self.query.get("as", "")
         self.at = self.query.get("at", "").strip()
-        if self.start_mode not in WAYS or self.view not in VIEWS:
+        if self.start_mode not in START_MODES or self.view not in VIEWS:
             raise ValueError("The link has an unsupported value for the from or as parameter.")
         self.partition = self._number("partition")
         self.offset = self._number("at") or 0 if self.start_mode == "offset" else 0
-        self.time_ms = time_of(self.at) if self.start_mode == "time" else 0
-        self.on = positions_of(self.query.get("on", ""))
+        self.time_ms = parse_time(self.at) if self.start_mode == "time" else 0
+        self.on = parse_positions(self.query.get("on", ""))
         """The offsets at which the previous page ended. Empty on the first page."""
         self.read = self._number("read") or 0
         self.found = self._number("found") or 0
         """The number of matches on previous pages. `read` is the number of offsets that those pages scanned."""
 
     def _number(self, name: str) -> int | None:
-        asked = self.query.get(name, "").replace(",", "").strip()
-        if not asked:
+        requested = self.query.get(name, "").replace(",", "").strip()
+        if not requested:
             return None
-        if not (asked.isascii() and asked.isdecimal() and len(asked) < 20):
-            raise ValueError(f"{'offset' if name == 'at' else name}: expected a non-negative integer, got {asked!r}")
-        return int(asked)
+        if not (requested.isascii() and requested.isdecimal() and len(requested) < 20):
+            raise ValueError(
+                f"{'offset' if name == 'at' else name}: expected a non-negative integer, got {requested!r}"
+            )
+        return int(requested)
 
     @property
     def exact(self) -> str:
@@ -104,15 +106,15 @@ class Search:
         query = {name: value for name, value in self.query.items() if name not in fresh} | changes
         return url("topics", self.topic, "messages", **{name: value for name, value in query.items() if value != ""})
 
-    async def positions(self, cluster: ClusterClient, topic: Topic, *, of_all: bool = False) -> dict[int, int]:
+    async def positions(self, cluster: ClusterClient, topic: Topic, *, all_partitions: bool = False) -> dict[int, int]:
         """Return the starting offset in each partition, for at most `MAX_PARTITIONS` unless `all_partitions` is set.
 
         Raises ValueError if the requested partition does not exist.
         """
         if self.partition is not None and self.partition >= topic.partitions:
             raise no_such_partition(self.topic, self.partition, range(topic.partitions))
-        chosen = [each for each in topic.extents if self.partition in (None, each)]
-        chosen = chosen if of_all else chosen[:MOST_PARTITIONS]
+        chosen = [index for index in topic.extents if self.partition in (None, index)]
+        chosen = chosen if all_partitions else chosen[:MAX_PARTITIONS]
         if self.on:
             return {partition: self.on[partition] for partition in chosen if partition in self.on}
         if self.start_mode == "time":
@@ -147,25 +149,25 @@ class Search:
         return shlex.join([*words, "-b", servers])
 
 
-def time_of(typed: str) -> int:
+def parse_time(text: str) -> int:
     """Parse a time as Unix milliseconds. Accepts `2026-12-24 18:00` (UTC), an age such as `15 min`, or milliseconds."""
-    if typed.isascii() and typed.isdecimal() and 8 < len(typed) < 16:
-        return int(typed)
-    ago = _AGO.fullmatch(typed.lower())
+    if text.isascii() and text.isdecimal() and 8 < len(text) < 16:
+        return int(text)
+    ago = _AGO.fullmatch(text.lower())
     try:
         if ago:
             found = datetime.now(UTC) - timedelta(**{_UNITS[ago[2][0]]: int(ago[1])})
         else:
-            found = datetime.fromisoformat(typed)
+            found = datetime.fromisoformat(text)
             found = found.replace(tzinfo=found.tzinfo or UTC)
         return max(round(found.timestamp() * 1000), 0)
     except (ValueError, OverflowError):
         raise ValueError(
-            f"Invalid time {typed!r}: use a format such as 15 min, 2 h, 3 days or 2026-12-24 18:00"
+            f"Invalid time {text!r}: use a format such as 15 min, 2 h, 3 days or 2026-12-24 18:00"
         ) from None
 
 
-def positions_of(token: str) -> dict[int, int]:
+def parse_positions(token: str) -> dict[int, int]:
     """Parse a position token such as `0-1200_1-900` into offsets by partition."""
     found = {}
     for pair in filter(None, token.split("_")):
@@ -176,7 +178,7 @@ def positions_of(token: str) -> dict[int, int]:
     return found
 
 
-def token_of(positions: Mapping[int, int]) -> str:
+def format_positions(positions: Mapping[int, int]) -> str:
     """Format offsets by partition as a position token for a link."""
     return "_".join(f"{partition}-{offset}" for partition, offset in positions.items())
 
@@ -184,28 +186,28 @@ def token_of(positions: Mapping[int, int]) -> str:
 # --- Records ---
 
 
-class Decoded(Content):
+class DecodedContent(Content):
     """A record decoded with a schema or an internal record format, so that filters match the displayed content."""
 
-    __slots__ = ("opened",)
+    __slots__ = ("decoded",)
 
     def __init__(self, topic: str, record: Consumed | Record, decoder: Decoder) -> None:
         super().__init__(record)
-        known = opened(topic, record.key, record.value)
-        key, value = known or (decoder.open("key", record.key), decoder.open("value", record.value))
-        self.opened: dict[str, Opened | None] = {"key": key, "value": value}
+        known = decode_internal(topic, record.key, record.value)
+        key, value = known or (decoder.decode("key", record.key), decoder.decode("value", record.value))
+        self.decoded: dict[str, DecodeResult | None] = {"key": key, "value": value}
 
     def _value(self, part: str) -> Any:
-        found = self.opened[part]
+        found = self.decoded[part]
         return None if found is None or found.problem else found.value
 
     def low(self, part: str) -> bytes:
         value = self._value(part)
-        return super().low(part) if value is None else written(value).lower().encode(errors="replace")
+        return super().low(part) if value is None else to_json_text(value).lower().encode(errors="replace")
 
     def parsed(self, part: str) -> Any:
         value = self._value(part)
-        return super().parsed(part) if value is None else json.loads(written(value))
+        return super().parsed(part) if value is None else json.loads(to_json_text(value))
 
 
 class Row(NamedTuple):
@@ -214,13 +216,13 @@ class Row(NamedTuple):
     partition: int
     offset: int
     time_ms: int
-    key: Seen
-    value: Seen
+    key: RenderedContent
+    value: RenderedContent
     headers: list[tuple[str, str]]
     size: int
 
 
-class Kept(NamedTuple):
+class TruncatedRecord(NamedTuple):
     """A record, possibly truncated, and its original size."""
 
     record: Consumed
@@ -228,29 +230,32 @@ class Kept(NamedTuple):
     is_whole: bool = True
 
     @classmethod
-    def of(cls, record: Consumed) -> Kept:
+    def from_record(cls, record: Consumed) -> TruncatedRecord:
         """Truncate a record to the size that the result list keeps."""
         size = size_of(record)
-        if size <= KEPT:
+        if size <= MAX_KEPT_BYTES:
             return cls(record, size)
-        key = None if record.key is None else record.key[:KEPT]
-        value = None if record.value is None else record.value[:KEPT]
+        key = None if record.key is None else record.key[:MAX_KEPT_BYTES]
+        value = None if record.value is None else record.value[:MAX_KEPT_BYTES]
         headers = [
-            (name[:SHOWN], None if data is None else data[:SHOWN]) for name, data in record.headers[:MOST_HEADERS]
+            (name[:MAX_SHOWN_CHARS], None if data is None else data[:MAX_SHOWN_CHARS])
+            for name, data in record.headers[:MAX_HEADERS]
         ]
         return cls(replace(record, key=key, value=value, headers=headers), size, is_whole=False)
 
-    def row(self, decoder: Decoder, view: str, most: int = SHOWN) -> Row:
+    def row(self, decoder: Decoder, view: str, limit: int = MAX_SHOWN_CHARS) -> Row:
         """Decode the record and prepare it for display."""
         record = self.record
-        meant = Decoded(record.topic, record, decoder).opened if self.is_whole else {"key": None, "value": None}
-        key = seen(record.key, view, most, meant["key"])
-        value = seen(record.value, view, most, meant["value"])
-        if not self.is_whole and len(record.value or b"") == KEPT:
+        decoded = (
+            DecodedContent(record.topic, record, decoder).decoded if self.is_whole else {"key": None, "value": None}
+        )
+        key = render_content(record.key, view, limit, decoded["key"])
+        value = render_content(record.value, view, limit, decoded["value"])
+        if not self.is_whole and len(record.value or b"") == MAX_KEPT_BYTES:
             value = value._replace(is_truncated=True)
         headers = [
-            (name, texts.NOTHING if data is None else text(data[:most]) or "")
-            for name, data in record.headers[:MOST_HEADERS]
+            (name, texts.PLACEHOLDER if data is None else text(data[:limit]) or "")
+            for name, data in record.headers[:MAX_HEADERS]
         ]
         return Row(record.partition, record.offset, record.timestamp, key, value, headers, self.size)
 
@@ -261,7 +266,7 @@ def size_of(record: Consumed) -> int:
     return len(record.key or b"") + len(record.value or b"") + headers
 
 
-class Finder(NamedTuple):
+class Matcher(NamedTuple):
     """The filter callbacks of a `Scan`.
 
     `is_wanted` is None if every record matches. `may_match` is None if raw bytes cannot rule out a match.
@@ -271,13 +276,13 @@ class Finder(NamedTuple):
     may_match: Callable[[bytes], bool] | None = None
 
 
-def finder(search: Filter, decoder: Decoder, topic: str) -> Finder:
+def build_matcher(search: Filter, decoder: Decoder, topic: str) -> Matcher:
     """Build the scan callbacks that apply a filter to a topic's records as they are displayed."""
     if not search:
-        return Finder()
-    if decoder or topic in TOPICS:
-        return Finder(lambda record: search.matches(Decoded(topic, record, decoder)))
-    return Finder(lambda record: search.matches(Content(record)), search.may_match)
+        return Matcher()
+    if decoder or topic in INTERNAL_TOPICS:
+        return Matcher(lambda record: search.matches(DecodedContent(topic, record, decoder)))
+    return Matcher(lambda record: search.matches(Content(record)), search.may_match)
 
 
 # --- Result pages ---
@@ -303,91 +308,93 @@ class Result(NamedTuple):
     partitions: int
 
 
-async def result_of(visit: Visit, search: Search) -> Result:
+async def run_search(visit: Visit, search: Search) -> Result:
     """Scan for up to `SCAN_TIME_S` seconds and return one page. Raises `ClientError`, `LinkError` or ValueError."""
     decoder = await visit.console.schemas.decoder(search.topic)
-    wanted = finder(search.filter, decoder, search.topic)
+    matcher = build_matcher(search.filter, decoder, search.topic)
     if search.start_mode == "live" and search.on and "wait" in search.query:
-        await _news(visit, search)
+        await _wait_for_records(visit, search)
 
-    async def attempt() -> tuple[Topic, dict[int, int], Piece[Kept]]:
-        topic = await look_up(visit.cluster, search.topic)
+    async def attempt() -> tuple[Topic, dict[int, int], ScanPage[TruncatedRecord]]:
+        topic = await describe_topic(visit.cluster, search.topic)
         positions = await search.positions(visit.cluster, topic)
         async with Scan(
             visit.cluster,
             topic,
-            Kept.of,
-            *wanted,
+            TruncatedRecord.from_record,
+            *matcher,
             is_backward=search.is_backward,
-            turns=visit.console.turns,
+            fetch_slots=visit.console.scan_slots,
         ) as scan:
-            return topic, positions, await scan.piece(positions, ROWS, PIECE_S)
+            return topic, positions, await scan.next_page(positions, ROWS, SCAN_TIME_S)
 
-    topic, began, piece = await visit.cluster.retry(attempt)
+    topic, start_positions, batch = await visit.cluster.retry(attempt)
     rows = []
-    for kept in piece.found:
+    for kept in batch.found:
         rows.append(kept.row(decoder, search.view))
         await yield_to_loop()  # decoding can be slow, so yield to other requests
-    left = sum(_left(at, topic.extents.get(each), search.is_backward) for each, at in piece.positions.items())
-    read, found = search.read + piece.passed, search.found + len(rows)
-    on = token_of(piece.positions)
-    ends = began if search.is_backward else piece.positions
+    left = sum(_remaining(at, topic.extents.get(index), search.is_backward) for index, at in batch.positions.items())
+    read, found = search.read + batch.passed, search.found + len(rows)
+    on = format_positions(batch.positions)
+    ends = start_positions if search.is_backward else batch.positions
     if search.start_mode == "live":
         rows = rows if search.is_backward else rows[::-1]
-        next_url, follow = search.url(on=token_of(ends)), "prepend"
+        next_url, follow = search.url(on=format_positions(ends)), "prepend"
     else:
         next_url = search.url(on=on, read=read, found=found) if left else ""
         follow = "append" if left and (search.filter or len(rows) < ROWS) else ""
-    low, high = (on, token_of(began)) if search.is_backward else (token_of(began), on)
-    notices = [*piece.damage[:5], *_unread(search, topic)]
-    return Result(rows, read, read + left, found, piece.time_ms, next_url, follow, low, high, notices, topic.partitions)
+    low, high = (
+        (on, format_positions(start_positions)) if search.is_backward else (format_positions(start_positions), on)
+    )
+    notices = [*batch.damage[:5], *_skipped_notices(search, topic)]
+    return Result(rows, read, read + left, found, batch.time_ms, next_url, follow, low, high, notices, topic.partitions)
 
 
-def _left(at: int, extent: Extent | None, is_backward: bool) -> int:
+def _remaining(at: int, extent: Extent | None, is_backward: bool) -> int:
     return 0 if extent is None else max(at - extent.start if is_backward else extent.end - at, 0)
 
 
-def silent(search: Search, topic: Topic) -> str:
+def missing_partitions_notice(search: Search, topic: Topic) -> str:
     """Return a notice that lists the partitions whose leader did not respond, or an empty string if there are none."""
-    asked = range(topic.partitions) if search.partition is None else (search.partition,)
-    missing = [each for each in asked if each not in topic.extents]
+    requested = range(topic.partitions) if search.partition is None else (search.partition,)
+    missing = [index for index in requested if index not in topic.extents]
     more = f" and {len(missing) - 5} more" if len(missing) > 5 else ""
     return f"Skipped partition {', '.join(map(str, missing[:5]))}{more} because no leader responded." if missing else ""
 
 
-def _unread(search: Search, topic: Topic) -> list[str]:
+def _skipped_notices(search: Search, topic: Topic) -> list[str]:
     """Return notices about the partitions that the search skips."""
-    notices = [*filter(None, (silent(search, topic),))]
-    if search.partition is None and len(topic.extents) > MOST_PARTITIONS:
+    notices = [*filter(None, (missing_partitions_notice(search, topic),))]
+    if search.partition is None and len(topic.extents) > MAX_PARTITIONS:
         notices.append(
-            f"Only the first {MOST_PARTITIONS} of {topic.partitions:,} partitions are searched. Enter a "
+            f"Only the first {MAX_PARTITIONS} of {topic.partitions:,} partitions are searched. Enter a "
             "partition number to search another one."
         )
     return notices
 
 
-async def _news(visit: Visit, search: Search) -> None:
+async def _wait_for_records(visit: Visit, search: Search) -> None:
     """Wait up to `TAIL_WAIT_S` seconds for records beyond the search's current position."""
     clock = visit.console.cluster.env.clock
-    until = clock.monotonic() + NEWS_S
-    topic = await look_up(visit.cluster, search.topic)
-    while clock.monotonic() < until and not await visit.request.is_disconnected():
+    deadline = clock.monotonic() + TAIL_WAIT_S
+    topic = await describe_topic(visit.cluster, search.topic)
+    while clock.monotonic() < deadline and not await visit.request.is_disconnected():
         ends = await positions_at(visit.cluster, topic, LATEST)
         if any(end > search.on.get(partition, end) for partition, end in ends.items()):
             return
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
 
 
-def whole(record: Consumed) -> Consumed:
+def keep_whole(record: Consumed) -> Consumed:
     """Return the record unchanged, for scans that must not truncate records."""
     return record
 
 
-async def one_record(visit: Visit, name: str, partition: int, offset: int) -> Consumed:
+async def fetch_record(visit: Visit, name: str, partition: int, offset: int) -> Consumed:
     """Fetch one complete record. Raises ValueError if it does not exist, or `ClientError` or `LinkError`."""
 
     async def attempt() -> Consumed | None:
-        topic = await look_up(visit.cluster, name)
+        topic = await describe_topic(visit.cluster, name)
         if partition >= topic.partitions:
             raise no_such_partition(name, partition, range(topic.partitions))
         extent = topic.extents.get(partition)
@@ -398,8 +405,8 @@ async def one_record(visit: Visit, name: str, partition: int, offset: int) -> Co
                 f"Offset out of range: partition {partition} has offsets {extent.start:,} to {extent.end - 1:,}."
             )
         only = topic._replace(extents={partition: extent._replace(end=offset + 1)})
-        async with Scan(visit.cluster, only, whole, turns=visit.console.turns) as scan:
-            found = (await scan.piece({partition: offset}, 1, PIECE_S)).found
+        async with Scan(visit.cluster, only, keep_whole, fetch_slots=visit.console.scan_slots) as scan:
+            found = (await scan.next_page({partition: offset}, 1, SCAN_TIME_S)).found
             return found[0] if found else None
 
     record = await visit.cluster.retry(attempt)

@@ -17,37 +17,37 @@ from blumfeld.console.app import make_app
 if TYPE_CHECKING:
     from blumfeld.console.console import Console
 
-MOST_CONNECTIONS: Final = 200
-SILENCE_S: Final = 10.0
+MAX_CONNECTIONS: Final = 200
+REQUEST_TIMEOUT_S: Final = 10.0
 """How long a client may take to send a request. Idle clients would otherwise use up the connection limit."""
-FAREWELL_S: Final = 1
+SHUTDOWN_TIMEOUT_S: Final = 1
 """How long in-flight requests may take to finish at shutdown."""
 
 
 class _Connection(H11Protocol):
     """An HTTP connection that closes if a request does not arrive in time. Uvicorn's timeout covers only keep-alive."""
 
-    _patience: asyncio.TimerHandle | None = None
+    _timeout: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._patience = self.loop.call_later(SILENCE_S, transport.close)
+        self._timeout = self.loop.call_later(REQUEST_TIMEOUT_S, transport.close)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._stop_waiting()
+        self._cancel_timeout()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
         super().data_received(data)
         if self.cycle is not None and not self.cycle.response_complete:  # type: ignore[redundant-expr]  # None at first
-            self._stop_waiting()
-        elif self._patience is None:
-            self._patience = self.loop.call_later(SILENCE_S, self.transport.close)
+            self._cancel_timeout()
+        elif self._timeout is None:
+            self._timeout = self.loop.call_later(REQUEST_TIMEOUT_S, self.transport.close)
 
-    def _stop_waiting(self) -> None:
-        if self._patience is not None:
-            self._patience.cancel()
-            self._patience = None
+    def _cancel_timeout(self) -> None:
+        if self._timeout is not None:
+            self._timeout.cancel()
+            self._timeout = None
 
 
 class _Server(uvicorn.Server):
@@ -81,8 +81,8 @@ async def serve(console: Console, listening: socket, stopping: asyncio.Event) ->
         proxy_headers=False,
         server_header=False,
         date_header=False,
-        limit_concurrency=MOST_CONNECTIONS,
-        timeout_graceful_shutdown=FAREWELL_S,
+        limit_concurrency=MAX_CONNECTIONS,
+        timeout_graceful_shutdown=SHUTDOWN_TIMEOUT_S,
     )
     try:
         await _Server(config, stopping).serve(sockets=[listening])

@@ -47,7 +47,7 @@ class Column(Generic[Row]):
         return self.show in texts.NUMBERS
 
 
-class Head(NamedTuple):
+class ColumnHeader(NamedTuple):
     """A column header. `order` is "ascending", "descending" or "none", and `url` toggles the sort order."""
 
     column: Column[Any]
@@ -99,24 +99,28 @@ class Table(Generic[Row]):
         found = list(rows)
         self.total = len(found)
         """The number of rows before the search is applied."""
-        self.words = self._asked("q")
+        self.words = self._param("q")
         words = self.words.lower().split()
         if text is not None and words:
             texts_of = ((row, text(row).lower()) for row in found)
-            found = [row for row, own in texts_of if all(word in own for word in words)]
+            found = [row for row, row_value in texts_of if all(word in row_value for word in words)]
         self.found = len(found)
-        self._sort = self._asked("sort") or sort
-        column = next((each for each in columns if each.name == self._sort.removeprefix("-")), None)
+        self._sort = self._param("sort") or sort
+        column = next((candidate for candidate in columns if candidate.name == self._sort.removeprefix("-")), None)
         if column is not None:
-            found = _sorted(found, column.value, from_largest=self._sort.startswith("-"))
+            found = _sorted(found, column.value, descending=self._sort.startswith("-"))
         self.pages = max(-(-self.found // ROWS), 1)
-        asked = self._asked("page")
-        self.page = min(max(int(asked), 1), self.pages) if asked.isdecimal() and len(asked) < 10 else 1
+        requested_page = self._param("page")
+        self.page = (
+            min(max(int(requested_page), 1), self.pages)
+            if requested_page.isdecimal() and len(requested_page) < 10
+            else 1
+        )
         self.first = (self.page - 1) * ROWS
         self.shown: list[Row] = found[self.first : self.first + ROWS]
         """The rows of the current page."""
 
-    def _asked(self, name: str) -> str:
+    def _param(self, name: str) -> str:
         return self._query.get(self._prefix + name, "")
 
     def url(self, **changes: object) -> str:
@@ -127,8 +131,8 @@ class Table(Generic[Row]):
     @property
     def other_params(self) -> dict[str, str]:
         """The query parameters that the search form must preserve."""
-        mine = {self._prefix + "q", self._prefix + "page"}
-        return {name: value for name, value in self._query.items() if name not in mine}
+        own_params = {self._prefix + "q", self._prefix + "page"}
+        return {name: value for name, value in self._query.items() if name not in own_params}
 
     @property
     def field(self) -> str:
@@ -136,15 +140,19 @@ class Table(Generic[Row]):
         return f"{self._prefix}q"
 
     @property
-    def headers(self) -> list[Head]:
+    def headers(self) -> list[ColumnHeader]:
         """The column headers with their sort links."""
-        now = self._sort.removeprefix("-")
+        sort_column = self._sort.removeprefix("-")
         heads = []
         for column in self.columns:
-            is_down = self._sort.startswith("-")
-            order = ("descending" if is_down else "ascending") if column.name == now else "none"
-            turned = is_down if column.name == now else not column.is_number
-            heads.append(Head(column, order, self.url(sort=column.name if turned else f"-{column.name}", page="")))
+            is_descending = self._sort.startswith("-")
+            order = ("descending" if is_descending else "ascending") if column.name == sort_column else "none"
+            next_ascending = is_descending if column.name == sort_column else not column.is_number
+            heads.append(
+                ColumnHeader(
+                    column, order, self.url(sort=column.name if next_ascending else f"-{column.name}", page="")
+                )
+            )
         return heads
 
     @property
@@ -159,7 +167,7 @@ class Table(Generic[Row]):
 
 def _cell(column: Column[Row], row: Row) -> Cell:
     value = column.value(row)
-    text = texts.NOTHING if value is None else column.show(value)
+    text = texts.PLACEHOLDER if value is None else column.show(value)
     exact = f"{value:,.0f}" if column.is_number and value is not None else ""
     state = "none" if value is None else "zero" if column.is_number and not value else ""
     if column.state is not None:
@@ -168,9 +176,9 @@ def _cell(column: Column[Row], row: Row) -> Cell:
     return Cell(column, text, exact if exact != text else "", link, state)
 
 
-def _sorted(rows: list[Row], value: Callable[[Row], Any], *, from_largest: bool) -> list[Row]:
+def _sorted(rows: list[Row], value: Callable[[Row], Any], *, descending: bool) -> list[Row]:
     """Sort rows by `value`. Rows whose value is None come last in both directions."""
     pairs = [(value(row), row) for row in rows]
     known = [pair for pair in pairs if pair[0] is not None]
-    known.sort(key=itemgetter(0), reverse=from_largest)
-    return [row for _, row in known] + [row for own, row in pairs if own is None]
+    known.sort(key=itemgetter(0), reverse=descending)
+    return [row for _, row in known] + [row for row_value, row in pairs if row_value is None]

@@ -21,7 +21,7 @@ HERE: Final = Path(__file__).parent
 STATIC: Final = HERE / "static"
 
 
-class Entry(NamedTuple):
+class MenuEntry(NamedTuple):
     """One link in a menu."""
 
     title: str
@@ -53,7 +53,7 @@ class Templates:
         """Render a template to HTML."""
         return self._environment.get_template(template).render(context)
 
-    def menu(self, visit: Visit, name: str = "") -> list[Entry]:
+    def menu(self, visit: Visit, name: str = "") -> list[MenuEntry]:
         """Return the entries of the named menu, with the entry of the current page marked."""
         words = {key: quote(str(value), safe="") for key, value in {**visit.query, **visit.path}.items()}
         links = [
@@ -61,10 +61,10 @@ class Templates:
             for page in self._pages
             if page.title and page.menu == name and (not page.needs_control or visit.controls)
         ]
-        now = quote(visit.request.scope["path"])
-        above = [link for _, link in links if f"{now}/".startswith(f"{link.partition('?')[0]}/")]
-        here = max(above, key=len, default=None)
-        return [Entry(title, link, link == here) for title, link in links]
+        current_path = quote(visit.request.scope["path"])
+        matching = [link for _, link in links if f"{current_path}/".startswith(f"{link.partition('?')[0]}/")]
+        here = max(matching, key=len, default=None)
+        return [MenuEntry(title, link, link == here) for title, link in links]
 
 
 @cache

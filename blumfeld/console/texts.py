@@ -7,7 +7,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
-NOTHING: Final = "–"
+PLACEHOLDER: Final = "–"
 _INVISIBLE: Final = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ud800-\udfff\ufff9-\ufffb]"
 )
@@ -31,25 +31,25 @@ def _escaped(found: re.Match[str]) -> str:
 def count(value: float | None) -> str:
     """Format a count, such as `12,345` or `1.23 M`."""
     if value is None:
-        return NOTHING
+        return PLACEHOLDER
     return f"{value:,.0f}" if abs(value) < 1_000_000 else _scaled(value)
 
 
 def size(value: float | None) -> str:
     """Format a size in bytes, such as `1.23 MB`."""
-    return NOTHING if value is None else f"{_scaled(value)}B" if value >= 1000 else f"{value:.0f} B"
+    return PLACEHOLDER if value is None else f"{_scaled(value)}B" if value >= 1000 else f"{value:.0f} B"
 
 
 def rate(value: float | None) -> str:
     """Format a rate per second, such as `2.5/s`."""
     if value is None:
-        return NOTHING
+        return PLACEHOLDER
     return f"{value:.1f}/s" if 0 < value < 10 else f"{count(value)}/s"
 
 
 def growth(value: float | None) -> str:
     """Format a signed change per second, such as `+12/s`."""
-    return NOTHING if value is None else f"{round(value):+,}/s" if round(value) else "0/s"
+    return PLACEHOLDER if value is None else f"{round(value):+,}/s" if round(value) else "0/s"
 
 
 def _scaled(value: float) -> str:
@@ -64,7 +64,7 @@ def _scaled(value: float) -> str:
 def duration(seconds: float | None) -> str:
     """Format a duration in the largest unit that fits, such as `4 s`, `3 min` or `2 days`."""
     if seconds is None:
-        return NOTHING
+        return PLACEHOLDER
     for name, length in _SPANS:
         if seconds >= length:
             number = int(seconds // length)
@@ -75,7 +75,7 @@ def duration(seconds: float | None) -> str:
 def timestamp(time_ms: int | None) -> str:
     """Format Unix milliseconds as an ISO 8601 time in UTC. The page's script converts it to local time."""
     if time_ms is None or time_ms < 0:
-        return NOTHING
+        return PLACEHOLDER
     try:
         return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     except (ValueError, OverflowError, OSError):  # a record's timestamp can be any integer
@@ -90,7 +90,7 @@ NUMBERS: Final[frozenset[Callable[..., str]]] = frozenset({count, size, rate, gr
 """The formatters whose columns are numeric and right-aligned."""
 
 
-class Trouble(NamedTuple):
+class Status(NamedTuple):
     """A health status for a table cell. A larger `weight` is more severe, and an empty text means healthy."""
 
     weight: int
@@ -109,16 +109,16 @@ BAD: Final = 1 << 32
 """The weight from which a status means unavailable rather than degraded."""
 
 
-LONGEST: Final = (1 << 63) - 1
+UNLIMITED: Final = (1 << 63) - 1
 """The config value that means no limit (Java's `Long.MAX_VALUE`)."""
 
 
-def meaning(name: str, value: str | None) -> str:
+def humanize_config(name: str, value: str | None) -> str:
     """Return a readable form of a duration or size config, such as `7 days` or `1 GiB`, or an empty string."""
     if value is None or not value.isdecimal() or len(value) > 19:
         return ""
     number = int(value)
-    if number == LONGEST:
+    if number == UNLIMITED:
         return "no limit"
     if name.endswith(".ms"):
         return duration(number / 1000) if number >= 1000 else ""

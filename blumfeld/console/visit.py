@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-READING_S: Final = 3.0
-CHANGING_S: Final = 15.0
+READ_RETRY_S: Final = 3.0
+WRITE_RETRY_S: Final = 15.0
 """How long a POST request retries failed broker requests. `READ_RETRY_S` is the same limit for a GET request."""
-ANSWERING_MS: Final = 3000
+READ_TIMEOUT_MS: Final = 3000
 """The broker request timeout for pages that only read."""
-SAID_S: Final = 30
-LONGEST_SAID: Final = 600
+FLASH_TTL_S: Final = 30
+MAX_FLASH_CHARS: Final = 600
 """The maximum length of a flash message, which is shown once after a redirect."""
 
 
@@ -64,7 +64,7 @@ class Visit:
     @property
     def is_authenticated(self) -> bool:
         """Whether the user has logged in or the console has no password."""
-        return self.console.auth.knows(self._cookie)
+        return self.console.auth.is_valid_session(self._cookie)
 
     @property
     def is_read_only(self) -> bool:
@@ -79,7 +79,7 @@ class Visit:
     @property
     def has_valid_csrf_token(self) -> bool:
         """Whether the submitted form contains this session's CSRF token."""
-        return self.console.auth.is_token(self.form["token"], self._cookie)
+        return self.console.auth.is_valid_token(self.form["token"], self._cookie)
 
     # --- The cluster ---
 
@@ -95,8 +95,8 @@ class Visit:
         A read retries for less time than a change, and not at all if the last overview refresh failed.
         """
         if not self.is_reading:
-            return self.console.cluster.patient(CHANGING_S)
-        return self.console.cluster.patient(0.0 if self.overview.failure else READING_S, ANSWERING_MS)
+            return self.console.cluster.patient(WRITE_RETRY_S)
+        return self.console.cluster.patient(0.0 if self.overview.failure else READ_RETRY_S, READ_TIMEOUT_MS)
 
     @property
     def overview(self) -> Overview:
@@ -113,22 +113,22 @@ class Visit:
 
         All browsers share the cache, so pages that refresh themselves should load their data through this method.
         """
-        return await self.console.answers.of(key, load)
+        return await self.console.cache.get(key, load)
 
     def invalidate(self) -> None:
         """Invalidate all cached data, so that the next page shows a change to the cluster."""
-        self.console.answers.forget()
-        self.overview.changed()
+        self.console.cache.invalidate()
+        self.overview.invalidate()
 
     # --- Responses ---
 
     def render(self, template: str, status: int = HTTPStatus.OK, **context: Any) -> Response:
         """Render a template as an HTML response, including any pending flash message."""
-        message = unquote(self.request.cookies.get(self._said, "")) if self.is_reading else ""
+        message = unquote(self.request.cookies.get(self._flash_cookie, "")) if self.is_reading else ""
         text = self.console.templates.render(template, visit=self, flash=message, **context)
         response = HTMLResponse(text, status)
         if message:
-            response.delete_cookie(self._said)
+            response.delete_cookie(self._flash_cookie)
         return response
 
     def fail(self, failure: Failure) -> Response:
@@ -139,12 +139,12 @@ class Visit:
         """Redirect to another console page, which shows `message` once as a flash message."""
         response = RedirectResponse(url, HTTPStatus.SEE_OTHER)
         if message:
-            text = quote(message[:LONGEST_SAID].encode(errors="replace"))
-            response.set_cookie(self._said, text, max_age=SAID_S, httponly=True, samesite="strict")
+            text = quote(message[:MAX_FLASH_CHARS].encode(errors="replace"))
+            response.set_cookie(self._flash_cookie, text, max_age=FLASH_TTL_S, httponly=True, samesite="strict")
         return response
 
     @property
-    def _said(self) -> str:
+    def _flash_cookie(self) -> str:
         return f"{self.console.auth.cookie}-said"
 
     # --- Earlier names, kept for compatibility ---

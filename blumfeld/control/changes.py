@@ -6,7 +6,7 @@ from collections import deque
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.control.node import Refused
+from blumfeld.control.node import BadRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,59 +16,59 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.control.node import Node
 
-MOST: Final = 1_000
+MAX_CHANGES: Final = 1_000
 """The maximum number of changes that are kept, and that are taken from one metadata delta."""
 
 
-class Changes:
+class ChangeRecorder:
     """A metadata publisher that records recent changes, starting with the first call to the endpoint."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._term = node.member.image.epoch
-        self.known: deque[dict[str, Any]] = deque(maxlen=MOST)
-        self._has_begun = False
-        node.publish_to(self)
-        self._has_begun = True
+        self.history: deque[dict[str, Any]] = deque(maxlen=MAX_CHANGES)
+        self._is_recording = False
+        node.add_publisher(self)
+        self._is_recording = True
 
     def __call__(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        if not self._has_begun:  # skip the initial image
+        if not self._is_recording:  # skip the initial image
             return
         at_ms = self._node.member.env.clock.time_ms()
-        for change in islice(self._changes(delta, image), MOST):
-            self.known.append({"at_ms": at_ms, **change})
+        for change in islice(self._changes(delta, image), MAX_CHANGES):
+            self.history.append({"at_ms": at_ms, **change})
 
     def _changes(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[dict[str, Any]]:
         if image.epoch != self._term:
             self._term = image.epoch
             yield {"term": image.epoch, "controller": self._node.raft.leader_id}
         if delta.cluster is not None:
-            for broker, now in delta.cluster.changed_brokers.items():
-                before = _lives(delta.image.cluster.brokers.get(broker))
-                if _lives(now) != before:
+            for broker, registration in delta.cluster.changed_brokers.items():
+                before = _is_alive(delta.image.cluster.brokers.get(broker))
+                if _is_alive(registration) != before:
                     yield {"broker": broker, "lives": not before}
         if delta.topics is not None:
             for topic, index, partition in delta.topics.changed_partitions():
-                was = topic.previous_partition(index)
-                if was is not None and (was.leader, was.isr) != (partition.leader, partition.isr):
+                previous = topic.previous_partition(index)
+                if previous is not None and (previous.leader, previous.isr) != (partition.leader, partition.isr):
                     yield {
                         "topic": topic.name,
                         "partition": index,
                         "leader": partition.leader,
                         "epoch": partition.leader_epoch,
                         "isr": list(partition.isr),
-                        "before": {"leader": was.leader, "isr": list(was.isr)},
+                        "before": {"leader": previous.leader, "isr": list(previous.isr)},
                     }
 
 
-def _lives(broker: BrokerRegistration | None) -> bool:
+def _is_alive(broker: BrokerRegistration | None) -> bool:
     return broker is not None and not broker.fenced
 
 
 def list_changes(node: Node, *, topic: str | None = None, last: int = 100) -> list[dict[str, Any]]:
     """List leader elections, ISR changes and broker state changes since this endpoint was first called."""
     if last < 0:
-        raise Refused(f"last must be at least 0, got {last}")
-    known = reversed(node.part(Changes).known)
+        raise BadRequest(f"last must be at least 0, got {last}")
+    known = reversed(node.component(ChangeRecorder).history)
     found = (change for change in known if topic is None or change.get("topic") == topic)
     return list(islice(found, last))[::-1]

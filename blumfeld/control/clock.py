@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, cast
 
-from blumfeld.control.node import Refused
+from blumfeld.control.node import BadRequest
 from blumfeld.control.wire import is_fetch
 from blumfeld.env.clock import AdjustableClock
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
     from blumfeld.control.node import Node
 
-LONGEST_S = 100 * 365 * 86_400.0
+MAX_ADVANCE_S = 100 * 365 * 86_400.0
 
 
 def show(node: Node) -> dict[str, Any]:
@@ -29,23 +29,23 @@ def show(node: Node) -> dict[str, Any]:
 def freeze(node: Node, *, time_ms: int | None = None) -> dict[str, Any]:
     """Freeze the clock, at `time_ms` (Unix milliseconds) if given."""
     _clock(node).hold(time_ms)
-    return _moved(node)
+    return _after_change(node)
 
 
 def advance(node: Node, *, seconds: float) -> dict[str, Any]:
     """Advance the clock and trigger the timeouts that expire as a result."""
-    if not 0 <= seconds <= LONGEST_S:
-        raise Refused(f"seconds must be between 0 and {LONGEST_S:.0f}, got {seconds!r}")
+    if not 0 <= seconds <= MAX_ADVANCE_S:
+        raise BadRequest(f"seconds must be between 0 and {MAX_ADVANCE_S:.0f}, got {seconds!r}")
     _clock(node).advance(seconds)
     if node.clock_moved is not None:
-        cast("Broker", node.member).purgatory.hurry(is_fetch, seconds)
-    return _moved(node)
+        cast("Broker", node.member).purgatory.expire_matching(is_fetch, seconds)
+    return _after_change(node)
 
 
 def resume(node: Node) -> dict[str, Any]:
     """Reset the clock to real time and let it run."""
     _clock(node).release()
-    return _moved(node)
+    return _after_change(node)
 
 
 def _clock(node: Node) -> AdjustableClock:
@@ -54,8 +54,8 @@ def _clock(node: Node) -> AdjustableClock:
     return clock
 
 
-def _moved(node: Node) -> dict[str, Any]:
+def _after_change(node: Node) -> dict[str, Any]:
     if node.clock_moved is not None:
         node.clock_moved()
-        node.logs.turn(node.member.env.clock.time_ms())
+        node.logs.poll(node.member.env.clock.time_ms())
     return show(node)

@@ -13,19 +13,19 @@ from blumfeld.protocol.keys import ApiKey
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from blumfeld.control.request_log import Line
+    from blumfeld.control.request_log import RequestEntry
 
-MOST_TOPICS: Final = 50
-MOST_GROUPS: Final = 10
-MOST_REFUSALS: Final = 10
-_WRITING: Final = ApiKey.PRODUCE.name
-_READING: Final = frozenset({ApiKey.FETCH.name, ApiKey.SHARE_FETCH.name})
-_USUAL: Final = frozenset({"MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS"})
+MAX_TOPICS: Final = 50
+MAX_GROUPS: Final = 10
+MAX_ERRORS: Final = 10
+_PRODUCE_API: Final = ApiKey.PRODUCE.name
+_FETCH_APIS: Final = frozenset({ApiKey.FETCH.name, ApiKey.SHARE_FETCH.name})
+_ROUTINE_ERRORS: Final = frozenset({"MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS"})
 """Error codes that are a normal part of the group protocol and are therefore not recorded."""
 
 
 @dataclass(slots=True)
-class Refusal:
+class ErrorSummary:
     """All occurrences of one error code that a connection received from one API."""
 
     first_ms: int
@@ -36,7 +36,7 @@ class Refusal:
 
 
 @dataclass(slots=True)
-class Deeds:
+class ConnectionActivity:
     """The activity of one connection. Times are Unix milliseconds."""
 
     writes: dict[str, int] = field(default_factory=dict)
@@ -52,38 +52,38 @@ class Deeds:
     """The duration of the most recent quota throttle."""
     throttled_at_ms: int = 0
     """The time of the most recent quota throttle."""
-    refusals: dict[tuple[str, str], Refusal] = field(default_factory=dict)
+    errors: dict[tuple[str, str], ErrorSummary] = field(default_factory=dict)
     """The errors received, by API name and error name."""
 
-    def begin(self, line: Line, request: Any) -> None:
+    def record_request(self, entry: RequestEntry, request: Any) -> None:
         """Record the arrival of a request."""
         self.requests += 1
-        self.last_api, self.last_ms = line.api, line.at_ms
-        if line.api == _WRITING:
-            _note(self.writes, line.topics, line.at_ms, MOST_TOPICS)
+        self.last_api, self.last_ms = entry.api, entry.at_ms
+        if entry.api == _PRODUCE_API:
+            _touch(self.writes, entry.topics, entry.at_ms, MAX_TOPICS)
             self.transaction = request.transactional_id or self.transaction
-        elif line.api in _READING:
-            _note(self.reads, line.topics, line.at_ms, MOST_TOPICS)
+        elif entry.api in _FETCH_APIS:
+            _touch(self.reads, entry.topics, entry.at_ms, MAX_TOPICS)
         group = getattr(request, "group_id", None)
         if group and isinstance(group, str):
-            _note(self.groups, (group,), line.at_ms, MOST_GROUPS)
+            _touch(self.groups, (group,), entry.at_ms, MAX_GROUPS)
 
-    def end(self, line: Line, throttled_ms: int) -> None:
+    def record_response(self, entry: RequestEntry, throttled_ms: int) -> None:
         """Record the errors and throttle time of a response."""
         if throttled_ms:
-            self.throttled_ms, self.throttled_at_ms = throttled_ms, line.at_ms
-        for error in line.errors:
-            if error in _USUAL:
+            self.throttled_ms, self.throttled_at_ms = throttled_ms, entry.at_ms
+        for error in entry.errors:
+            if error in _ROUTINE_ERRORS:
                 continue
-            refusal = self.refusals.pop((line.api, error), None) or Refusal(line.at_ms)
-            refusal.last_ms = line.at_ms
-            refusal.times += 1
-            _note(refusal.topics, line.topics, line.at_ms, MOST_TOPICS)
-            self.refusals[line.api, error] = refusal
-            if len(self.refusals) > MOST_REFUSALS:
-                del self.refusals[next(iter(self.refusals))]
+            summary = self.errors.pop((entry.api, error), None) or ErrorSummary(entry.at_ms)
+            summary.last_ms = entry.at_ms
+            summary.times += 1
+            _touch(summary.topics, entry.topics, entry.at_ms, MAX_TOPICS)
+            self.errors[entry.api, error] = summary
+            if len(self.errors) > MAX_ERRORS:
+                del self.errors[next(iter(self.errors))]
 
-    def described(self) -> dict[str, Any]:
+    def to_json(self) -> dict[str, Any]:
         """Return the activity as JSON data. This is safe on another thread, because each collection is copied
         atomically.
         """
@@ -101,18 +101,18 @@ class Deeds:
                 {
                     "api": api,
                     "error": error,
-                    "topics": list(each.topics),
-                    "times": each.times,
-                    "first_ms": each.first_ms,
-                    "last_ms": each.last_ms,
+                    "topics": list(summary.topics),
+                    "times": summary.times,
+                    "first_ms": summary.first_ms,
+                    "last_ms": summary.last_ms,
                 }
-                for (api, error), each in list(self.refusals.items())
+                for (api, error), summary in list(self.errors.items())
             ],
         }
 
 
-def _note(known: dict[str, int], names: Iterable[str], at_ms: int, most: int) -> None:
+def _touch(last_used: dict[str, int], names: Iterable[str], at_ms: int, limit: int) -> None:
     for name in names:
-        known[name] = at_ms
-    while len(known) > most:
-        del known[min(known, key=known.__getitem__)]
+        last_used[name] = at_ms
+    while len(last_used) > limit:
+        del last_used[min(last_used, key=last_used.__getitem__)]

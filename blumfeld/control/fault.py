@@ -24,15 +24,15 @@ if TYPE_CHECKING:
 REQUEST: Final = "request"
 REPLY: Final = "reply"
 
-Part = tuple[str, int | None]
+PartitionRef = tuple[str, int | None]
 """A topic and one of its partitions, or None for all of its partitions."""
 
-_OURS: Final = re.compile(r"blumfeld-(testing|console)|(broker|raft)-\d+(-[a-z-]+)?")
+_INTERNAL_CLIENT_ID: Final = re.compile(r"blumfeld-(testing|console)|(broker|raft)-\d+(-[a-z-]+)?")
 
 
-def is_ours(client_id: str) -> bool:
+def is_internal_client(client_id: str) -> bool:
     """Return whether a client ID belongs to another node, `blumfeld.testing` or the console."""
-    return _OURS.fullmatch(client_id) is not None
+    return _INTERNAL_CLIENT_ID.fullmatch(client_id) is not None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -62,12 +62,14 @@ class Fault:
     times: int | None = None
     probability: float = 1.0
     entropy: Entropy
-    seen: int = 0
-    done: int = 0
-    over: Event = field(default_factory=Event)
+    matched: int = 0
+    fired: int = 0
+    removed: Event = field(default_factory=Event)
     """Set when the fault is removed."""
 
-    def meets(self, key: ApiKey, client_id: str, about: Callable[[], Iterable[Part] | None]) -> bool:
+    def should_fire(
+        self, key: ApiKey, client_id: str, get_partitions: Callable[[], Iterable[PartitionRef] | None]
+    ) -> bool:
         """Return whether the fault fires for a request, and update the counters.
 
         `get_partitions` returns the request's partitions, or None for all topics. It is called only if the fault has a
@@ -75,29 +77,29 @@ class Fault:
         """
         if self.apis and key not in self.apis:
             return False
-        if client_id != self.client_id if self.client_id is not None else is_ours(client_id):
+        if client_id != self.client_id if self.client_id is not None else is_internal_client(client_id):
             return False
         if self.topic is not None:
-            parts = about()
-            if parts is not None and not any(self.concerns(*part) for part in parts):
+            partitions = get_partitions()
+            if partitions is not None and not any(self.matches_partition(*part) for part in partitions):
                 return False
-        self.seen += 1
-        if self.seen <= self.after or (self.times is not None and self.done >= self.times):
+        self.matched += 1
+        if self.matched <= self.after or (self.times is not None and self.fired >= self.times):
             return False
         if self.probability < 1 and self.entropy.random() >= self.probability:
             return False
-        self.done += 1
+        self.fired += 1
         return True
 
-    def concerns(self, topic: str, partition: int | None) -> bool:
+    def matches_partition(self, topic: str, partition: int | None) -> bool:
         """Return whether a topic partition matches the fault's topic and partition filters."""
         if self.topic is None:
             return True
         return topic == self.topic and (self.partition is None or partition is None or partition == self.partition)
 
-    def described(self) -> dict[str, Any]:
+    def to_json(self) -> dict[str, Any]:
         """Return the fault's settings and the number of times that it has fired, as JSON data."""
-        asked = {
+        settings = {
             "api": ",".join(sorted(key.name for key in self.apis)) or None,
             "client_id": self.client_id,
             "topic": self.topic,
@@ -112,4 +114,8 @@ class Fault:
             "times": self.times,
             "probability": None if self.probability == 1 else self.probability,
         }
-        return {"id": self.id, **{name: value for name, value in asked.items() if value is not None}, "done": self.done}
+        return {
+            "id": self.id,
+            **{name: value for name, value in settings.items() if value is not None},
+            "done": self.fired,
+        }

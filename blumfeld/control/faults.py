@@ -5,21 +5,21 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.control.fault import REPLY, REQUEST, Fault
-from blumfeld.control.naming import apis_named, error_named
-from blumfeld.control.node import Refused
-from blumfeld.control.wire import Wire
+from blumfeld.control.naming import parse_apis, parse_error
+from blumfeld.control.node import BadRequest
+from blumfeld.control.wire import FaultInjector
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
-LONGEST_S = 3600.0
+MAX_DELAY_S = 3600.0
 
 
 def list_faults(node: Node) -> list[dict[str, Any]]:
     """List this broker's active request faults and the number of times that each has fired."""
-    return [fault.described() for fault in node.part(Wire).faults]
+    return [fault.to_json() for fault in node.component(FaultInjector).faults]
 
 
 def add(
@@ -42,38 +42,38 @@ def add(
     seed: int | None = None,
 ) -> dict[str, Any]:
     """Inject a fault into matching client requests: an error, a delay, a drop, a disconnect or a throttle."""
-    wire = node.part(Wire)
-    for name, lost in ("drop", drop), ("close", close):
-        if lost not in (None, REQUEST, REPLY):
-            raise Refused(
+    injector = node.component(FaultInjector)
+    for name, direction in ("drop", drop), ("close", close):
+        if direction not in (None, REQUEST, REPLY):
+            raise BadRequest(
                 f"{name} must be {REQUEST} (before the request is applied) or {REPLY} (after it is applied), "
-                f"got {lost!r}"
+                f"got {direction!r}"
             )
     effects = [name for name, value in {"error": error, "drop": drop, "close": close}.items() if value is not None]
     if len(effects) > 1:
-        raise Refused(f"{' and '.join(effects)} cannot be combined: add a separate fault for each")
+        raise BadRequest(f"{' and '.join(effects)} cannot be combined: add a separate fault for each")
     for name, seconds in ("delay", delay), ("throttle", throttle):
-        if not 0 <= seconds <= LONGEST_S:
-            raise Refused(f"{name} must be between 0 and {LONGEST_S:g} seconds, got {seconds!r}")
+        if not 0 <= seconds <= MAX_DELAY_S:
+            raise BadRequest(f"{name} must be between 0 and {MAX_DELAY_S:g} seconds, got {seconds!r}")
     if not effects and not delay and not throttle:
-        raise Refused("a fault needs an effect: error, delay, drop, close or throttle")
+        raise BadRequest("a fault needs an effect: error, delay, drop, close or throttle")
     if applied and error is None:
-        raise Refused("applied requires error: it applies the request and then returns that error")
+        raise BadRequest("applied requires error: it applies the request and then returns that error")
     if partition is not None and topic is None:
-        raise Refused("partition requires topic")
+        raise BadRequest("partition requires topic")
     if nth is not None:
         if after or times is not None:
-            raise Refused("nth selects a single request and cannot be combined with after or times")
+            raise BadRequest("nth selects a single request and cannot be combined with after or times")
         after, times = nth - 1, 1
     if after < 0 or (times is not None and times < 1):
-        raise Refused("times and nth must be at least 1, and after must be at least 0")
+        raise BadRequest("times and nth must be at least 1, and after must be at least 0")
     if not 0 <= probability <= 1:
-        raise Refused(f"probability must be between 0 and 1, got {probability!r}")
-    code = None if error is None else error_named(error)
+        raise BadRequest(f"probability must be between 0 and 1, got {probability!r}")
+    code = None if error is None else parse_error(error)
     entropy = node.member.env.entropy
     fault = Fault(
         id=entropy.token(4).hex(),
-        apis=apis_named(api),
+        apis=parse_apis(api),
         client_id=client_id,
         topic=topic,
         partition=partition,
@@ -88,13 +88,15 @@ def add(
         probability=probability,
         entropy=entropy if seed is None else SeededEntropy(seed),
     )
-    wire.add(fault)
-    return fault.described()
+    injector.add(fault)
+    return fault.to_json()
 
 
 # the argument's name in the HTTP API
 def remove(node: Node, *, id: str | None = None) -> list[dict[str, Any]]:  # noqa: A002
     """Remove the request fault with the given ID, or all request faults, and return the removed faults."""
-    wire = node.part(Wire)
-    taken = [wire.remove(each) for each in ([fault.id for fault in wire.faults] if id is None else [id])]
-    return [fault.described() for fault in taken if fault is not None]
+    injector = node.component(FaultInjector)
+    removed = [
+        injector.remove(fault_id) for fault_id in ([fault.id for fault in injector.faults] if id is None else [id])
+    ]
+    return [fault.to_json() for fault in removed if fault is not None]

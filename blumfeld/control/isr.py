@@ -12,50 +12,50 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, cast
 
 from blumfeld.cluster.replica.follower_state import NEVER
-from blumfeld.control.node import Refused
-from blumfeld.control.troubles import Described, Troubles
+from blumfeld.control.node import BadRequest
+from blumfeld.control.troubles import ClusterFaults, FaultDescription
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
     from blumfeld.cluster.replica.partition import Partition
-    from blumfeld.cluster.replica.replica_manager import Followed, ReplicaManager
+    from blumfeld.cluster.replica.replica_manager import FetcherControl, ReplicaManager
     from blumfeld.control.node import Node
 
-PATIENCE_S = 10.0
-_LOOK_S = 0.01
+SHRINK_TIMEOUT_S = 10.0
+_POLL_S = 0.01
 
 
-class Held:
+class FetcherGate:
     """A wrapper around a broker's replica fetchers that stops selected partitions from being fetched."""
 
     def __init__(self, node: Node) -> None:
         self._replicas = _replicas(node)
-        self._held: Counter[tuple[str, int]] = Counter()
-        self._fetchers: Followed
-        self._replicas.stand_before_fetchers(self._before)
+        self._holds: Counter[tuple[str, int]] = Counter()
+        self._fetchers: FetcherControl
+        self._replicas.wrap_fetchers(self._wrap)
 
-    def _before(self, fetchers: Followed) -> Followed:
+    def _wrap(self, fetchers: FetcherControl) -> FetcherControl:
         self._fetchers = fetchers
         return self
 
     def hold(self, partition: Partition) -> None:
         """Stop fetching a partition."""
-        self._held[partition.topic, partition.index] += 1
+        self._holds[partition.topic, partition.index] += 1
         self._fetchers.unfollow(partition)
 
     def release(self, topic: str, index: int) -> None:
         """Release one hold on a partition, and resume fetching if no hold remains and this broker still follows it."""
-        self._held[topic, index] -= 1
+        self._holds[topic, index] -= 1
         partition = self._replicas.find_by_name(topic, index)
-        if self._held[topic, index] or partition is None or partition.is_leader or partition.leader_id < 0:
+        if self._holds[topic, index] or partition is None or partition.is_leader or partition.leader_id < 0:
             return
-        if partition.log.home.error is None:
+        if partition.log.log_dir.error is None:
             self._fetchers.follow(partition)
 
     # --- The replica fetcher interface ---
 
     def follow(self, partition: Partition) -> None:
-        if not self._held[partition.topic, partition.index]:
+        if not self._holds[partition.topic, partition.index]:
             self._fetchers.follow(partition)
 
     def unfollow(self, partition: Partition) -> None:
@@ -68,49 +68,51 @@ class Held:
         self._fetchers.drop_idle()
 
 
-async def hold(node: Node, *, topic: str, isr: list[Any], partition: int = 0) -> Described:
+async def hold(node: Node, *, topic: str, isr: list[Any], partition: int = 0) -> FaultDescription:
     """Restrict a partition's ISR to the given brokers. Call this on every replica, and on the leader last."""
-    replicas, own = _replicas(node), node.member.node_id
+    replicas, node_id = _replicas(node), node.member.node_id
     found = replicas.find_by_name(topic, partition)
     if found is None:
-        raise Refused(f"broker {own} has no replica of {topic}-{partition}")
-    if found.is_leader and own not in isr:
-        raise Refused(f"broker {own} leads {topic}-{partition} and cannot leave the ISR: move the leader first")
-    if own in isr:
-        described = node.part(Troubles).begin(_described(topic, partition, isr), lambda: None)
+        raise BadRequest(f"broker {node_id} has no replica of {topic}-{partition}")
+    if found.is_leader and node_id not in isr:
+        raise BadRequest(f"broker {node_id} leads {topic}-{partition} and cannot leave the ISR: move the leader first")
+    if node_id in isr:
+        description = node.component(ClusterFaults).add(_describe(topic, partition, isr), lambda: None)
     else:
-        held = node.part(Held)
-        held.hold(found)
-        described = node.part(Troubles).begin(_described(topic, partition, isr), lambda: held.release(topic, partition))
+        gate = node.component(FetcherGate)
+        gate.hold(found)
+        description = node.component(ClusterFaults).add(
+            _describe(topic, partition, isr), lambda: gate.release(topic, partition)
+        )
     try:
-        await _leave_out(node, found, set(isr))
+        await _shrink_isr(node, found, set(isr))
     except BaseException:
-        node.part(Troubles).end(described["id"])
+        node.component(ClusterFaults).remove(description["id"])
         raise
-    return described
+    return description
 
 
-async def _leave_out(node: Node, partition: Partition, isr: set[int]) -> None:
+async def _shrink_isr(node: Node, partition: Partition, isr: set[int]) -> None:
     """If this broker leads the partition, shrink the ISR to `isr` and wait until the controller has committed it."""
-    clock, leadership = node.member.env.clock, partition.leadership
-    until = clock.monotonic() + PATIENCE_S
+    clock, leadership = node.member.env.clock, partition.leader_state
+    deadline = clock.monotonic() + SHRINK_TIMEOUT_S
     while partition.is_leader and not leadership.isr.committed <= isr:
-        if clock.monotonic() > until:
-            raise Refused(f"timed out waiting for the controller to shrink the ISR of {partition.topic}")
+        if clock.monotonic() > deadline:
+            raise BadRequest(f"timed out waiting for the controller to shrink the ISR of {partition.topic}")
         if leadership.isr.proposal is None:
             for follower in leadership.followers.values():
                 if follower.broker_id not in isr:
-                    follower.forget(NEVER)
+                    follower.reset(NEVER)
             if leadership.shrink(clock.monotonic()):
-                _replicas(node).settle(partition)
-        await asyncio.sleep(_LOOK_S)
+                _replicas(node).notify_waiters(partition)
+        await asyncio.sleep(_POLL_S)
 
 
-def _described(topic: str, partition: int, isr: list[Any]) -> Described:
+def _describe(topic: str, partition: int, isr: list[Any]) -> FaultDescription:
     return {"trouble": "isr", "topic": topic, "partition": partition, "isr": isr}
 
 
 def _replicas(node: Node) -> ReplicaManager:
     if not node.listeners:
-        raise Refused(f"node {node.member.node_id} is a controller-only node and has no replicas")
+        raise BadRequest(f"node {node.member.node_id} is a controller-only node and has no replicas")
     return cast("Broker", node.member).replicas

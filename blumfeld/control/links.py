@@ -7,35 +7,35 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.control.faults import LONGEST_S
-from blumfeld.control.node import Refused
-from blumfeld.control.roads import Obstacle, Roads
-from blumfeld.control.troubles import Described, Troubles
+from blumfeld.control.faults import MAX_DELAY_S
+from blumfeld.control.node import BadRequest
+from blumfeld.control.roads import LinkFault, NetworkFaults
+from blumfeld.control.troubles import ClusterFaults, FaultDescription
 
 if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 
-def cut(node: Node, *, to: int | None = None, lost: str | None = None) -> Described:
+def cut(node: Node, *, to: int | None = None, lost: str | None = None) -> FaultDescription:
     """Cut the link to one node or to all nodes. Requests and responses are held until the fault is removed."""
     if lost not in (None, "requests", "answers"):
-        raise Refused(f"lost must be 'requests' or 'answers', or omitted for both, got {lost!r}")
-    mend = node.part(Roads).put(Obstacle(_known(node, to), lost != "answers", lost != "requests"))
-    return node.part(Troubles).begin({"trouble": "cut", "to": to, **({"lost": lost} if lost else {})}, mend)
+        raise BadRequest(f"lost must be 'requests' or 'answers', or omitted for both, got {lost!r}")
+    undo = node.component(NetworkFaults).add(LinkFault(_check_peer(node, to), lost != "answers", lost != "requests"))
+    return node.component(ClusterFaults).add({"trouble": "cut", "to": to, **({"lost": lost} if lost else {})}, undo)
 
 
-def delay(node: Node, *, seconds: float, to: int | None = None) -> Described:
+def delay(node: Node, *, seconds: float, to: int | None = None) -> FaultDescription:
     """Delay every request from this node to one other node, or to all other nodes."""
-    if not 0 < seconds <= LONGEST_S:
-        raise Refused(f"seconds must be greater than 0 and at most {LONGEST_S:g}, got {seconds!r}")
-    mend = node.part(Roads).put(Obstacle(_known(node, to), delay_s=seconds))
-    return node.part(Troubles).begin({"trouble": "delay", "to": to, "seconds": seconds}, mend)
+    if not 0 < seconds <= MAX_DELAY_S:
+        raise BadRequest(f"seconds must be greater than 0 and at most {MAX_DELAY_S:g}, got {seconds!r}")
+    undo = node.component(NetworkFaults).add(LinkFault(_check_peer(node, to), delay_s=seconds))
+    return node.component(ClusterFaults).add({"trouble": "delay", "to": to, "seconds": seconds}, undo)
 
 
-def _known(node: Node, other: int | None) -> int | None:
-    cluster, own = node.member.image.cluster, node.member.node_id
-    others = sorted({*cluster.brokers, *cluster.controllers, *node.raft.voters.ids} - {own})
+def _check_peer(node: Node, other: int | None) -> int | None:
+    cluster, node_id = node.member.image.cluster, node.member.node_id
+    others = sorted({*cluster.brokers, *cluster.controllers, *node.raft.voters.ids} - {node_id})
     if other is not None and other not in others:
-        known = f"the other nodes are {', '.join(map(str, others))}" if others else "the cluster has no other nodes"
-        raise Refused(f"node {own} has no link to node {other}: {known}")
+        hint = f"the other nodes are {', '.join(map(str, others))}" if others else "the cluster has no other nodes"
+        raise BadRequest(f"node {node_id} has no link to node {other}: {hint}")
     return other

@@ -6,45 +6,45 @@ from difflib import get_close_matches
 from enum import IntEnum
 from typing import TypeVar
 
-from blumfeld.control.node import Refused
+from blumfeld.control.node import BadRequest
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 
 E = TypeVar("E", bound=IntEnum)
 
 
-def api_named(name: str) -> ApiKey:
+def parse_api(name: str) -> ApiKey:
     """Return the API with the given name or number. Raises `BadRequest` with suggestions if there is none."""
-    return _named(ApiKey, name, "API")
+    return _look_up(ApiKey, name, "API")
 
 
-def apis_named(names: str) -> frozenset[ApiKey]:
+def parse_apis(names: str) -> frozenset[ApiKey]:
     """Parse a comma-separated list of API names. An empty string yields an empty set."""
-    return frozenset(api_named(name) for name in names.split(",") if name.strip())
+    return frozenset(parse_api(name) for name in names.split(",") if name.strip())
 
 
-def error_named(name: str) -> ErrorCode:
+def parse_error(name: str) -> ErrorCode:
     """Return the error code with the given name, number or Java exception name. Raises `BadRequest` if unknown."""
-    found = _named(ErrorCode, name.strip().removesuffix("Exception") or name, "error")
+    found = _look_up(ErrorCode, name.strip().removesuffix("Exception") or name, "error")
     if found is ErrorCode.NONE:
-        raise Refused("NONE is not an error code that can be injected")
+        raise BadRequest("NONE is not an error code that can be injected")
     return found
 
 
-def _named(kind: type[E], name: str, what: str) -> E:
-    known = {_plain(each.name): each for each in kind}
-    known |= {str(each.value): each for each in kind}
-    found = known.get(_plain(name), known.get(name.strip()))
+def _look_up(kind: type[E], name: str, label: str) -> E:
+    known = {_normalize(member.name): member for member in kind}
+    known |= {str(member.value): member for member in kind}
+    found = known.get(_normalize(name), known.get(name.strip()))
     if found is None:
-        like = get_close_matches(_plain(name), known, n=3)
+        suggestions = get_close_matches(_normalize(name), known, n=3)
         hint = (
-            f"did you mean {' or '.join(known[each].name for each in like)}?"
-            if like
-            else f"use an Apache Kafka {what} name or number"
+            f"did you mean {' or '.join(known[member].name for member in suggestions)}?"
+            if suggestions
+            else f"use an Apache Kafka {label} name or number"
         )
-        raise Refused(f"unknown {what} {name!r}: {hint}")
+        raise BadRequest(f"unknown {label} {name!r}: {hint}")
     return found
 
 
-def _plain(name: str) -> str:
+def _normalize(name: str) -> str:
     return "".join(filter(str.isalnum, name)).lower()

@@ -10,20 +10,20 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeVar, cast
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Member
+    from blumfeld.broker.context import NodeContext
     from blumfeld.broker.middleware.chain import Layer, Middleware
     from blumfeld.broker.network.listener import Listener
     from blumfeld.cluster.controller.quorum_controller import QuorumController
     from blumfeld.cluster.metadata.loader import Publisher
     from blumfeld.cluster.raft.driver import RaftDriver
     from blumfeld.rpc.connection_pool import AddressPool
-    from blumfeld.security.access import GivesAccess
+    from blumfeld.security.access import ClientSecurityProvider
     from blumfeld.storage.log_manager import LogManager
 
 T = TypeVar("T")
 
 
-class Refused(Exception):
+class BadRequest(Exception):
     """An endpoint cannot carry out a request. The message gives the cause and is returned with status 400."""
 
 
@@ -31,7 +31,7 @@ class Refused(Exception):
 class Node:
     """A node's components, as seen by control endpoints. `member` is a `Broker` if the node has the broker role."""
 
-    member: Member
+    member: NodeContext
     logs: LogManager
     raft: RaftDriver
     links: AddressPool
@@ -41,18 +41,18 @@ class Node:
     """The listeners for clients and other brokers."""
     set_middleware: Callable[[Layer, Middleware | None], None] | None
     """Installs or removes middleware on all broker listeners. None on a node without the broker role."""
-    publish_to: Callable[[Publisher], None]
+    add_publisher: Callable[[Publisher], None]
     """Registers a publisher that receives every metadata change until the node stops."""
     clock_moved: Callable[[], None] | None
     """Notifies the broker that its clock was frozen, resumed or advanced. None on a controller-only node."""
-    inside: tuple[str, GivesAccess] | None = None
+    inter_broker: tuple[str, ClientSecurityProvider] | None = None
     """The inter-broker listener's name and credentials. None on a controller-only node."""
-    at_the_end: list[Callable[[], object]] = field(default_factory=list)
+    on_stop: list[Callable[[], object]] = field(default_factory=list)
     """Callbacks that remove active faults when the node stops."""
-    _kept: dict[object, object] = field(default_factory=dict)
+    _components: dict[object, object] = field(default_factory=dict)
 
-    def part(self, make: Callable[[Node], T]) -> T:
+    def component(self, factory: Callable[[Node], T]) -> T:
         """Return this node's single instance of a component, creating it with `factory` on first use."""
-        if make not in self._kept:
-            self._kept[make] = make(self)
-        return cast("T", self._kept[make])
+        if factory not in self._components:
+            self._components[factory] = factory(self)
+        return cast("T", self._components[factory])

@@ -10,30 +10,30 @@ from collections.abc import Callable, Iterator
 from copy import copy
 from typing import Any, Final
 
-from blumfeld.control.fault import Part
+from blumfeld.control.fault import PartitionRef
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.schema import Request, Struct, StructMeta
 
 NameOf = Callable[[bytes], str | None]
 """A function that returns the name for a topic ID, or None if the ID is unknown."""
-Chosen = Callable[[str, "int | None"], bool]
+Selector = Callable[[str, "int | None"], bool]
 
 _TOPIC: Final = ("name", "topic", "topic_name")
 _INDEX: Final = ("partition_index", "index", "partition", "partition_id")
-_OF_ALL: Final = frozenset({ApiKey.METADATA, ApiKey.OFFSET_FETCH})
+_ALL_TOPICS_APIS: Final = frozenset({ApiKey.METADATA, ApiKey.OFFSET_FETCH})
 """The APIs in which a null topic list means all topics."""
 
 
-def asked(request: Request, name_of: NameOf) -> Iterator[Part] | None:
+def request_partitions(request: Request, name_of: NameOf) -> Iterator[PartitionRef] | None:
     """Return the partitions that a request names, or None if it covers all topics."""
-    if request.KEY in _OF_ALL and getattr(request, "topics", ()) is None:
+    if request.KEY in _ALL_TOPICS_APIS and getattr(request, "topics", ()) is None:
         return None
-    return _asked(request, name_of)
+    return _struct_partitions(request, name_of)
 
 
-def _asked(struct: Struct, name_of: NameOf) -> Iterator[Part]:
-    for name, entries in _lists(struct):
+def _struct_partitions(struct: Struct, name_of: NameOf) -> Iterator[PartitionRef]:
+    for name, entries in _array_fields(struct):
         for entry in entries:
             if isinstance(entry, str):
                 if "topic" in name and "regex" not in name:
@@ -46,63 +46,63 @@ def _asked(struct: Struct, name_of: NameOf) -> Iterator[Part]:
                     if not partitions:
                         yield topic, None
             elif isinstance(entry, Struct):
-                yield from _asked(entry, name_of)
+                yield from _struct_partitions(entry, name_of)
 
 
-def parted(request: Request, chosen: Chosen, name_of: NameOf) -> tuple[Request | None, Request | None]:
+def split_request(request: Request, is_selected: Selector, name_of: NameOf) -> tuple[Request | None, Request | None]:
     """Split a request into one for the selected partitions and one for the rest. An empty half is None."""
-    taken, left = copy(request), copy(request)
-    is_any_taken = is_any_left = False
-    for field, entries in _lists(request):
+    selected, rest = copy(request), copy(request)
+    has_selected = has_rest = False
+    for field, entries in _array_fields(request):
         if "topic" not in field:
             continue
-        ours, others = [], []
+        selected_entries, others = [], []
         for entry in entries:
-            mine, other = _parted(entry, chosen, name_of)
-            ours += mine
+            matching, other = _split_topic(entry, is_selected, name_of)
+            selected_entries += matching
             others += other
-        setattr(taken, field, ours)
-        setattr(left, field, others)
-        is_any_taken, is_any_left = is_any_taken or bool(ours), is_any_left or bool(others)
-    return taken if is_any_taken else None, left if is_any_left else None
+        setattr(selected, field, selected_entries)
+        setattr(rest, field, others)
+        has_selected, has_rest = has_selected or bool(selected_entries), has_rest or bool(others)
+    return selected if has_selected else None, rest if has_rest else None
 
 
-def _parted(entry: Any, chosen: Chosen, name_of: NameOf) -> tuple[list[Any], list[Any]]:
+def _split_topic(entry: Any, is_selected: Selector, name_of: NameOf) -> tuple[list[Any], list[Any]]:
     if isinstance(entry, str):
-        return ([entry], []) if chosen(entry, None) else ([], [entry])
+        return ([entry], []) if is_selected(entry, None) else ([], [entry])
     topic = _name(entry, name_of)
     field, partitions = _partitions(entry)
     if topic is None:
         return [], [entry]
     if not partitions:
-        return ([entry], []) if chosen(topic, None) else ([], [entry])
-    both = []
-    for is_ours in True, False:
-        some = [each for each in partitions if chosen(topic, index_of(each)) == is_ours]
+        return ([entry], []) if is_selected(topic, None) else ([], [entry])
+    halves = []
+    for is_match in True, False:
+        subset = [partition for partition in partitions if is_selected(topic, index_of(partition)) == is_match]
         part = copy(entry)
-        setattr(part, field, some)
-        both.append([part] if some else [])
-    return both[0], both[1]
+        setattr(part, field, subset)
+        halves.append([part] if subset else [])
+    return halves[0], halves[1]
 
 
-def joined(answer: Any, other: Any) -> Any:
+def merge_responses(response: Any, other: Any) -> Any:
     """Merge the topics and partitions of `other` into `response` and return it."""
-    for field, entries in _lists(other):
-        there = getattr(answer, field)
-        known = {_key(entry): entry for entry in there if isinstance(entry, Struct)}
+    for field, entries in _array_fields(other):
+        entries_so_far = getattr(response, field)
+        known = {_key(entry): entry for entry in entries_so_far if isinstance(entry, Struct)}
         for entry in entries:
             same = known.get(_key(entry)) if isinstance(entry, Struct) else None
             name, partitions = _partitions(entry)
             if same is None or not partitions:
-                there.append(entry)
+                entries_so_far.append(entry)
             else:
                 setattr(same, name, [*getattr(same, name), *partitions])
-    return answer
+    return response
 
 
-def answered(answer: Struct, name_of: NameOf) -> Iterator[tuple[str, Any, list[Any]]]:
+def response_topics(response: Struct, name_of: NameOf) -> Iterator[tuple[str, Any, list[Any]]]:
     """Yield the name, the struct and the partition structs of each topic in a response."""
-    for _, entries in _lists(answer):
+    for _, entries in _array_fields(response):
         for entry in entries:
             if not isinstance(entry, Struct):
                 break
@@ -111,10 +111,10 @@ def answered(answer: Struct, name_of: NameOf) -> Iterator[tuple[str, Any, list[A
             if topic is not None:
                 yield topic, entry, partitions
             elif not field:
-                yield from answered(entry, name_of)
+                yield from response_topics(entry, name_of)
 
 
-def _lists(struct: Struct) -> Iterator[tuple[str, Any]]:
+def _array_fields(struct: Struct) -> Iterator[tuple[str, Any]]:
     for field in type(struct).fields:
         if field.is_array and "forgotten" not in field.name:
             yield field.name, getattr(struct, field.name) or ()

@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
 
 from blumfeld.concurrency.executor import ThreadPool
-from blumfeld.control.node import Refused
-from blumfeld.control.routes import READING, as_asked, ask, verb
+from blumfeld.control.node import BadRequest
+from blumfeld.control.routes import READ_ONLY, call_endpoint, find_endpoint, parse_query
 from blumfeld.rpc.http_server import HttpConnection, HttpError, HttpRequest, HttpServer
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ class Port(HttpServer):
 
     async def close(self) -> None:
         """Run the cleanup callbacks that endpoints registered, then cancel the running requests."""
-        for callback in () if self._node is None else self._node.at_the_end:
+        for callback in () if self._node is None else self._node.on_stop:
             callback()
         await super().close()
 
@@ -70,14 +70,14 @@ class Port(HttpServer):
 
     async def handle(self, connection: HttpConnection, request: HttpRequest, body: bytes) -> None:
         name, arguments = self._endpoint_name(request) or "verbs", _parse_arguments(body)
-        if request.method != "POST" and not (request.method == "GET" and name in READING):
+        if request.method != "POST" and not (request.method == "GET" and name in READ_ONLY):
             raise HttpError(HTTPStatus.METHOD_NOT_ALLOWED, f"use POST /{name} with the arguments as a JSON object")
         if self._node is None:
             self._node = self._create_node()
             self._thread = ThreadPool(self._node.member.env.threads, "control")
         # Importing an endpoint and encoding a large result would both delay Kafka clients on the event loop.
-        await self._thread.do(verb, name)
-        result = ask(self._node, name, {**as_asked(name, dict(parse_qsl(request.query))), **arguments})
+        await self._thread.do(find_endpoint, name)
+        result = call_endpoint(self._node, name, {**parse_query(name, dict(parse_qsl(request.query))), **arguments})
         if isinstance(result, Awaitable):
             result = await result
         connection.send(HTTPStatus.OK, _RESPONSE_HEADERS, await self._thread.do(_encode, result))
@@ -87,7 +87,7 @@ class Port(HttpServer):
         match error:
             case HttpError():
                 status = error.status
-            case Refused():
+            case BadRequest():
                 status = HTTPStatus.BAD_REQUEST
             case LookupError() if type(error) is LookupError:
                 status = HTTPStatus.NOT_FOUND

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, cast
 
-from blumfeld.control.node import Refused
+from blumfeld.control.node import BadRequest
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
@@ -14,5 +14,5 @@ if TYPE_CHECKING:
 def list_rebalances(node: Node, *, group: str) -> list[dict[str, Any]]:
     """List the causes of a group's recent rebalances on this coordinator, oldest first."""
     if not node.listeners:
-        raise Refused(f"node {node.member.node_id} is a controller-only node and has no groups")
+        raise BadRequest(f"node {node.member.node_id} is a controller-only node and has no groups")
     return [cause._asdict() for cause in cast("Broker", node.member).groups.config.causes.of(group)]

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.broker.context import InTurn
-from blumfeld.control.deeds import Deeds
+from blumfeld.broker.context import OrderedResponse
+from blumfeld.control.deeds import ConnectionActivity
 from blumfeld.control.refusing import errors_in
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import response_class
@@ -17,24 +17,24 @@ from blumfeld.protocol.schema import Request, Response
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Context
-    from blumfeld.broker.dispatch import Introduction, Peer
-    from blumfeld.control.fault import Part
+    from blumfeld.broker.dispatch import ClientInformation, Peer
+    from blumfeld.control.fault import PartitionRef
     from blumfeld.env.clock import Clock
     from blumfeld.protocol.keys import ApiKey
     from blumfeld.security.principal import Principal
 
-MOST_LINES: Final = 10_000
-MOST_PARTS: Final = 100
+MAX_ENTRIES: Final = 10_000
+MAX_PARTITIONS: Final = 100
 """The maximum number of partitions recorded for one request."""
-LONGEST_NAME: Final = 249
+MAX_NAME_LENGTH: Final = 249
 """The length to which topic names and client IDs are truncated, which is the longest legal topic name."""
-LARGEST_OPENED: Final = 64 << 10
+MAX_DECODED_BYTES: Final = 64 << 10
 """The size above which an already encoded response is not decoded to find its error codes."""
-MOST_CONNECTIONS: Final = 2_000
+MAX_CONNECTIONS: Final = 2_000
 """The maximum number of tracked connections. The least recently active one is evicted first."""
 
 
-class Who(NamedTuple):
+class ClientIdentity(NamedTuple):
     """The identity of the client on an open or closed connection."""
 
     listener: str
@@ -42,16 +42,16 @@ class Who(NamedTuple):
     host: str
     port: int
     principal: Principal
-    introduction: Introduction
+    introduction: ClientInformation
 
     @classmethod
-    def at(cls, peer: Peer) -> Who:
+    def from_peer(cls, peer: Peer) -> ClientIdentity:
         """Copy a peer's identity without keeping a reference to the peer, which would keep its connection alive."""
-        return cls(peer.listener, peer.connection_id, peer.host, peer.port, peer.principal, peer.introduction)
+        return cls(peer.listener, peer.connection_id, peer.host, peer.port, peer.principal, peer.client_information)
 
 
 @dataclass(slots=True)
-class Line:
+class RequestEntry:
     """One request in the log."""
 
     api: str
@@ -60,13 +60,13 @@ class Line:
     host: str
     at_ms: int
     topics: dict[str, list[int]]
-    began_s: float
-    deeds: Deeds
+    started_s: float
+    activity: ConnectionActivity
     took_ms: float | None = None
     """The time taken to respond, or None while the response is pending."""
     errors: list[str] = field(default_factory=list)
 
-    def described(self) -> dict[str, Any]:
+    def to_json(self) -> dict[str, Any]:
         """Return the entry as JSON data."""
         return {
             "api": self.api,
@@ -84,67 +84,67 @@ class RequestLog:
     """The most recent client requests of one broker."""
 
     def __init__(self) -> None:
-        self.lines: deque[Line] = deque(maxlen=MOST_LINES)
-        self.known: dict[tuple[str, int], tuple[Who, Deeds]] = {}
+        self.entries: deque[RequestEntry] = deque(maxlen=MAX_ENTRIES)
+        self.connections: dict[tuple[str, int], tuple[ClientIdentity, ConnectionActivity]] = {}
         """Each connection's identity and activity by (listener, connection ID), least recently active first."""
         self._clock: Clock
 
-    def know(self, peer: Peer) -> Deeds:
+    def track(self, peer: Peer) -> ConnectionActivity:
         """Mark a connection as the most recently active, and return its activity record."""
         key = peer.listener, peer.connection_id
-        known = self.known.pop(key, None)
-        if known is None:
-            if len(self.known) >= MOST_CONNECTIONS:
-                del self.known[next(iter(self.known))]
-            known = Who.at(peer), Deeds()
-        elif known[0].principal is not peer.principal:  # the client has authenticated since its last request
-            known = Who.at(peer), known[1]
-        self.known[key] = known
-        return known[1]
+        connections = self.connections.pop(key, None)
+        if connections is None:
+            if len(self.connections) >= MAX_CONNECTIONS:
+                del self.connections[next(iter(self.connections))]
+            connections = ClientIdentity.from_peer(peer), ConnectionActivity()
+        elif connections[0].principal is not peer.principal:  # the client has authenticated since its last request
+            connections = ClientIdentity.from_peer(peer), connections[1]
+        self.connections[key] = connections
+        return connections[1]
 
     def begin(
-        self, key: ApiKey, context: Context, request: Request, about: Iterable[Part] | None, clock: Clock
-    ) -> Line:
+        self, key: ApiKey, context: Context, request: Request, partitions: Iterable[PartitionRef] | None, clock: Clock
+    ) -> RequestEntry:
         """Add an entry for a newly received request and return it."""
         self._clock = clock
         topics: dict[str, list[int]] = {}
-        for topic, index in islice(about or (), MOST_PARTS):
-            topics.setdefault(topic[:LONGEST_NAME], []).extend([] if index is None else [index])
-        line = Line(
+        for topic, index in islice(partitions or (), MAX_PARTITIONS):
+            topics.setdefault(topic[:MAX_NAME_LENGTH], []).extend([] if index is None else [index])
+        entry = RequestEntry(
             key.name,
             context.api_version,
-            context.client_id[:LONGEST_NAME],
+            context.client_id[:MAX_NAME_LENGTH],
             context.client_host,
             clock.time_ms(),
             topics,
             clock.monotonic(),
-            self.know(context.peer),
+            self.track(context.peer),
         )
-        if not context.peer.introduction.client_id:  # the client sent no ApiVersions request
-            context.peer.introduction.client_id = line.client_id
-        line.deeds.begin(line, request)
-        self.lines.append(line)
-        return line
+        if not context.peer.client_information.client_id:  # the client sent no ApiVersions request
+            context.peer.client_information.client_id = entry.client_id
+        entry.activity.record_request(entry, request)
+        self.entries.append(entry)
+        return entry
 
-    def answered(self, line: Line, answer: Any, version: int) -> Any:
+    def record_response(self, entry: RequestEntry, response: Any, version: int) -> Any:
         """Complete a log entry when its response is ready, and pass the response or its awaitable through."""
-        if not isinstance(answer, Awaitable):
-            self._end(line, answer, version)
-            return answer
-        later = self._later(line, answer, version)
-        return InTurn(later) if isinstance(answer, InTurn) else later
+        if not isinstance(response, Awaitable):
+            self._end(entry, response, version)
+            return response
+        later = self._record_when_ready(entry, response, version)
+        return OrderedResponse(later) if isinstance(response, OrderedResponse) else later
 
-    async def _later(self, line: Line, coming: Awaitable[Any], version: int) -> Any:
-        answer = await coming
-        self._end(line, answer, version)
-        return answer
+    async def _record_when_ready(self, entry: RequestEntry, pending: Awaitable[Any], version: int) -> Any:
+        response = await pending
+        self._end(entry, response, version)
+        return response
 
-    def _end(self, line: Line, answer: Response | EncodedResponse | None, version: int) -> None:
-        line.took_ms = (self._clock.monotonic() - line.began_s) * 1000
-        if isinstance(answer, EncodedResponse):
-            if answer.size > LARGEST_OPENED:
+    def _end(self, entry: RequestEntry, response: Response | EncodedResponse | None, version: int) -> None:
+        entry.took_ms = (self._clock.monotonic() - entry.started_s) * 1000
+        if isinstance(response, EncodedResponse):
+            if response.size > MAX_DECODED_BYTES:
                 return
-            answer = response_class(answer.KEY).decode(b"".join(answer.encode_parts(version)), version)
-        if answer is not None:
-            line.errors = sorted({error.name for error in errors_in(answer)})
-            line.deeds.end(line, getattr(answer, "throttle_time_ms", 0))
+            response = response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
+        if response is not None:
+            entry.errors = sorted({error.name for error in errors_in(response)})
+            entry.activity.record_response(entry, getattr(response, "throttle_time_ms", 0))

@@ -6,11 +6,11 @@ from collections.abc import Awaitable
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.control.fault import is_ours
-from blumfeld.control.naming import apis_named
-from blumfeld.control.node import Refused
+from blumfeld.control.fault import is_internal_client
+from blumfeld.control.naming import parse_apis
+from blumfeld.control.node import BadRequest
 from blumfeld.control.request_log import RequestLog
-from blumfeld.control.wire import Wire
+from blumfeld.control.wire import FaultInjector
 
 if TYPE_CHECKING:
     from blumfeld.control.node import Node
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 def forget(node: Node) -> None:
     """Clear the request log, and start logging requests if logging is not yet active."""
-    node.part(Wire).log(RequestLog).lines.clear()
+    node.component(FaultInjector).log(RequestLog).entries.clear()
 
 
 def list_requests(
@@ -29,18 +29,18 @@ def list_requests(
     `last` limits the response to that many of the most recent requests.
     """
     if last is not None and last < 0:
-        raise Refused(f"last must be at least 0, got {last}")
-    names = {key.name for key in apis_named(api)}
-    lines = list(node.part(Wire).log(RequestLog).lines)
+        raise BadRequest(f"last must be at least 0, got {last}")
+    names = {key.name for key in parse_apis(api)}
+    entries = list(node.component(FaultInjector).log(RequestLog).entries)
 
-    def described() -> list[dict[str, Any]]:
+    def describe() -> list[dict[str, Any]]:
         found = (
-            line
-            for line in reversed(lines)
-            if (line.client_id == client_id if client_id is not None else not is_ours(line.client_id))
-            and (not names or line.api in names)
-            and (topic is None or topic in line.topics)
+            entry
+            for entry in reversed(entries)
+            if (entry.client_id == client_id if client_id is not None else not is_internal_client(entry.client_id))
+            and (not names or entry.api in names)
+            and (topic is None or topic in entry.topics)
         )
-        return [line.described() for line in islice(found, last)][::-1]
+        return [entry.to_json() for entry in islice(found, last)][::-1]
 
-    return node.member.computing.do(described)  # on the worker thread, because there may be thousands
+    return node.member.computing.do(describe)  # on the worker thread, because there may be thousands

@@ -14,9 +14,9 @@ from difflib import get_close_matches
 from importlib import import_module
 from typing import Any, Final
 
-from blumfeld.control.node import Node, Refused
+from blumfeld.control.node import BadRequest, Node
 
-VERBS: Final[Mapping[str, str]] = {
+ENDPOINTS: Final[Mapping[str, str]] = {
     "changes": "changes:list_changes",
     "clients": "clients:list_clients",
     "clock": "clock:show",
@@ -54,7 +54,7 @@ VERBS: Final[Mapping[str, str]] = {
 }
 """The `module:function` in this package that implements each endpoint."""
 
-READING: Final = frozenset(
+READ_ONLY: Final = frozenset(
     {
         *("changes", "clients", "clock", "faults", "node", "rebalances", "replicas", "requests", "snapshots"),
         *("troubles", "verbs"),
@@ -73,46 +73,50 @@ _TYPES: Final[Mapping[str, tuple[tuple[type, ...], str]]] = {
 """The accepted Python types and the JSON Schema type name for each parameter annotation."""
 
 
-def verb(name: str) -> Callable[..., Any]:
+def find_endpoint(name: str) -> Callable[..., Any]:
     """Return the function that implements an endpoint. Raises LookupError with a suggestion if there is none."""
-    place = VERBS.get(name)
-    if place is None:
-        like = get_close_matches(name, VERBS, n=1) or [", ".join(VERBS)]
-        raise LookupError(f"unknown endpoint {name!r}; try {like[0]}")
-    module, _, function = place.partition(":")
+    location = ENDPOINTS.get(name)
+    if location is None:
+        suggestions = get_close_matches(name, ENDPOINTS, n=1) or [", ".join(ENDPOINTS)]
+        raise LookupError(f"unknown endpoint {name!r}; try {suggestions[0]}")
+    module, _, function = location.partition(":")
     found: Callable[..., Any] = getattr(import_module(f"blumfeld.control.{module}"), function)
     return found
 
 
-def ask(node: Node, name: str, arguments: Mapping[str, Any]) -> Any:
+def call_endpoint(node: Node, name: str, arguments: Mapping[str, Any]) -> Any:
     """Validate the arguments and call an endpoint. Return its result, which may be an awaitable.
 
     Raises LookupError for an unknown endpoint and `BadRequest` for invalid arguments.
     """
-    function = verb(name)
+    function = find_endpoint(name)
     allowed = _arguments(function)
-    for given, value in arguments.items():
-        if given not in allowed:
-            like = get_close_matches(given, allowed, n=1) or [", ".join(allowed) or "no arguments"]
-            raise Refused(f"{name}: unknown argument {given!r}; expected {like[0]}")
-        kinds, called = _type(allowed[given])
+    for argument, value in arguments.items():
+        if argument not in allowed:
+            suggestions = get_close_matches(argument, allowed, n=1) or [", ".join(allowed) or "no arguments"]
+            raise BadRequest(f"{name}: unknown argument {argument!r}; expected {suggestions[0]}")
+        kinds, type_name = _type(allowed[argument])
         if value is None:
-            if "None" not in str(allowed[given].annotation):
-                raise Refused(f"{name}: {given} must not be null")
+            if "None" not in str(allowed[argument].annotation):
+                raise BadRequest(f"{name}: {argument} must not be null")
         elif not isinstance(value, kinds) or (isinstance(value, bool) and bool not in kinds):
-            raise Refused(f"{name}: {given} must be of type {called}, got {value!r}")
-    missing = [each for each, kind in allowed.items() if kind.default is kind.empty and each not in arguments]
+            raise BadRequest(f"{name}: {argument} must be of type {type_name}, got {value!r}")
+    missing = [
+        parameter_name
+        for parameter_name, kind in allowed.items()
+        if kind.default is kind.empty and parameter_name not in arguments
+    ]
     if missing:
-        raise Refused(f"{name} requires {' and '.join(missing)}")
+        raise BadRequest(f"{name} requires {' and '.join(missing)}")
     return function(node, **arguments)
 
 
-def as_asked(name: str, texts: Mapping[str, str]) -> dict[str, Any]:
+def parse_query(name: str, query: Mapping[str, str]) -> dict[str, Any]:
     """Convert an endpoint's query parameters from text to their JSON types."""
-    allowed = _arguments(verb(name)) if texts else {}
+    allowed = _arguments(find_endpoint(name)) if query else {}
     return {
-        given: text if given not in allowed or _type(allowed[given])[1] == "string" else _value(text)
-        for given, text in texts.items()
+        argument: text if argument not in allowed or _type(allowed[argument])[1] == "string" else _value(text)
+        for argument, text in query.items()
     }
 
 
@@ -138,25 +142,27 @@ def node(node: Node) -> dict[str, Any]:
     return {
         "id": node.member.node_id,
         "cluster_id": node.member.cluster_id,
-        "active_controller": node.raft.leader_id if node.raft.hears_leader else None,
+        "active_controller": node.raft.leader_id if node.raft.has_leader_contact else None,
     }
 
 
 def openapi(node: Node) -> Awaitable[dict[str, Any]]:
     """Return this OpenAPI description of the control port."""
-    return node.member.computing.do(lambda: _described(node))  # on the worker thread, because it imports every endpoint
+    return node.member.computing.do(
+        lambda: _openapi_document(node)
+    )  # on the worker thread, because it imports every endpoint
 
 
-def _described(node: Node) -> dict[str, Any]:
+def _openapi_document(node: Node) -> dict[str, Any]:
     return {
         "openapi": "3.1.0",
         "info": {"title": f"Blumfeld control API of node {node.member.node_id}", "version": "1"},
-        "paths": {f"/{name}": _path(name) for name in VERBS},
+        "paths": {f"/{name}": _path(name) for name in ENDPOINTS},
     }
 
 
 def _path(name: str) -> dict[str, Any]:
-    function = verb(name)
+    function = find_endpoint(name)
     arguments = _arguments(function)
     operation: dict[str, Any] = {
         "operationId": name.replace("/", "_"),
@@ -169,21 +175,22 @@ def _path(name: str) -> dict[str, Any]:
             },
         },
     }
-    if name in READING:
+    if name in READ_ONLY:
         operation["parameters"] = [
-            {"name": each, "in": "query", "schema": _schema(kind)} for each, kind in arguments.items()
+            {"name": parameter_name, "in": "query", "schema": _schema(kind)}
+            for parameter_name, kind in arguments.items()
         ]
     elif arguments:
         schema = {
             "type": "object",
-            "properties": {each: _schema(kind) for each, kind in arguments.items()},
-            "required": [each for each, kind in arguments.items() if kind.default is kind.empty],
+            "properties": {parameter_name: _schema(kind) for parameter_name, kind in arguments.items()},
+            "required": [parameter_name for parameter_name, kind in arguments.items() if kind.default is kind.empty],
         }
         operation["requestBody"] = {"content": {"application/json": {"schema": schema}}}
-    return {"get" if name in READING else "post": operation}
+    return {"get" if name in READ_ONLY else "post": operation}
 
 
 def _schema(parameter: inspect.Parameter) -> dict[str, Any]:
-    called = _type(parameter)[1]
-    schema: dict[str, Any] = {"type": [called, "null"] if "None" in str(parameter.annotation) else called}
+    type_name = _type(parameter)[1]
+    schema: dict[str, Any] = {"type": [type_name, "null"] if "None" in str(parameter.annotation) else type_name}
     return schema if parameter.default in (parameter.empty, None) else {**schema, "default": parameter.default}

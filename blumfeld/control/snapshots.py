@@ -19,15 +19,15 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.cluster.controller.decision import Decision
 from blumfeld.concurrency.time_slicing import yield_to_loop
-from blumfeld.control.node import Refused
+from blumfeld.control.node import BadRequest
 from blumfeld.control.state import (
     clear,
+    config_removal_records,
     hold,
-    reach,
-    refuse_unless_alone,
     release,
-    without_configs,
-    without_topics,
+    require_single_node,
+    topic_removal_records,
+    wait_for_offset,
 )
 from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
 from blumfeld.protocol.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG, RecordBatch
@@ -43,16 +43,16 @@ from blumfeld.storage.segment.scan import scan
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from blumfeld.cluster.controller.decision import Turn
+    from blumfeld.cluster.controller.decision import ControllerState
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.control.node import Node
     from blumfeld.protocol.schema import Record
     from blumfeld.storage.log.unified_log import Log
     from blumfeld.storage.segment.files import DataFile
 
-MOST = 100
-PIECE_BATCHES = 100
-PIECE_BYTES = 1 << 20
+MAX_SNAPSHOTS = 100
+CHUNK_BATCHES = 100
+CHUNK_BYTES = 1 << 20
 _OFFSETS_AND_SHARES = frozenset({0, 1, *range(10, 16)})
 """The key types in `__consumer_offsets` that describe no member that a rebalance would wait for."""
 
@@ -61,7 +61,7 @@ _OFFSETS_AND_SHARES = frozenset({0, 1, *range(10, 16)})
 class _SavedLog:
     start: int
     high_watermark: int
-    pieces: list[bytes]
+    chunks: list[bytes]
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class _Snapshots(dict[str, _Snapshot]):
 
     def named(self, name: str) -> _Snapshot:
         if name not in self:
-            raise Refused(f"unknown snapshot {name!r}; saved snapshots: {', '.join(self) or 'none'}")
+            raise BadRequest(f"unknown snapshot {name!r}; saved snapshots: {', '.join(self) or 'none'}")
         return self[name]
 
 
@@ -88,35 +88,35 @@ def list_snapshots(node: Node) -> list[dict[str, Any]]:
             "name": name,
             "time_ms": saved.time_ms,
             "topics": sum(not topic.startswith("__") for topic in saved.image.topics.ids),
-            "bytes": sum(len(piece) for log in saved.logs.values() for piece in log.pieces),
+            "bytes": sum(len(chunk) for log in saved.logs.values() for chunk in log.chunks),
         }
-        for name, saved in node.part(_Snapshots).items()
+        for name, saved in node.component(_Snapshots).items()
     ]
 
 
 async def save(node: Node, *, name: str, offset: int = -1) -> int:
     """Save this node's logs and metadata as a snapshot, replacing any of that name, and return the metadata offset."""
-    snapshots = node.part(_Snapshots)
-    if name not in snapshots and len(snapshots) >= MOST:
-        raise Refused(f"the limit of {MOST} snapshots is reached: delete one with snapshots/forget")
-    await reach(node, offset)
+    snapshots = node.component(_Snapshots)
+    if name not in snapshots and len(snapshots) >= MAX_SNAPSHOTS:
+        raise BadRequest(f"the limit of {MAX_SNAPSHOTS} snapshots is reached: delete one with snapshots/forget")
+    await wait_for_offset(node, offset)
     image, now_ms = node.member.image, node.member.env.clock.time_ms()
-    there = [_There(log) for log in node.logs.logs() if log.topic_id in image.topics.by_id]
-    logs = await node.member.computing.do(lambda: {each.partition: each.read() for each in there})
+    views = [_LogView(log) for log in node.logs.logs() if log.topic_id in image.topics.by_id]
+    logs = await node.member.computing.do(lambda: {view.partition: view.read() for view in views})
     snapshots[name] = _Snapshot(now_ms, image, logs)
     return image.offset
 
 
 def forget(node: Node, *, name: str) -> None:
     """Delete a snapshot."""
-    node.part(_Snapshots).named(name)
-    del node.part(_Snapshots)[name]
+    node.component(_Snapshots).named(name)
+    del node.component(_Snapshots)[name]
 
 
 async def lay(node: Node, *, name: str, offset: int) -> None:
     """Write a snapshot's partition logs, after the metadata up to `offset` has removed the current logs."""
-    saved = node.part(_Snapshots).named(name)
-    await reach(node, offset)
+    saved = node.component(_Snapshots).named(name)
+    await wait_for_offset(node, offset)
     topics, own_id = saved.image.topics.by_id, node.member.node_id
     for (topic_id, index), found in saved.logs.items():
         topic = topics[topic_id]
@@ -129,10 +129,10 @@ async def lay(node: Node, *, name: str, offset: int) -> None:
         )
         if found.start:
             log.truncate_and_start_at(found.start)
-        for piece in found.pieces:
-            result = log.append_as_follower(piece)
+        for chunk in found.chunks:
+            result = log.append_as_follower(chunk)
             if result.error is not ErrorCode.NONE:
-                raise Refused(f"failed to restore {topic.name}-{index}: {result.message or result.error.name}")
+                raise BadRequest(f"failed to restore {topic.name}-{index}: {result.message or result.error.name}")
             await yield_to_loop()
         log.update_high_watermark(found.high_watermark)
         for producer_id in [p for p in log.producers.by_id if log.producers.by_id[p].txn_first_offset < 0]:
@@ -142,18 +142,18 @@ async def lay(node: Node, *, name: str, offset: int) -> None:
 
 def publish(node: Node, *, name: str) -> int | None:
     """Restore a snapshot's metadata and return its new offset, or null if this node is not the active controller."""
-    saved = node.part(_Snapshots).named(name).image
+    saved = node.component(_Snapshots).named(name).image
 
-    def decide(turn: Turn) -> Decision[Any]:
-        return Decision([*_removed(turn.image, saved), *_restored(saved, turn.next_offset)], None)
+    def decide(turn: ControllerState) -> Decision[Any]:
+        return Decision([*_removal_records(turn.image, saved), *_restore_records(saved, turn.next_offset)], None)
 
     return None if node.controller is None else node.controller.write(decide)
 
 
 async def restore(node: Node, *, name: str) -> None:
     """Restore a snapshot and discard all later changes (single broker only)."""
-    refuse_unless_alone(node)
-    node.part(_Snapshots).named(name)
+    require_single_node(node)
+    node.component(_Snapshots).named(name)
     offset = None
     hold(node)
     try:
@@ -165,16 +165,16 @@ async def restore(node: Node, *, name: str) -> None:
         await release(node, offset=-1 if offset is None else offset)
 
 
-def _removed(image: MetadataImage, saved: MetadataImage) -> Iterator[Record]:
-    yield from without_topics(image)
-    yield from without_configs(image)
+def _removal_records(image: MetadataImage, saved: MetadataImage) -> Iterator[Record]:
+    yield from topic_removal_records(image)
+    yield from config_removal_records(image)
     for entry in image.security.acls.keys() - saved.security.acls.keys():
         yield RemoveAccessControlEntryRecord(id=entry)
     for user, mechanism in image.security.scram.keys() - saved.security.scram.keys():
         yield RemoveUserScramCredentialRecord(name=user, mechanism=mechanism)
 
 
-def _restored(saved: MetadataImage, epoch: int) -> Iterator[Record]:
+def _restore_records(saved: MetadataImage, epoch: int) -> Iterator[Record]:
     """Yield the records that recreate the saved metadata. `epoch` must exceed every earlier leader epoch."""
     for topic in saved.topics.by_id.values():
         yield TopicRecord(name=topic.name, topic_id=topic.id)
@@ -185,7 +185,7 @@ def _restored(saved: MetadataImage, epoch: int) -> Iterator[Record]:
     yield from saved.security.to_records()
 
 
-class _There:
+class _LogView:
     """A view of a log's segments and their sizes at one instant."""
 
     def __init__(self, log: Log) -> None:
@@ -200,8 +200,8 @@ class _There:
 
     def read(self) -> _SavedLog:
         """Read the captured batches into memory. This runs on a worker thread."""
-        batches = filter(_is_of_no_member, self._batches()) if self._has_members else self._batches()
-        return _SavedLog(self._start, self._high_watermark, list(_in_pieces(batches)))
+        batches = filter(_is_not_membership, self._batches()) if self._has_members else self._batches()
+        return _SavedLog(self._start, self._high_watermark, list(_in_chunks(batches)))
 
     def _batches(self) -> Iterator[memoryview]:
         for data, size in self._files:
@@ -209,7 +209,7 @@ class _There:
                 yield from (batch for _, _, batch in scan(file, 0, size))
 
 
-def _is_of_no_member(data: memoryview) -> bool:
+def _is_not_membership(data: memoryview) -> bool:
     batch = RecordBatch(data)
     if batch.attributes & (CONTROL_FLAG | TRANSACTIONAL_FLAG):
         return True
@@ -217,14 +217,14 @@ def _is_of_no_member(data: memoryview) -> bool:
     return key is not None and int.from_bytes(key[:2], "big") in _OFFSETS_AND_SHARES
 
 
-def _in_pieces(batches: Iterable[memoryview]) -> Iterator[bytes]:
-    piece: list[memoryview] = []
+def _in_chunks(batches: Iterable[memoryview]) -> Iterator[bytes]:
+    chunk: list[memoryview] = []
     size = 0
     for batch in batches:
-        piece.append(batch)
+        chunk.append(batch)
         size += len(batch)
-        if len(piece) == PIECE_BATCHES or size >= PIECE_BYTES:
-            yield b"".join(piece)
-            piece, size = [], 0
-    if piece:
-        yield b"".join(piece)
+        if len(chunk) == CHUNK_BATCHES or size >= CHUNK_BYTES:
+            yield b"".join(chunk)
+            chunk, size = [], 0
+    if chunk:
+        yield b"".join(chunk)

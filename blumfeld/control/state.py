@@ -13,23 +13,23 @@ from typing import TYPE_CHECKING, Any, cast
 
 from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.cluster.controller.decision import Decision
-from blumfeld.cluster.controller.min_isr import as_configured
+from blumfeld.cluster.controller.min_isr import static_min_isr_record
 from blumfeld.cluster.metadata.configs import ConfigResourceType
-from blumfeld.control.node import Refused
+from blumfeld.control.node import BadRequest
 from blumfeld.protocol.messages.metadata_log import ClientQuotaRecord, ConfigRecord, RemoveTopicRecord
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
-    from blumfeld.cluster.controller.decision import Turn
+    from blumfeld.cluster.controller.decision import ControllerState
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.control.node import Node
     from blumfeld.protocol.schema import Record
 
-LONGEST_S = 30.0
+MAX_HOLD_S = 30.0
 POLL_S = 0.001
 
 
-class Holding:
+class RequestHold:
     """The switch that holds and releases a broker's client requests."""
 
     def __init__(self, node: Node) -> None:
@@ -39,11 +39,11 @@ class Holding:
     def hold(self) -> None:
         """Keep receiving client requests, but do not start handling them."""
         if self._node.clock_moved is not None:
-            cast("Broker", self._node.member).groups.config.upheaval.happened = True
+            cast("Broker", self._node.member).groups.config.groups_reset.happened = True
         for listener in self._node.listeners:
             listener.hold()
         self._cancel()
-        self._timer = asyncio.get_running_loop().call_later(LONGEST_S, self.release)
+        self._timer = asyncio.get_running_loop().call_later(MAX_HOLD_S, self.release)
 
     def release(self) -> None:
         """Resume handling requests, including those that arrived during the hold."""
@@ -60,43 +60,43 @@ class Holding:
 
 def hold(node: Node) -> None:
     """Hold all client requests until `state/release` is called, for at most 30 seconds."""
-    node.part(Holding).hold()
+    node.component(RequestHold).hold()
 
 
 async def release(node: Node, *, offset: int = -1) -> None:
     """Resume serving clients once the metadata has reached `offset` and the group coordinator has loaded."""
     try:
-        await reach(node, offset)
+        await wait_for_offset(node, offset)
         broker = cast("Broker", node.member)
         # loading takes milliseconds
         while node.clock_moved is not None and broker.groups.runtime.is_loading:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
     finally:
-        node.part(Holding).release()
+        node.component(RequestHold).release()
 
 
-async def reach(node: Node, offset: int) -> None:
+async def wait_for_offset(node: Node, offset: int) -> None:
     """Wait until this broker has applied the metadata up to `offset`. Raises `BadRequest` on timeout."""
     if node.clock_moved is None:  # a controller-only node
         return
     broker = cast("Broker", node.member)
-    if not await wait_for_metadata(broker, lambda image: image.offset >= offset, LONGEST_S * 500):
-        raise Refused(f"timed out waiting for broker {broker.node_id} to reach metadata offset {offset}")
+    if not await wait_for_metadata(broker, lambda image: image.offset >= offset, MAX_HOLD_S * 500):
+        raise BadRequest(f"timed out waiting for broker {broker.node_id} to reach metadata offset {offset}")
 
 
 def clear(node: Node) -> int | None:
     """Delete all topics, group and transaction state, dynamic configs and quotas, and return the metadata offset."""
 
-    def decide(turn: Turn) -> Decision[Any]:
-        again = [as_configured(turn)] if turn.image.features.has_eligible_replicas else []
-        return Decision([*without_topics(turn.image), *without_configs(turn.image), *again], None)
+    def decide(turn: ControllerState) -> Decision[Any]:
+        reapplied = [static_min_isr_record(turn)] if turn.image.features.has_eligible_replicas else []
+        return Decision([*topic_removal_records(turn.image), *config_removal_records(turn.image), *reapplied], None)
 
     return None if node.controller is None else node.controller.write(decide)
 
 
 async def reset(node: Node) -> None:
     """Delete all topics, groups, transactions, dynamic configs and quotas (single broker only)."""
-    refuse_unless_alone(node)
+    require_single_node(node)
     offset = None
     hold(node)
     try:
@@ -105,21 +105,21 @@ async def reset(node: Node) -> None:
         await release(node, offset=-1 if offset is None else offset)
 
 
-def refuse_unless_alone(node: Node) -> None:
+def require_single_node(node: Node) -> None:
     """Raise `BadRequest` unless this node is the cluster's only broker and also its controller."""
     if node.controller is None or len(node.member.image.cluster.brokers) > 1:
-        raise Refused(
+        raise BadRequest(
             "this endpoint needs a single-node cluster: use `blumfeld snapshot` or blumfeld.testing.Cluster, "
             "which coordinate all nodes"
         )
 
 
-def without_topics(image: MetadataImage) -> list[Record]:
+def topic_removal_records(image: MetadataImage) -> list[Record]:
     """Return the metadata records that delete every topic."""
     return [RemoveTopicRecord(topic_id=topic_id) for topic_id in image.topics.by_id]
 
 
-def without_configs(image: MetadataImage) -> list[Record]:
+def config_removal_records(image: MetadataImage) -> list[Record]:
     """Return the metadata records that delete all quotas and all configs except topic configs, which go with topics."""
     records: list[Record] = [
         ConfigRecord(resource_type=resource.type, resource_name=resource.name, name=name, value=None)

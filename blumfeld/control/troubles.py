@@ -1,4 +1,4 @@
-"""The `troubles` and `troubles/end` endpoints, which list and remove a node's link, disk and ISR faults.
+"""The `faults` and `troubles/end` endpoints, which list and remove a node's link, disk and ISR faults.
 
 This module only tracks these cluster faults. The code that injects a fault supplies the function that removes it.
 """
@@ -11,46 +11,46 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
-Described = dict[str, Any]
+FaultDescription = dict[str, Any]
 
 
-class Troubles:
+class ClusterFaults:
     """The active link, disk and ISR faults of one node."""
 
     def __init__(self, node: Node) -> None:
         self._entropy = node.member.env.entropy
-        self._known: dict[str, tuple[Described, Callable[[], None]]] = {}
-        node.at_the_end.append(self.end_all)
+        self._active: dict[str, tuple[FaultDescription, Callable[[], None]]] = {}
+        node.on_stop.append(self.remove_all)
 
-    def begin(self, what: Described, mend: Callable[[], None]) -> Described:
+    def add(self, details: FaultDescription, undo: Callable[[], None]) -> FaultDescription:
         """Register a fault with the function that removes it, and return its description with a new ID."""
-        described = {"id": self._entropy.token(4).hex(), **what}
-        self._known[described["id"]] = described, mend
-        return described
+        description = {"id": self._entropy.token(4).hex(), **details}
+        self._active[description["id"]] = description, undo
+        return description
 
-    def listed(self) -> list[Described]:
+    def active(self) -> list[FaultDescription]:
         """Return the active faults, oldest first."""
-        return [described for described, _ in self._known.values()]
+        return [description for description, _ in self._active.values()]
 
-    def end(self, trouble_id: str) -> list[Described]:
+    def remove(self, fault_id: str) -> list[FaultDescription]:
         """Remove a fault and return it in a list, which is empty if the fault was already removed."""
-        if trouble_id not in self._known:
+        if fault_id not in self._active:
             return []
-        described, mend = self._known.pop(trouble_id)
-        mend()
-        return [described]
+        description, undo = self._active.pop(fault_id)
+        undo()
+        return [description]
 
-    def end_all(self) -> list[Described]:
+    def remove_all(self) -> list[FaultDescription]:
         """Remove all faults and return them."""
-        return [each for trouble_id in list(self._known) for each in self.end(trouble_id)]
+        return [removed for fault_id in list(self._active) for removed in self.remove(fault_id)]
 
 
-def list_faults(node: Node) -> list[Described]:
+def list_faults(node: Node) -> list[FaultDescription]:
     """List this node's active link, disk and ISR faults."""
-    return node.part(Troubles).listed()
+    return node.component(ClusterFaults).active()
 
 
-def end(node: Node, *, id: str | None = None) -> list[Described]:  # noqa: A002  the argument's name in the HTTP API
+def end(node: Node, *, id: str | None = None) -> list[FaultDescription]:  # noqa: A002  the argument's name in the HTTP API
     """Remove the link, disk or ISR fault with the given ID, or all of them, and return the removed faults."""
-    troubles = node.part(Troubles)
-    return troubles.end_all() if id is None else troubles.end(id)
+    faults = node.component(ClusterFaults)
+    return faults.remove_all() if id is None else faults.remove(id)

@@ -14,17 +14,17 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import ClientError
-from blumfeld.client.waiting import Seen
+from blumfeld.client.waiting import Observation
 from blumfeld.client.waiting import assigned as is_assigned
 from blumfeld.client.waiting import consumed as is_consumed
-from blumfeld.control.node import Refused
+from blumfeld.control.node import BadRequest
 from blumfeld.env.environment import Env
 from blumfeld.rpc.node_client import LinkError
 
 if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
-LONGEST_S: Final = 3600.0
+MAX_TIMEOUT_S: Final = 3600.0
 POLL_S: Final = 0.02
 UNKNOWN_TOPIC_S: Final = 1.0
 
@@ -38,8 +38,8 @@ async def assigned(
 ) -> None:
     """Wait until a group is stable and at least `members` members have partitions assigned."""
     async with _client(node, timeout) as cluster:
-        what = f"group {group} has {members} assigned member(s)"
-        await _until(cluster, lambda: is_assigned(cluster, group, members), what, timeout)
+        description = f"group {group} has {members} assigned member(s)"
+        await _wait_until(cluster, lambda: is_assigned(cluster, group, members), description, timeout)
 
 
 async def consumed(
@@ -52,21 +52,21 @@ async def consumed(
     """Wait until a group has committed the current end offsets of a topic."""
     async with _client(node, timeout) as cluster:
         ends = await Consumer(cluster).offsets(topic, None, LATEST)
-        what = f"group {group} has committed the end offsets {ends} of {topic}"
-        await _until(cluster, lambda: is_consumed(cluster, group, topic, ends), what, timeout)
+        description = f"group {group} has committed the end offsets {ends} of {topic}"
+        await _wait_until(cluster, lambda: is_consumed(cluster, group, topic, ends), description, timeout)
 
 
 @asynccontextmanager
 async def _client(node: Node, timeout_s: float) -> AsyncIterator[ClusterClient]:
-    if not 0 <= timeout_s <= LONGEST_S:
-        raise Refused(f"timeout must be between 0 and {LONGEST_S:g} seconds, got {timeout_s!r}")
-    if node.inside is None:
-        raise Refused(f"node {node.member.node_id} is a controller-only node: send this request to a broker")
-    listener, access = node.inside
+    if not 0 <= timeout_s <= MAX_TIMEOUT_S:
+        raise BadRequest(f"timeout must be between 0 and {MAX_TIMEOUT_S:g} seconds, got {timeout_s!r}")
+    if node.inter_broker is None:
+        raise BadRequest(f"node {node.member.node_id} is a controller-only node: send this request to a broker")
+    listener, access = node.inter_broker
     try:
-        own = access.now()
+        credentials = access.current()
     except ValueError as error:
-        raise Refused(
+        raise BadRequest(
             "cannot query the cluster: the listener requires authentication, and a single broker has no "
             "inter-broker credentials"
         ) from error
@@ -79,20 +79,22 @@ async def _client(node: Node, timeout_s: float) -> AsyncIterator[ClusterClient]:
             client_id="blumfeld-testing",
             timeout_s=max(timeout_s, 1.0),
             unknown_topic_s=UNKNOWN_TOPIC_S,
-            access=own,
+            access=credentials,
         )
         try:
             yield cluster
         finally:
             await cluster.close()
     except (ClientError, LinkError, ValueError) as error:
-        raise Refused(str(error)) from error
+        raise BadRequest(str(error)) from error
 
 
-async def _until(cluster: ClusterClient, look: Callable[[], Awaitable[Seen]], what: str, timeout_s: float) -> None:
+async def _wait_until(
+    cluster: ClusterClient, check: Callable[[], Awaitable[Observation]], description: str, timeout_s: float
+) -> None:
     now = cluster.env.clock.monotonic
     deadline = now() + timeout_s
-    while not (seen := await look()).is_so:
+    while not (status := await check()).is_met:
         if now() > deadline:
-            raise Refused(f"Timed out after {timeout_s:g} s waiting until {what}; {seen.instead}")
+            raise BadRequest(f"Timed out after {timeout_s:g} s waiting until {description}; {status.observed}")
         await asyncio.sleep(POLL_S)

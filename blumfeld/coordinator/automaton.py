@@ -68,7 +68,9 @@ class Automaton:
         except (re.error, ValueError, OverflowError, RecursionError, Warning) as error:
             raise Unsupported(str(error)) from None
         self._final = whole.last
-        self._follows_by_nibble = [_unions(self._follows[at : at + 4]) for at in range(0, len(self._follows), 4)]
+        self._follows_by_nibble = [
+            _unions(self._follows[start : start + 4]) for start in range(0, len(self._follows), 4)
+        ]
         self._next = lru_cache(4096)(self._find_next)
         self._accepting = lru_cache(256)(self._find_accepting)
 
@@ -119,17 +121,17 @@ class Automaton:
                 first, last, matches_empty = zip(*options, strict=True)
                 return _Fragment(sum(first), sum(last), any(matches_empty))
             case "MAX_REPEAT" | "MIN_REPEAT":
-                least, most, inner = value
-                return self._repeat(least, most, inner, flags)
+                min_count, max_count, inner = value
+                return self._repeat(min_count, max_count, inner, flags)
         raise Unsupported("the pattern has a word boundary, a lookaround, a backreference or a possessive quantifier")
 
-    def _repeat(self, least: int, most: int, inner: Iterable[tuple[Any, Any]], flags: int) -> _Fragment:
-        is_unbounded = most == _parser.MAXREPEAT
+    def _repeat(self, min_count: int, max_count: int, inner: Iterable[tuple[Any, Any]], flags: int) -> _Fragment:
+        is_unbounded = max_count == _parser.MAXREPEAT
         whole = copy = _Fragment()
-        for index in range(max(least, 1) if is_unbounded else most):
+        for index in range(max(min_count, 1) if is_unbounded else max_count):
             self._count()
             copy = self._sequence(inner, flags)
-            whole = self._join(whole, copy if index < least else copy._replace(matches_empty=True))
+            whole = self._join(whole, copy if index < min_count else copy._replace(matches_empty=True))
         if is_unbounded:
             self._join(copy, copy)
         return whole
@@ -175,8 +177,8 @@ def _accepts(node: tuple[Any, Any], flags: int, character: str) -> bool:
 def _unions(sets: Iterable[int]) -> list[int]:
     """Return the union of each combination of the sets, indexed by the combination's bit mask."""
     unions = [0]
-    for each in sets:
-        unions += [union | each for union in unions]
+    for positions in sets:
+        unions += [union | positions for union in unions]
     return unions
 
 
@@ -187,10 +189,10 @@ def _bits(number: int) -> Iterator[int]:
         number ^= 1 << index
 
 
-def _translate(found: re.Match[str]) -> str:
+def _translate(matched: re.Match[str]) -> str:
     """Return Python's spelling of a piece of RE2 syntax."""
-    if found[1] is not None:
-        return re.escape(found[1])
-    if found[0].startswith("[:") and found[0] not in _POSIX_CLASSES:
-        raise Unsupported(f"the pattern has the class {found[0]}")
-    return {r"\z": r"\Z", "(?<": "(?P<", "{,": r"\{,", **_POSIX_CLASSES}.get(found[0], found[0])
+    if matched[1] is not None:
+        return re.escape(matched[1])
+    if matched[0].startswith("[:") and matched[0] not in _POSIX_CLASSES:
+        raise Unsupported(f"the pattern has the class {matched[0]}")
+    return {r"\z": r"\Z", "(?<": "(?P<", "{,": r"\{,", **_POSIX_CLASSES}.get(matched[0], matched[0])

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.rpc.connection_pool import ConnectionPool
 from blumfeld.rpc.errors import Unreachable
-from blumfeld.rpc.node_client import Link
+from blumfeld.rpc.node_client import NodeClient
 
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.follower_state import Membership
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 
-class OtherBrokers:
+class BrokerPool:
     """Connections by broker ID, each opened on first use.
 
     Args:
@@ -33,17 +33,18 @@ class OtherBrokers:
         self._listener = listener
         client_id = f"broker-{membership.node_id}-{purpose}"
         self._pool = ConnectionPool(
-            self._address_of, lambda host, port: Link(env, host, port, client_id=client_id, access=membership.access)
+            self._address_of,
+            lambda host, port: NodeClient(env, host, port, client_id=client_id, access=membership.access),
         )
 
     async def ask(self, broker_id: int, request: Request, timeout_ms: float, max_version: int | None = None) -> Any:
         """Send a request, using at most `max_version`, and return the response. Raise LinkError or ProtocolError."""
-        link = self._pool.get(broker_id)
-        if link is None:
+        connection = self._pool.get(broker_id)
+        if connection is None:
             raise Unreachable(f"broker {broker_id} is unregistered, fenced or has no inter-broker listener")
-        return await link.send(request, timeout_ms=timeout_ms, max_version=max_version)
+        return await connection.send(request, timeout_ms=timeout_ms, max_version=max_version)
 
-    def is_there(self, broker_id: int) -> bool:
+    def is_available(self, broker_id: int) -> bool:
         """Return whether a broker is registered, is unfenced and has an inter-broker listener."""
         return self._address_of(broker_id) is not None
 

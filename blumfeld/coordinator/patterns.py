@@ -17,7 +17,7 @@ def matcher(pattern: str) -> Callable[[str], bool] | None:
     return None if isinstance(compiled, str) else compiled
 
 
-def complaint(pattern: str) -> str:
+def error_message(pattern: str) -> str:
     """Return the error message for a pattern that has no matcher."""
     return f"{pattern:.200} {_compile(pattern)}"
 

@@ -11,19 +11,19 @@ from __future__ import annotations
 import sys
 from typing import Final
 
-LARGE_BYTES: Final = 4 << 20
+MMAP_THRESHOLD_BYTES: Final = 4 << 20
 """The mmap threshold. A mapped block costs one page fault per page, so requests of normal size stay below it."""
-_MAPPED_FROM: Final = -3
+_M_MMAP_THRESHOLD: Final = -3
 """The value of M_MMAP_THRESHOLD in <malloc.h>."""
 
 
-def give_back_large_blocks() -> bool:
+def set_mmap_threshold() -> bool:
     """Set the mmap threshold for the whole process. Return False if the platform does not support this."""
     if sys.platform != "linux":
         return False
     try:
         import ctypes
 
-        return bool(ctypes.CDLL(None).mallopt(_MAPPED_FROM, LARGE_BYTES))
+        return bool(ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES))
     except (ImportError, OSError, AttributeError):  # Python lacks ctypes, or the C library is not glibc
         return False

@@ -22,24 +22,24 @@ if sys.platform == "linux":
 class DescriptorSet:
     """An epoll set of non-blocking socket descriptors."""
 
-    __slots__ = ("_epoll", "_loop", "_waits")
+    __slots__ = ("_epoll", "_loop", "_watching")
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         assert sys.platform == "linux"
         self._epoll = select.epoll()
         self._loop = loop
-        self._waits = False
+        self._watching = False
 
-    def wait(self, callback: Callable[[], None]) -> None:
+    def watch(self, callback: Callable[[], None]) -> None:
         """Call `callback` in every event loop iteration in which a socket is readable, until `unwatch` is called."""
-        if not self._waits:
-            self._waits = True
+        if not self._watching:
+            self._watching = True
             self._loop.add_reader(self._epoll.fileno(), callback)
 
-    def rest(self) -> None:
+    def unwatch(self) -> None:
         """Stop calling the callback passed to `watch`."""
-        if self._waits:
-            self._waits = False
+        if self._watching:
+            self._watching = False
             self._loop.remove_reader(self._epoll.fileno())
 
     def add(self, descriptor: int) -> None:
@@ -53,16 +53,16 @@ class DescriptorSet:
             self._epoll.unregister(descriptor)
         os.close(descriptor)
 
-    def ready(self, at_most: int) -> list[int]:
+    def ready(self, limit: int) -> list[int]:
         """Return up to `limit` descriptors that are readable or at EOF. Any others come first in the next call."""
-        return [descriptor for descriptor, _ in self._epoll.poll(0, at_most)]
+        return [descriptor for descriptor, _ in self._epoll.poll(0, limit)]
 
     def close(self) -> None:
         """Stop watching and close the epoll set."""
-        self.rest()
+        self.unwatch()
         self._epoll.close()
 
 
-def descriptor_set(loop: asyncio.AbstractEventLoop) -> DescriptorSet | None:
+def create_descriptor_set(loop: asyncio.AbstractEventLoop) -> DescriptorSet | None:
     """Create a `DescriptorSet`, or return None if the platform has no epoll."""
     return DescriptorSet(loop) if sys.platform == "linux" else None

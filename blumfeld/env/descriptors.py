@@ -9,20 +9,20 @@ import asyncio
 import os
 from typing import Final
 
-KEPT: Final = 64
+RESERVED_DESCRIPTORS: Final = 64
 
 
-def are_scarce(descriptor: int) -> bool:
+def is_reserved_descriptor(descriptor: int) -> bool:
     """Return whether a new descriptor is in the reserved range. The OS always assigns the lowest free number."""
     try:
         import resource
     except ImportError:  # Windows
         return False
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return limit != resource.RLIM_INFINITY and descriptor >= limit - min(KEPT, limit // 4)
+    return limit != resource.RLIM_INFINITY and descriptor >= limit - min(RESERVED_DESCRIPTORS, limit // 4)
 
 
-def another_descriptor(transport: asyncio.BaseTransport) -> int:
+def duplicate_socket_descriptor(transport: asyncio.BaseTransport) -> int:
     """Duplicate the descriptor of a transport's plaintext socket. The duplicate outlives the transport.
 
     Return -1 if the transport has no plaintext socket or two thirds of the descriptor limit are in use. The remaining
@@ -35,7 +35,7 @@ def another_descriptor(transport: asyncio.BaseTransport) -> int:
         descriptor = os.dup(socket.fileno())
     except OSError:
         return -1
-    if are_scarce(descriptor * 3 // 2):
+    if is_reserved_descriptor(descriptor * 3 // 2):
         os.close(descriptor)
         return -1
     return descriptor

@@ -181,13 +181,13 @@ def write_file_atomically(disk: Disk, path: str, data: Buffer, sync: bool) -> No
 
 def make_durable_directories(disk: Disk, path: str) -> None:
     """Create a directory and its missing parents, and make the new entries durable."""
-    made: list[str] = []
+    created: list[str] = []
     level = path
     while not disk.exists(level):
-        made.append(level)
+        created.append(level)
         level = paths.parent(level)
     disk.make_directories(path)
-    for level in made:
+    for level in created:
         disk.sync_directory(paths.parent(level))
 
 
@@ -199,10 +199,10 @@ _NOWAIT: int | None = getattr(os, "RWF_NOWAIT", None) if hasattr(os, "preadv") e
 _BINARY: int = getattr(os, "O_BINARY", 0)
 _CLOEXEC: int = getattr(os, "O_CLOEXEC", 0)
 _MAX_PARTS = 1024  # IOV_MAX on all supported platforms
-_WOULD_WAIT = frozenset({errno.EAGAIN, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
+_WOULD_BLOCK = frozenset({errno.EAGAIN, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
 
 
-def _named(error: OSError, path: str) -> OSError:
+def _with_path(error: OSError, path: str) -> OSError:
     """Return a copy of `error` that includes the path, which the OS omits for operations on an open file."""
     return OSError(error.errno, error.strerror, path)
 
@@ -226,7 +226,7 @@ class RealFile:
             else:
                 end = self._write_parts(position, parts)
         except OSError as error:
-            raise _named(error, self.path) from None
+            raise _with_path(error, self.path) from None
         finally:
             if end == position and os.fstat(self._fd).st_size != position:
                 os.ftruncate(self._fd, position)  # discard a partial write
@@ -237,7 +237,7 @@ class RealFile:
         try:
             end = self._write_all(position, data)
         except OSError as error:
-            raise _named(error, self.path) from None
+            raise _with_path(error, self.path) from None
         self.size = max(self.size, end)
 
     def _write_all(self, position: int, data: Buffer) -> int:
@@ -262,7 +262,7 @@ class RealFile:
         try:
             return self._read(position, size)
         except OSError as error:
-            raise _named(error, self.path) from None
+            raise _with_path(error, self.path) from None
 
     def _read(self, position: int, size: int) -> Buffer:
         data = _pread(self._fd, size, position)
@@ -286,9 +286,9 @@ class RealFile:
         try:
             count = os.preadv(self._fd, [data], position, _NOWAIT)
         except OSError as error:
-            if error.errno in _WOULD_WAIT:
+            if error.errno in _WOULD_BLOCK:
                 return None
-            raise _named(error, self.path) from None
+            raise _with_path(error, self.path) from None
         return data if count == size else None
 
     def is_cached(self, position: int, size: int) -> bool:
@@ -296,13 +296,13 @@ class RealFile:
             return False
         end = position + size
         try:
-            for place in (*range(position, end - 1, PROBE_BYTES), end - 1):
-                if os.preadv(self._fd, (_probe,), place, _NOWAIT) != 1:
+            for probe_position in (*range(position, end - 1, PROBE_BYTES), end - 1):
+                if os.preadv(self._fd, (_probe,), probe_position, _NOWAIT) != 1:
                     return False
         except OSError as error:
-            if error.errno in _WOULD_WAIT:
+            if error.errno in _WOULD_BLOCK:
                 return False
-            raise _named(error, self.path) from None
+            raise _with_path(error, self.path) from None
         return True
 
     def send_to(self, socket: int, position: int, size: int) -> int:
@@ -320,14 +320,14 @@ class RealFile:
         try:
             os.ftruncate(self._fd, size)
         except OSError as error:
-            raise _named(error, self.path) from None
+            raise _with_path(error, self.path) from None
         self.size = size
 
     def sync(self) -> None:
         try:
             _sync(self._fd)
         except OSError as error:
-            raise _named(error, self.path) from None
+            raise _with_path(error, self.path) from None
 
     def close(self) -> None:
         fd, self._fd = self._fd, -1
@@ -353,13 +353,13 @@ class RealDisk:
     """The operating system's file system."""
 
     __slots__ = ()
-    kind: ClassVar[type[RealFile]] = RealFile
+    file_class: ClassVar[type[RealFile]] = RealFile
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False, read_only: bool = False) -> File:
         flags = (os.O_RDONLY if read_only else os.O_RDWR) | _BINARY | _CLOEXEC
         if create:
             flags |= os.O_CREAT | (os.O_EXCL if exclusive else 0)
-        return self.kind(path, os.open(path, flags, 0o644))
+        return self.file_class(path, os.open(path, flags, 0o644))
 
     def exists(self, path: str) -> bool:
         return os.path.exists(path)

@@ -47,7 +47,7 @@ class Entropy(Protocol):
         ...
 
 
-def uuid_of(raw: bytes) -> bytes | None:
+def uuid_from_bytes(raw: bytes) -> bytes | None:
     """Build a version 4 UUID from 16 random bytes. Return None if its text form would start with a dash."""
     if raw[0] >> 2 == _DASH_IN_BASE64URL:
         return None
@@ -66,7 +66,7 @@ class SystemEntropy:
         return os.urandom(size)
 
     def uuid(self) -> bytes:
-        while (uuid := uuid_of(os.urandom(16))) is None:
+        while (uuid := uuid_from_bytes(os.urandom(16))) is None:
             pass
         return uuid
 
@@ -102,7 +102,7 @@ class SeededEntropy:
         return self._random.randbytes(size)
 
     def uuid(self) -> bytes:
-        while (uuid := uuid_of(self._random.randbytes(16))) is None:
+        while (uuid := uuid_from_bytes(self._random.randbytes(16))) is None:
             pass
         return uuid
 

@@ -24,7 +24,7 @@ from random import Random
 
 from blumfeld.env.clock import Clock, ManualClock
 from blumfeld.env.disk import Buffer, File, Lock, write_file_atomically
-from blumfeld.env.tree import Directory, Node, TreeDisk, failure
+from blumfeld.env.tree import Directory, Node, TreeDisk, os_error
 
 SECTOR = 512
 _UNLIMITED = 1 << 62
@@ -64,7 +64,7 @@ class FaultyNode(Node):
         self.durable_size = self.size
         self.pending.clear()
 
-    def settle(self, random: Random) -> None:
+    def apply_power_loss(self, random: Random) -> None:
         """Reset the file to a state that the disk could hold after a power loss."""
         if self.pending:
             count = len(self.pending)
@@ -74,20 +74,20 @@ class FaultyNode(Node):
             elif mode == 1:
                 self.sync()
             elif mode == 2:
-                self._survive(random, random.randrange(count + 1), ordered=True)
+                self._persist_changes(random, random.randrange(count + 1), ordered=True)
             else:
-                self._survive(random, random.randrange(count + 1), ordered=False)
+                self._persist_changes(random, random.randrange(count + 1), ordered=False)
             self.pending.clear()
         self.content = bytearray(self.durable)
         self.size = self.durable_size
 
-    def _survive(self, random: Random, until: int, *, ordered: bool) -> None:
+    def _persist_changes(self, random: Random, until: int, *, ordered: bool) -> None:
         """Persist the first `until` changes. Unless `ordered` is set, each sector gets its own random cutoff."""
         pending, size = self.pending, self.durable_size
         for position, data in pending[:until]:
             size = position if data is None else max(size, position + len(data))
-        last = until if ordered else _next_cut(pending, until, self.durable_size)
-        moments: dict[int, int] = {}
+        last = until if ordered else _next_truncation(pending, until, self.durable_size)
+        cutoffs: dict[int, int] = {}
         for index in range(last):
             position, data = pending[index]
             if data is None:
@@ -95,7 +95,7 @@ class FaultyNode(Node):
             elif ordered and index < until - 1:
                 _put(self.durable, position, data)
             else:
-                self._write_sectors(random, index, position, data, moments, until if ordered else None)
+                self._write_sectors(random, index, position, data, cutoffs, until if ordered else None)
         del self.durable[size:]
         self.durable_size = size
 
@@ -105,7 +105,7 @@ class FaultyNode(Node):
         index: int,
         position: int,
         data: bytes,
-        moments: dict[int, int],
+        cutoffs: dict[int, int],
         until: int | None,
     ) -> None:
         """Persist the sectors of one write that reached the disk. In ordered mode, only the last write is torn."""
@@ -114,10 +114,10 @@ class FaultyNode(Node):
         while start < end:
             sector = start // SECTOR
             stop = min((sector + 1) * SECTOR, end)
-            moment = moments.get(sector)
-            if moment is None:
-                moment = moments[sector] = random.randrange(len(self.pending) + 1 if until is None else 2 * until)
-            if index < moment:
+            cutoff = cutoffs.get(sector)
+            if cutoff is None:
+                cutoff = cutoffs[sector] = random.randrange(len(self.pending) + 1 if until is None else 2 * until)
+            if index < cutoff:
                 _put(self.durable, start, data[start - position : stop - position])
             start = stop
 
@@ -128,7 +128,7 @@ def _put(content: bytearray, position: int, data: bytes) -> None:
     content[position : position + len(data)] = data
 
 
-def _next_cut(pending: list[_Write], start: int, size: int) -> int:
+def _next_truncation(pending: list[_Write], start: int, size: int) -> int:
     """Return the index of the first truncation at or after `start`. Later changes cannot survive without it."""
     for index, (position, data) in enumerate(pending):
         if data is None:
@@ -195,7 +195,7 @@ class Fault:
         self.times = times
         self.hits = 0
 
-    def strikes(self, operation: str, path: str) -> bool:
+    def triggers(self, operation: str, path: str) -> bool:
         if (self.operation is not None and self.operation != operation) or self.path not in path:
             return False
         if self.after > 0:
@@ -228,7 +228,7 @@ class FaultyFile:
     def _check(self, operation: str) -> bool:
         """Raise any injected error. Return False if the call must silently do nothing."""
         if self not in self._disk.handles:
-            raise failure(errno.EBADF, self.path)
+            raise os_error(errno.EBADF, self.path)
         return self._disk.check(operation, self.path)
 
     @property
@@ -341,7 +341,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         self._power_until = self.calls + calls
 
     @contextmanager
-    def calm(self) -> Iterator[None]:
+    def faults_suspended(self) -> Iterator[None]:
         """Suspend all faults within the context, so that a test can inspect the disk."""
         faults, power = self._faults, self._power_until
         self._faults, self._power_until = [], None
@@ -361,9 +361,9 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         self.kill()
         self._power_until = None
         for node in self._dirty:
-            node.settle(self._random)
+            node.apply_power_loss(self._random)
         self._dirty.clear()
-        self._settle_names()
+        self._persist_directory_changes()
         self._restore(self._root)
 
     # Methods used by file handles.
@@ -373,10 +373,10 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         if self._power_until is not None and self.calls > self._power_until:
             raise PowerCut
         for fault in self._faults:
-            if fault.strikes(operation, path):
+            if fault.triggers(operation, path):
                 if fault.code is None:
                     return False
-                raise failure(fault.code, path)
+                raise os_error(fault.code, path)
         return True
 
     def touch(self, node: FaultyNode) -> None:
@@ -387,7 +387,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
     def charge(self, size: int, path: str) -> None:
         """Reserve space for `size` bytes, or raise ENOSPC."""
         if size > self.max_free_bytes:
-            raise failure(errno.ENOSPC, path)
+            raise os_error(errno.ENOSPC, path)
         if self.max_free_bytes != _UNLIMITED:
             self.max_free_bytes -= size
 
@@ -418,7 +418,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         super()._move(source, name, target, new_name)
         self._changes.append(_Change(node, (source, name), (target, new_name)))
 
-    def _settle_names(self) -> None:
+    def _persist_directory_changes(self) -> None:
         changes, self._changes = self._changes, []
         mode = self._random.randrange(3)
         if mode == 0:
@@ -446,13 +446,13 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         directory = self._directory(path)
         if not self.check("sync_directory", path):
             return
-        wanted: set[_Name] = set()
+        flushed_names: set[_Name] = set()
         kept: list[_Change] = []
         flushed: list[_Change] = []
         for change in reversed(self._changes):  # flushing a change also flushes earlier changes to the same names
             names = change.names()
-            if any(name[0] is directory or name in wanted for name in names):
-                wanted.update(names)
+            if any(name[0] is directory or name in flushed_names for name in names):
+                flushed_names.update(names)
                 flushed.append(change)
             else:
                 kept.append(change)
@@ -465,11 +465,11 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         del read_only
         self.check("open", path)
         if create:
-            directory, name = self._place(path)
+            directory, name = self._parent_and_name(path)
             if name not in directory.entries:
                 self._link(directory, name, self._new_node())
             elif exclusive:
-                raise failure(errno.EEXIST, path)
+                raise os_error(errno.EEXIST, path)
         handle = FaultyFile(self, self._file(path), path)
         self.handles.add(handle)
         return handle

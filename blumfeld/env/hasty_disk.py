@@ -10,7 +10,7 @@ from typing import ClassVar
 from blumfeld.env.disk import RealDisk, RealFile
 
 
-class HastyFile(RealFile):
+class NoSyncFile(RealFile):
     """A real file whose `sync` does nothing."""
 
     __slots__ = ()
@@ -19,11 +19,11 @@ class HastyFile(RealFile):
         """Skip the fsync."""
 
 
-class HastyDisk(RealDisk):
+class NoSyncDisk(RealDisk):
     """A `RealDisk` that never calls fsync."""
 
     __slots__ = ()
-    kind: ClassVar[type[RealFile]] = HastyFile
+    file_class: ClassVar[type[RealFile]] = NoSyncFile
 
     def sync_directory(self, path: str) -> None:
         """Skip the fsync."""

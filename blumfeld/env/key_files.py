@@ -12,22 +12,22 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TypeAlias
 
-LARGEST_BYTES = 16 << 20
+MAX_KEY_FILE_BYTES = 16 << 20
 """The size limit for a key file. It exceeds any real key store and stops reads from endless device files."""
 
-Stamp: TypeAlias = tuple[int, int, int]
+FileFingerprint: TypeAlias = tuple[int, int, int]
 
 
 def read_key_file(path: str) -> bytes:
     """Return the contents of a key file. Raise OSError if it is unreadable or too large."""
     with open(path, "rb") as file:
-        data = file.read(LARGEST_BYTES + 1)
-    if len(data) > LARGEST_BYTES:
-        raise OSError(f"{path}: the file is larger than {LARGEST_BYTES >> 20} MiB, so it cannot be a key store")
+        data = file.read(MAX_KEY_FILE_BYTES + 1)
+    if len(data) > MAX_KEY_FILE_BYTES:
+        raise OSError(f"{path}: the file is larger than {MAX_KEY_FILE_BYTES >> 20} MiB, so it cannot be a key store")
     return data
 
 
-def path_of(url: str) -> str | None:
+def file_url_path(url: str) -> str | None:
     """Return the path of a `file:` URL, or None for any other URL."""
     if not url.lower().startswith("file:"):
         return None
@@ -36,13 +36,13 @@ def path_of(url: str) -> str | None:
     return unquote(url[len("file:") :].removeprefix("//localhost").removeprefix("//"))
 
 
-def stamp_of(path: str) -> Stamp | None:
+def file_fingerprint(path: str) -> FileFingerprint | None:
     """Return a fingerprint that changes when the file is written or replaced, or None if the file is missing."""
     try:
-        found = os.stat(path)
+        stat = os.stat(path)
     except OSError:
         return None
-    return (found.st_mtime_ns, found.st_size, found.st_ino)
+    return (stat.st_mtime_ns, stat.st_size, stat.st_ino)
 
 
 def _memory_file() -> int | None:
@@ -55,7 +55,7 @@ def _memory_file() -> int | None:
 
 
 @contextmanager
-def lent(data: bytes) -> Iterator[str]:
+def temporary_key_file(data: bytes) -> Iterator[str]:
     """Yield a temporary path that contains `data`: an in-memory file if supported, otherwise a private file."""
     descriptor = _memory_file()
     if descriptor is not None:

@@ -21,16 +21,16 @@ from typing import Final
 
 from blumfeld.env.clock import Clock, SystemClock
 from blumfeld.env.disk import Buffer, File, write_file_atomically
-from blumfeld.env.tree import Node, TreeDisk, failure
+from blumfeld.env.tree import Node, TreeDisk, os_error
 
-_SMALLEST_CHUNK = 256
-_LARGEST_CHUNK = 16 << 20
-_MAPPED_FROM = 256 << 10  # larger chunks are anonymous mmaps, whose pages are allocated on first write
+_MIN_CHUNK_BYTES = 256
+_MAX_CHUNK_BYTES = 16 << 20
+_MMAP_THRESHOLD_BYTES = 256 << 10  # larger chunks are anonymous mmaps, whose pages are allocated on first write
 _UNLIMITED = 1 << 62
 
 
 def _new_chunk(size: int) -> memoryview:
-    if size < _MAPPED_FROM:
+    if size < _MMAP_THRESHOLD_BYTES:
         return memoryview(bytearray(size))
     import mmap
 
@@ -66,7 +66,7 @@ class MemoryNode(Node):
         end = position + size
         while end > self.capacity:
             missing = end - self.capacity
-            self._add_chunk(max(missing, min(max(self.capacity, _SMALLEST_CHUNK), _LARGEST_CHUNK)))
+            self._add_chunk(max(missing, min(max(self.capacity, _MIN_CHUNK_BYTES), _MAX_CHUNK_BYTES)))
         index = bisect_right(self.starts, position) - 1
         at = position - self.starts[index]
         chunk = self.chunks[index]
@@ -75,9 +75,9 @@ class MemoryNode(Node):
         else:
             rest = memoryview(data)
             while rest:
-                room = self.chunks[index][at : at + len(rest)]
-                room[:] = rest[: len(room)]
-                rest = rest[len(room) :]
+                target = self.chunks[index][at : at + len(rest)]
+                target[:] = rest[: len(target)]
+                rest = rest[len(target) :]
                 index, at = index + 1, 0
         self.written = max(self.written, end)
         self.size = max(self.size, end)
@@ -104,7 +104,7 @@ class MemoryNode(Node):
         parts.append(bytes(end - position))
         return b"".join(parts)
 
-    def cut(self, size: int) -> None:
+    def truncate(self, size: int) -> None:
         """Truncate the file to `size` bytes. Views that readers already hold keep their contents."""
         if size < self.written:
             while self.starts and self.starts[-1] >= size:
@@ -116,7 +116,7 @@ class MemoryNode(Node):
                 self.capacity = self.starts.pop()
                 self.chunks.pop()
                 self.views.pop()
-                self._add_chunk(max(len(kept), _SMALLEST_CHUNK))
+                self._add_chunk(max(len(kept), _MIN_CHUNK_BYTES))
                 self.chunks[-1][: len(kept)] = kept
             self.written = size
         self.size = size
@@ -172,7 +172,7 @@ class MemoryFile:
     def truncate(self, size: int) -> None:
         if size < self._node.size:
             self._disk.refund(self._node, self._node.written - size)
-            self._node.cut(size)
+            self._node.truncate(size)
 
     def preallocate(self, size: int) -> None:
         self._node.size = max(self._node.size, size)
@@ -198,7 +198,7 @@ class MemoryDisk(TreeDisk[MemoryNode]):
         self.max_bytes = max_bytes
         self._used = 0
         self._clock: Clock = clock if clock is not None else SystemClock()
-        self._counter = threading.Lock()
+        self._usage_lock = threading.Lock()
 
     @property
     def used_bytes(self) -> int:
@@ -211,15 +211,15 @@ class MemoryDisk(TreeDisk[MemoryNode]):
         growth = end - node.written
         if growth <= 0 or not node.linked:
             return
-        with self._counter:
+        with self._usage_lock:
             if self.max_bytes is not None and self._used + growth > self.max_bytes:
-                raise failure(errno.ENOSPC, path)
+                raise os_error(errno.ENOSPC, path)
             self._used += growth
 
     def refund(self, node: MemoryNode, size: int) -> None:
         """Release the space of `size` bytes that were removed from a file."""
         if size > 0 and node.linked:
-            with self._counter:
+            with self._usage_lock:
                 self._used -= size
 
     def _new_node(self) -> MemoryNode:
@@ -234,11 +234,11 @@ class MemoryDisk(TreeDisk[MemoryNode]):
     def open(self, path: str, *, create: bool = False, exclusive: bool = False, read_only: bool = False) -> File:
         del read_only  # not enforced; read-only callers do not write
         if create:
-            directory, name = self._place(path)
+            directory, name = self._parent_and_name(path)
             if name not in directory.entries:
                 self._link(directory, name, self._new_node())
             elif exclusive:
-                raise failure(errno.EEXIST, path)
+                raise os_error(errno.EEXIST, path)
         return MemoryFile(self, self._file(path), path)
 
     def sync_directory(self, path: str) -> None:

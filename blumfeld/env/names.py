@@ -15,7 +15,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeAlias
 
-from blumfeld.env.threads import detached
+from blumfeld.env.threads import run_in_daemon_thread
 
 DISCARD_PORT = 9
 _Result: TypeAlias = Any
@@ -26,35 +26,35 @@ class UnknownHost(OSError):
     """A host name could not be resolved."""
 
 
-class Names:
+class Resolver:
     """An asynchronous host name resolver that shares concurrent lookups of the same name."""
 
-    __slots__ = ("_under_way",)
+    __slots__ = ("_in_flight",)
 
     def __init__(self) -> None:
-        self._under_way: dict[tuple[_Work, str], asyncio.Future[_Result]] = {}
+        self._in_flight: dict[tuple[_Work, str], asyncio.Future[_Result]] = {}
 
     async def addresses(self, host: str) -> list[str]:
         """Return the IP addresses of a host in order of preference. An IP address resolves to itself.
 
         Raise UnknownHost if the name does not resolve, and ValueError if it is malformed.
         """
-        return [host] if is_address(host) else list(await self._look_up(_addresses, host))
+        return [host] if is_ip_address(host) else list(await self._look_up(_addresses, host))
 
-    async def own_name(self) -> str:
+    async def canonical_host_name(self) -> str:
         """Return this host's canonical name (`hostname -f`). Raise UnknownHost if its name does not resolve."""
         return str(await self._look_up(_canonical_name, socket.gethostname()))
 
-    def is_own(self, address: str) -> bool:
+    def is_local_address(self, address: str) -> bool:
         """Return whether an IP address belongs to one of this host's interfaces."""
-        with suppress(OSError), _datagrams(address) as probe:
+        with suppress(OSError), _udp_socket(address) as probe:
             probe.bind((address, 0))
             return True
         return False
 
-    def own_address_towards(self, address: str) -> str | None:
+    def source_address_for(self, address: str) -> str | None:
         """Return the local address used to reach `address`, or None if there is no route. No packet is sent."""
-        with suppress(OSError), _datagrams(address) as probe:
+        with suppress(OSError), _udp_socket(address) as probe:
             probe.connect((address, DISCARD_PORT))
             return str(probe.getsockname()[0])
         return None
@@ -62,20 +62,20 @@ class Names:
     async def _look_up(self, work: _Work, host: str) -> _Result:
         loop = asyncio.get_running_loop()
         key = (work, host)
-        found = self._under_way.get(key)
-        if found is None or found.get_loop() is not loop:
-            found = self._under_way[key] = detached(partial(_run, work, host), f"look up {host}")
-            found.add_done_callback(lambda done: self._done(key, done))
-        return await asyncio.shield(found)
+        future = self._in_flight.get(key)
+        if future is None or future.get_loop() is not loop:
+            future = self._in_flight[key] = run_in_daemon_thread(partial(_run, work, host), f"look up {host}")
+            future.add_done_callback(lambda done: self._done(key, done))
+        return await asyncio.shield(future)
 
     def _done(self, key: tuple[_Work, str], done: asyncio.Future[_Result]) -> None:
-        if self._under_way.get(key) is done:
-            del self._under_way[key]
+        if self._in_flight.get(key) is done:
+            del self._in_flight[key]
         if not done.cancelled():
             done.exception()  # mark the exception as retrieved; the caller may have been cancelled
 
 
-def is_address(host: str) -> bool:
+def is_ip_address(host: str) -> bool:
     """Return whether `host` is an IP address rather than a host name."""
     for family in (socket.AF_INET, socket.AF_INET6):
         with suppress(OSError, ValueError):
@@ -84,7 +84,7 @@ def is_address(host: str) -> bool:
     return False
 
 
-def _datagrams(address: str) -> socket.socket:
+def _udp_socket(address: str) -> socket.socket:
     return socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
 
 
@@ -96,13 +96,13 @@ def _run(work: _Work, host: str) -> _Result:
 
 
 def _addresses(host: str) -> list[str]:
-    found = socket.getaddrinfo(_encoded(host), None, type=socket.SOCK_STREAM)
-    return list(dict.fromkeys(str(entry[4][0]) for entry in found))
+    address_info = socket.getaddrinfo(_encoded(host), None, type=socket.SOCK_STREAM)
+    return list(dict.fromkeys(str(entry[4][0]) for entry in address_info))
 
 
 def _canonical_name(host: str) -> str:
-    found = socket.getaddrinfo(_encoded(host), None, type=socket.SOCK_STREAM, flags=socket.AI_CANONNAME)
-    return found[0][3] or host
+    address_info = socket.getaddrinfo(_encoded(host), None, type=socket.SOCK_STREAM, flags=socket.AI_CANONNAME)
+    return address_info[0][3] or host
 
 
 def _encoded(host: str) -> str | bytes:

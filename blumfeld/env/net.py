@@ -14,7 +14,7 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
-from blumfeld.env.names import Names
+from blumfeld.env.names import Resolver
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 DEFAULT_BACKLOG = 50  # Kafka's socket.listen.backlog.size
-SYSTEMS_CHOICE = -1
+SYSTEM_DEFAULT = -1
 """The buffer size value that leaves the size to the operating system's auto-tuning."""
-ACCEPTED_AT_ONCE: Final = 4
+SERVERS_PER_SOCKET: Final = 4
 """The number of servers per listening socket. uvloop accepts one connection per server in each iteration, so with one
 server, new connections to a busy broker would wait for hundreds of iterations.
 """
@@ -52,7 +52,7 @@ class Network(Protocol):
         *,
         backlog: int = DEFAULT_BACKLOG,
         tls: SSLContext | None = None,
-        receive_buffer: int = SYSTEMS_CHOICE,
+        receive_buffer: int = SYSTEM_DEFAULT,
     ) -> Listener:
         """Listen on `host` (empty for all interfaces) and `port` (0 for any free port).
 
@@ -77,7 +77,7 @@ class Network(Protocol):
         ...
 
     @property
-    def names(self) -> Names:
+    def names(self) -> Resolver:
         """The host name resolver."""
         ...
 
@@ -102,7 +102,7 @@ class RealNetwork:
     __slots__ = ("names",)
 
     def __init__(self) -> None:
-        self.names = Names()
+        self.names = Resolver()
 
     async def listen(
         self,
@@ -112,7 +112,7 @@ class RealNetwork:
         *,
         backlog: int = DEFAULT_BACKLOG,
         tls: SSLContext | None = None,
-        receive_buffer: int = SYSTEMS_CHOICE,
+        receive_buffer: int = SYSTEM_DEFAULT,
     ) -> Listener:
         # With port 0, bind only one address: each socket would otherwise get a different port.
         addresses = await self.names.addresses(host) if host else ["0.0.0.0"] if port == 0 else None  # noqa: S104
@@ -120,14 +120,14 @@ class RealNetwork:
             addresses = sorted(addresses, key=lambda address: ":" in address)[:1]
         loop = asyncio.get_running_loop()
         server = await loop.create_server(protocol_factory, addresses, port, backlog=backlog, ssl=tls)
-        if receive_buffer != SYSTEMS_CHOICE:
+        if receive_buffer != SYSTEM_DEFAULT:
             for bound in server.sockets:  # accepted sockets inherit the option
                 bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
         servers = [server]
         if type(loop).__module__ == "uvloop":
-            for bound in list(server.sockets) * (ACCEPTED_AT_ONCE - 1):
-                again = socket.socket(fileno=os.dup(bound.fileno()))
-                servers.append(await loop.create_server(protocol_factory, sock=again, backlog=backlog, ssl=tls))
+            for bound in list(server.sockets) * (SERVERS_PER_SOCKET - 1):
+                duplicate = socket.socket(fileno=os.dup(bound.fileno()))
+                servers.append(await loop.create_server(protocol_factory, sock=duplicate, backlog=backlog, ssl=tls))
         return RealListener(host, servers)
 
     async def connect(
@@ -139,14 +139,14 @@ class RealNetwork:
         *,
         tls: SSLContext | None = None,
     ) -> tuple[asyncio.Transport, P]:
-        doing = "resolve"
+        phase = "resolve"
         try:
             async with asyncio.timeout(timeout):
                 addresses = await self.names.addresses(host)
-                doing = "answer"
+                phase = "answer"
                 return await _connect_to_any(addresses, host, port, protocol_factory, tls)
         except TimeoutError:
-            raise TimeoutError(f"{host} did not {doing} within {timeout:g} s") from None
+            raise TimeoutError(f"{host} did not {phase} within {timeout:g} s") from None
 
 
 async def _connect_to_any(

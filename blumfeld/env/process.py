@@ -10,12 +10,12 @@ DESCRIPTORS = "/proc/self/fd"
 MEMORY = "/proc/self/statm"
 
 
-def processor_s() -> float:
+def process_cpu_s() -> float:
     """Return the CPU time of the whole process, in seconds."""
     return time.process_time()
 
 
-def own_processor_s() -> float:
+def thread_cpu_s() -> float:
     """Return the CPU time of the calling thread, in seconds."""
     return time.thread_time()
 
@@ -34,7 +34,7 @@ def open_files() -> int | None:
     return None
 
 
-def most_open_files() -> int | None:
+def max_open_files() -> int | None:
     """Return the limit on open file descriptors, or None if it is unlimited or unknown."""
     try:
         import resource

@@ -14,50 +14,52 @@ from __future__ import annotations
 import sys
 import threading
 
-SMALLEST_BYTES = 128 << 10
+MIN_POOLED_SIZE = 128 << 10
 """The smallest pooled size. Smaller buffers come from the heap, which already reuses memory."""
 STEP_BYTES = 256 << 10
 """The granularity of buffer sizes, so that one buffer fits reads of many sizes."""
-KEPT_BYTES = 16 << 20
+MAX_POOLED_BYTES = 16 << 20
 
 
 class ReadBuffers:
     """A thread-safe pool of read buffers."""
 
-    __slots__ = ("_buffers", "_free_count", "_kept_bytes", "_lock")
+    __slots__ = ("_buffers", "_free_count", "_lock", "_pooled_bytes")
 
     def __init__(self) -> None:
         self._buffers: list[bytearray] = []
-        self._kept_bytes = 0
+        self._pooled_bytes = 0
         self._free_count = _count_when_free()
         self._lock = threading.Lock()
 
     def take(self, size: int) -> memoryview:
         """Return a buffer of exactly `size` bytes with arbitrary contents."""
-        if size < SMALLEST_BYTES or size > KEPT_BYTES or self._free_count is None:
+        if size < MIN_POOLED_SIZE or size > MAX_POOLED_BYTES or self._free_count is None:
             return memoryview(bytearray(size))
         with self._lock:
             too_small = []
-            for index, count in enumerate(_counts(self._buffers)):  # the first fit is most likely in the CPU cache
+            for index, count in enumerate(
+                _reference_counts(self._buffers)
+            ):  # the first fit is most likely in the CPU cache
                 if count == self._free_count:
                     if len(self._buffers[index]) >= size:
                         return memoryview(self._buffers[index])[:size]
                     too_small.append(index)
-            return self._make(size, too_small)
+            return self._allocate(size, too_small)
 
-    def _make(self, size: int, too_small: list[int]) -> memoryview:
+    def _allocate(self, size: int, too_small: list[int]) -> memoryview:
         """Allocate a buffer, and pool it if it fits after evicting smaller free buffers."""
         capacity = -(-size // STEP_BYTES) * STEP_BYTES
-        while too_small and self._kept_bytes + capacity > KEPT_BYTES:
-            self._kept_bytes -= len(self._buffers.pop(too_small.pop()))
+        while too_small and self._pooled_bytes + capacity > MAX_POOLED_BYTES:
+            self._pooled_bytes -= len(self._buffers.pop(too_small.pop()))
         buffer = bytearray(capacity)
-        if self._kept_bytes + capacity <= KEPT_BYTES:
+        if self._pooled_bytes + capacity <= MAX_POOLED_BYTES:
             self._buffers.append(buffer)
-            self._kept_bytes += capacity
+            self._pooled_bytes += capacity
         return memoryview(buffer)[:size]
 
 
-def _counts(buffers: list[bytearray]) -> list[int]:
+def _reference_counts(buffers: list[bytearray]) -> list[int]:
     """Return the reference count of each buffer, as seen from this function."""
     return [sys.getrefcount(buffer) for buffer in buffers]
 
@@ -68,6 +70,6 @@ def _count_when_free() -> int | None:
     if not has_global_lock or not hasattr(sys, "getrefcount"):
         return None
     probe = [bytearray(1)]
-    free = _counts(probe)[0]
+    free = _reference_counts(probe)[0]
     view = memoryview(probe[0])[:1]
-    return free if _counts(probe)[0] > free and len(view) == 1 else None
+    return free if _reference_counts(probe)[0] > free and len(view) == 1 else None

@@ -25,11 +25,11 @@ class Threads(Protocol):
         """Create a pool of up to `count` threads with the name prefix `name`."""
         ...
 
-    def waits(self) -> int:
+    def voluntary_switches(self) -> int:
         """Return how often the calling thread has blocked, mostly on disk I/O, or 0 if the OS does not report it."""
         ...
 
-    def expect_much(self) -> None:
+    def tune_for_load(self) -> None:
         """Prepare for heavy load: return large freed memory blocks to the OS, where it supports that."""
         ...
 
@@ -44,20 +44,20 @@ class RealThreads:
 
         return ThreadPoolExecutor(count, name)
 
-    def waits(self) -> int:
+    def voluntary_switches(self) -> int:
         try:
             from resource import RUSAGE_THREAD, getrusage
         except ImportError:  # not on Linux
             return 0
         return getrusage(RUSAGE_THREAD).ru_nvcsw
 
-    def expect_much(self) -> None:
-        from blumfeld.env.allocator import give_back_large_blocks
+    def tune_for_load(self) -> None:
+        from blumfeld.env.allocator import set_mmap_threshold
 
-        give_back_large_blocks()
+        set_mmap_threshold()
 
 
-def detached(work: Callable[[], T], name: str) -> asyncio.Future[T]:
+def run_in_daemon_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
     """Run `work` in its own daemon thread and return a future for the result.
 
     Use this for calls that cannot be interrupted and may block on other systems. The thread does not delay process
@@ -66,7 +66,7 @@ def detached(work: Callable[[], T], name: str) -> asyncio.Future[T]:
     loop = asyncio.get_running_loop()
     done: asyncio.Future[T] = loop.create_future()
 
-    def tell(result: T | None, error: Exception | None) -> None:
+    def complete(result: T | None, error: Exception | None) -> None:
         if done.done():
             return
         if error is None:
@@ -81,7 +81,7 @@ def detached(work: Callable[[], T], name: str) -> asyncio.Future[T]:
         except Exception as failure:  # noqa: BLE001  passed to the caller through the future
             error = failure
         with suppress(RuntimeError):  # the thread may outlive the loop
-            loop.call_soon_threadsafe(tell, result, error)
+            loop.call_soon_threadsafe(complete, result, error)
 
     threading.Thread(target=run, name=name, daemon=True).start()
     return done

@@ -5,15 +5,15 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 
-def moment(text: str) -> int:
+def parse_timestamp_ms(text: str) -> int:
     """Parse an ISO 8601 timestamp into epoch milliseconds, assuming UTC as Kafka does. Raise ValueError if invalid."""
     try:
-        found = datetime.fromisoformat(text)
+        parsed = datetime.fromisoformat(text)
     except ValueError:
         raise ValueError(
             f"{text!r} is not a valid timestamp; use the form 2026-01-31T18:00 (UTC) or 2026-01-31T18:00+01:00"
         ) from None
-    return max(int((found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp() * 1000), 0)
+    return max(int((parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp() * 1000), 0)
 
 
 def compact_utc(time_ms: int) -> str:

@@ -35,7 +35,7 @@ class Directory(Generic[N]):
         self.entries: dict[str, Directory[N] | N] = {}
 
 
-def failure(code: int, path: str) -> OSError:
+def os_error(code: int, path: str) -> OSError:
     """Return the OSError subclass that a real file system would raise for an errno."""
     return OSError(code, os.strerror(code), path)
 
@@ -89,29 +89,29 @@ class TreeDisk(Generic[N]):
                 continue
             if not isinstance(node, Directory):
                 return None
-            below = node.entries.get(part)
-            if below is None:
+            child = node.entries.get(part)
+            if child is None:
                 return None
-            node = below
+            node = child
         return node
 
     def _directory(self, path: str) -> Directory[N]:
         node = self._find(path)
         if node is None:
-            raise failure(errno.ENOENT, path)
+            raise os_error(errno.ENOENT, path)
         if not isinstance(node, Directory):
-            raise failure(errno.ENOTDIR, path)
+            raise os_error(errno.ENOTDIR, path)
         return node
 
     def _file(self, path: str) -> N:
         node = self._find(path)
         if node is None:
-            raise failure(errno.ENOENT, path)
+            raise os_error(errno.ENOENT, path)
         if isinstance(node, Directory):
-            raise failure(errno.EISDIR, path)
+            raise os_error(errno.EISDIR, path)
         return node
 
-    def _place(self, path: str) -> tuple[Directory[N], str]:
+    def _parent_and_name(self, path: str) -> tuple[Directory[N], str]:
         head, _, name = path.rstrip("/").rpartition("/")
         return self._directory(head), name
 
@@ -136,17 +136,17 @@ class TreeDisk(Generic[N]):
         for part in path.split("/"):
             if part in ("", "."):
                 continue
-            below = directory.entries.get(part)
-            if below is None:
-                below = self._new_directory()
-                self._link(directory, part, below)
-            elif not isinstance(below, Directory):
-                raise failure(errno.EEXIST, path)
-            directory = below
+            child = directory.entries.get(part)
+            if child is None:
+                child = self._new_directory()
+                self._link(directory, part, child)
+            elif not isinstance(child, Directory):
+                raise os_error(errno.EEXIST, path)
+            directory = child
 
     def remove(self, path: str) -> None:
         node = self._file(path)
-        self._unlink(*self._place(path))
+        self._unlink(*self._parent_and_name(path))
         self._dropped(node)
 
     def remove_tree(self, path: str) -> None:
@@ -154,38 +154,38 @@ class TreeDisk(Generic[N]):
         if node is None:
             return
         if not isinstance(node, Directory):
-            raise failure(errno.ENOTDIR, path)
-        for name, below in list(node.entries.items()):
-            if isinstance(below, Directory):
+            raise os_error(errno.ENOTDIR, path)
+        for name, child in list(node.entries.items()):
+            if isinstance(child, Directory):
                 self.remove_tree(f"{path}/{name}")
             else:
                 self._unlink(node, name)
-                self._dropped(below)
+                self._dropped(child)
         if node is not self._root:
-            self._unlink(*self._place(path))
+            self._unlink(*self._parent_and_name(path))
 
     def rename(self, source: str, target: str) -> None:
         node = self._find(source)
         if node is None:
-            raise failure(errno.ENOENT, source)
-        source_directory, source_name = self._place(source)
-        target_directory, target_name = self._place(target)
+            raise os_error(errno.ENOENT, source)
+        source_directory, source_name = self._parent_and_name(source)
+        target_directory, target_name = self._parent_and_name(target)
         replaced = target_directory.entries.get(target_name)
         if replaced is node:
             return
         if isinstance(replaced, Directory):
             if not isinstance(node, Directory):
-                raise failure(errno.EISDIR, target)
+                raise os_error(errno.EISDIR, target)
             if replaced.entries:
-                raise failure(errno.ENOTEMPTY, target)
+                raise os_error(errno.ENOTEMPTY, target)
         elif replaced is not None and isinstance(node, Directory):
-            raise failure(errno.ENOTDIR, target)
+            raise os_error(errno.ENOTDIR, target)
         self._move(source_directory, source_name, target_directory, target_name)
         if replaced is not None and not isinstance(replaced, Directory):
             self._dropped(replaced)
 
     def lock(self, path: str) -> Lock:
-        directory, name = self._place(path)
+        directory, name = self._parent_and_name(path)
         if path in self._locks:
             raise DiskBusy(errno.EBUSY, "another process holds the lock", path)
         if name not in directory.entries:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
-class Opened(NamedTuple):
+class OutgoingConnection(NamedTuple):
     """An outgoing connection of this process."""
 
     host: str
@@ -23,14 +23,14 @@ class Opened(NamedTuple):
     protocol: asyncio.BaseProtocol
 
 
-class Road(Protocol):
+class ConnectionGate(Protocol):
     """A hook that can delay and observe outgoing connections."""
 
-    async def passable(self, host: str, port: int) -> None:
+    async def wait_until_reachable(self, host: str, port: int) -> None:
         """Wait until connections to this host and port are allowed."""
         ...
 
-    def opened(self, connection: Opened) -> None:
+    def opened(self, connection: OutgoingConnection) -> None:
         """Record a newly opened connection."""
         ...
 
@@ -38,13 +38,13 @@ class Road(Protocol):
 class WatchedNetwork(RealNetwork):
     """A `RealNetwork` that records outgoing connections and consults an optional `ConnectionGate`."""
 
-    __slots__ = ("opened", "road")
+    __slots__ = ("gate", "opened")
 
     def __init__(self) -> None:
         super().__init__()
-        self.opened: list[Opened] = []
+        self.opened: list[OutgoingConnection] = []
         """The open outgoing connections, possibly with a few that have closed recently."""
-        self.road: Road | None = None
+        self.gate: ConnectionGate | None = None
 
     async def connect(
         self,
@@ -55,18 +55,18 @@ class WatchedNetwork(RealNetwork):
         *,
         tls: SSLContext | None = None,
     ) -> tuple[asyncio.Transport, P]:
-        if self.road is not None:
+        if self.gate is not None:
             now = asyncio.get_running_loop().time
             until = now() + timeout
             try:
                 async with asyncio.timeout_at(until):
-                    await self.road.passable(host, port)
+                    await self.gate.wait_until_reachable(host, port)
             except TimeoutError:
                 raise TimeoutError(f"{host} did not answer within {timeout:g} s") from None
             timeout = until - now()
         transport, protocol = await super().connect(host, port, protocol_factory, timeout, tls=tls)
-        connection = Opened(host, port, transport, protocol)
-        self.opened = [*(each for each in self.opened if not each.transport.is_closing()), connection]
-        if self.road is not None:
-            self.road.opened(connection)
+        connection = OutgoingConnection(host, port, transport, protocol)
+        self.opened = [*(existing for existing in self.opened if not existing.transport.is_closing()), connection]
+        if self.gate is not None:
+            self.gate.opened(connection)
         return transport, protocol

@@ -12,24 +12,24 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.env.threads import detached
+from blumfeld.env.threads import run_in_daemon_thread
 
 if TYPE_CHECKING:
     from http.client import HTTPConnection
     from ssl import SSLContext
 
-LARGEST_BYTES: Final = 1 << 20
-_PIECE: Final = 64 << 10
+MAX_RESPONSE_BYTES: Final = 1 << 20
+_CHUNK_BYTES: Final = 64 << 10
 
 
-class WebAnswer(NamedTuple):
+class HttpResponse(NamedTuple):
     """The status code and body of an HTTP response."""
 
     status: int
     body: bytes
 
 
-async def ask(
+async def http_request(
     url: str,
     *,
     form: Mapping[str, str] | None = None,
@@ -37,37 +37,37 @@ async def ask(
     headers: Mapping[str, str] | None = None,
     timeout_s: float,
     tls: SSLContext | None = None,
-    largest_bytes: int = LARGEST_BYTES,
-) -> WebAnswer:
+    max_response_bytes: int = MAX_RESPONSE_BYTES,
+) -> HttpResponse:
     """Send a GET request to `url`, or a POST request with `form` (URL-encoded) or `data` (JSON).
 
     Raise OSError (including TimeoutError) if the request fails, and ValueError if the URL is invalid.
     """
     connection, path = _connection(url, timeout_s, tls)
-    answering: list[socket.socket] = []  # the connection drops its socket before the body is fully read
+    active_sockets: list[socket.socket] = []  # the connection drops its socket before the body is fully read
 
-    def work() -> WebAnswer:
+    def work() -> HttpResponse:
         from http.client import HTTPException
         from urllib.parse import urlencode
 
-        said = {"Accept": "application/json", "Connection": "close", **(headers or {})}
+        request_headers = {"Accept": "application/json", "Connection": "close", **(headers or {})}
         body = None
         if form is not None:
             body = urlencode(form).encode()
-            said["Content-Type"] = "application/x-www-form-urlencoded"
+            request_headers["Content-Type"] = "application/x-www-form-urlencoded"
         elif data is not None:
             body = json.dumps(data).encode()
-            said["Content-Type"] = "application/json"
+            request_headers["Content-Type"] = "application/json"
         try:
-            connection.request("GET" if body is None else "POST", path, body, said)
-            answering.append(connection.sock)
+            connection.request("GET" if body is None else "POST", path, body, request_headers)
+            active_sockets.append(connection.sock)
             response = connection.getresponse()
-            answer = bytearray()
-            while piece := response.read(_PIECE):
-                answer += piece
-                if len(answer) > largest_bytes:
-                    raise OSError(f"the response is larger than {largest_bytes} bytes")
-            return WebAnswer(response.status, bytes(answer))
+            content = bytearray()
+            while chunk := response.read(_CHUNK_BYTES):
+                content += chunk
+                if len(content) > max_response_bytes:
+                    raise OSError(f"the response is larger than {max_response_bytes} bytes")
+            return HttpResponse(response.status, bytes(content))
         except HTTPException as error:
             raise OSError(f"the server did not send a valid HTTP response ({type(error).__name__})") from error
         finally:
@@ -75,9 +75,9 @@ async def ask(
 
     try:
         async with asyncio.timeout(timeout_s):
-            return await detached(work, f"HTTP request to {connection.host}")
+            return await run_in_daemon_thread(work, f"HTTP request to {connection.host}")
     except TimeoutError:
-        _interrupt(answering[0] if answering else connection.sock)
+        _interrupt(active_sockets[0] if active_sockets else connection.sock)
         raise TimeoutError(f"no response within {timeout_s:g} s") from None
 
 

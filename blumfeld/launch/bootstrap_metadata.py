@@ -19,8 +19,8 @@ from blumfeld.cluster.metadata.features import (
     LEVELS,
     METADATA_VERSION,
     MINIMUM_METADATA_VERSION,
-    NEEDS,
-    first_levels,
+    REQUIRED_METADATA_VERSIONS,
+    default_levels,
 )
 from blumfeld.cluster.metadata.releases import level_of
 from blumfeld.cluster.metadata.versions import encode_record
@@ -31,8 +31,8 @@ from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.paths import join
 from blumfeld.launch.errors import StartError
 from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord, decode_metadata_record
-from blumfeld.security.acls import Rule
-from blumfeld.security.sasl.scram import FEWEST_ITERATIONS, KINDS, MOST_ITERATIONS, credential, new_credential
+from blumfeld.security.acls import AclBinding
+from blumfeld.security.sasl.scram import MAX_ITERATIONS, MIN_ITERATIONS, SCRAM_MECHANISMS, credential, new_credential
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -43,27 +43,27 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
     from blumfeld.protocol.schema import Record
 
-_FORM: Final = (
+_SCRAM_SYNTAX: Final = (
     "in the form SCRAM-SHA-512=[name=alice,password=…] (optionally with iterations=, salt= and saltedpassword=)"
 )
 _USER = re.compile(r"(?P<mechanism>[^=]+)=\[(?P<parts>.*)\]", re.DOTALL)
 _PARTS: Final = {"name", "password", "iterations", "salt", "saltedpassword"}
 
 
-def read_first_records(disk: Disk, directory: str) -> list[Record]:
+def read_bootstrap_records(disk: Disk, directory: str) -> list[Record]:
     """Return the records of the bootstrap checkpoint in `directory`. Raises CorruptBatch, ProtocolError and OSError."""
     batches = checkpoint.Checkpoint(disk, join(directory, checkpoint.BOOTSTRAP_FILE), BOOTSTRAP_SNAPSHOT).batches()
     return [decode_metadata_record(value) for batch in batches for value in batch]
 
 
-def write_first_records(
+def write_bootstrap_records(
     env: Env, directory: str, records: Sequence[Record], levels: Mapping[str, int] | None = None
 ) -> None:
     """Atomically write the bootstrap checkpoint in Kafka's format. The feature `levels` default to the latest."""
-    levels = levels or first_levels()
+    levels = levels or default_levels()
     version = levels[METADATA_VERSION]
     values = [encode_record(record, version) for record in (*feature_records(levels), *records)]
-    contents = checkpoint.Contents(NO_VOTERS, 0, 0, values)
+    contents = checkpoint.SnapshotContents(NO_VOTERS, 0, 0, values)
     make_durable_directories(env.disk, directory)
     checkpoint.write(
         env.disk, directory, BOOTSTRAP_SNAPSHOT, contents, now_ms=env.clock.time_ms(), name=checkpoint.BOOTSTRAP_FILE
@@ -80,7 +80,7 @@ def parse_levels(release: str | None, features: Sequence[str]) -> dict[str, int]
     metadata_version = LATEST_METADATA_VERSION if release is None else level_of(release)
     if metadata_version is None or metadata_version < MINIMUM_METADATA_VERSION:
         raise StartError(f"--release-version {release} is not supported. Use a release from 3.7-IV2 to 4.3")
-    levels = first_levels(metadata_version)
+    levels = default_levels(metadata_version)
     for text in features:
         name, _, level = text.partition("=")
         if name == METADATA_VERSION:
@@ -90,8 +90,10 @@ def parse_levels(release: str | None, features: Sequence[str]) -> dict[str, int]
             raise StartError(f"--feature {text}: unknown feature. The features are {', '.join(LEVELS)}")
         if level not in map(str, range(highest + 1)):
             raise StartError(f"--feature {text}: the level of {name} must be 0 to {highest}")
-        if metadata_version < NEEDS.get((name, int(level)), 0):
-            raise StartError(f"--feature {text} requires {METADATA_VERSION} {NEEDS[name, int(level)]} or later")
+        if metadata_version < REQUIRED_METADATA_VERSIONS.get((name, int(level)), 0):
+            raise StartError(
+                f"--feature {text} requires {METADATA_VERSION} {REQUIRED_METADATA_VERSIONS[name, int(level)]} or later"
+            )
         levels[name] = int(level)
     return {name: level for name, level in levels.items() if level}
 
@@ -99,7 +101,7 @@ def parse_levels(release: str | None, features: Sequence[str]) -> dict[str, int]
 def parse_acl(line: str, entropy: Entropy) -> AccessControlEntryRecord:
     """Parse one line of `blumfeld.create.acls` into an ACL record. Raises StartError."""
     try:
-        rule = Rule.of_words(line.split("\t"))
+        rule = AclBinding.from_display_fields(line.split("\t"))
     except (KeyError, ValueError):
         raise StartError(
             f"blumfeld.create.acls: {line!r} must have a principal, allow or deny, an operation, a resource type, a"
@@ -110,26 +112,28 @@ def parse_acl(line: str, entropy: Entropy) -> AccessControlEntryRecord:
 
 def parse_user(text: str, entropy: Entropy) -> UserScramCredentialRecord:
     """Parse an `--add-scram` value, in Kafka's syntax, into a credential record. Raises StartError."""
-    found = _USER.fullmatch(text.strip())
-    kind = KINDS.get(found["mechanism"]) if found else None
-    if found is None or kind is None:
-        raise StartError(f"--add-scram must be {_FORM}, with one of {', '.join(KINDS)}")
-    given = {}
-    for part in found["parts"].split(","):
+    match = _USER.fullmatch(text.strip())
+    kind = SCRAM_MECHANISMS.get(match["mechanism"]) if match else None
+    if match is None or kind is None:
+        raise StartError(f"--add-scram must be {_SCRAM_SYNTAX}, with one of {', '.join(SCRAM_MECHANISMS)}")
+    fields = {}
+    for part in match["parts"].split(","):
         name, equals, value = part.partition("=")
         if not equals or name.strip() not in _PARTS:
-            raise StartError(f"--add-scram must be {_FORM}. To set a password that contains a comma, use kafka-configs")
-        given[name.strip()] = value[1:-1] if len(value) > 1 and value[0] == value[-1] == '"' else value
+            raise StartError(
+                f"--add-scram must be {_SCRAM_SYNTAX}. To set a password that contains a comma, use kafka-configs"
+            )
+        fields[name.strip()] = value[1:-1] if len(value) > 1 and value[0] == value[-1] == '"' else value
     try:
-        iterations = int(given.get("iterations", FEWEST_ITERATIONS))
-        salt, salted = (b64decode(given.get(name, ""), validate=True) for name in ("salt", "saltedpassword"))
+        iterations = int(fields.get("iterations", MIN_ITERATIONS))
+        salt, salted = (b64decode(fields.get(name, ""), validate=True) for name in ("salt", "saltedpassword"))
     except ValueError:
         raise StartError(
             "--add-scram: iterations must be an integer, and salt and saltedpassword must be base64"
         ) from None
-    if not FEWEST_ITERATIONS <= iterations <= MOST_ITERATIONS:
-        raise StartError(f"--add-scram: iterations must be {FEWEST_ITERATIONS} to {MOST_ITERATIONS}")
-    user, password = given.get("name"), given.get("password")
+    if not MIN_ITERATIONS <= iterations <= MAX_ITERATIONS:
+        raise StartError(f"--add-scram: iterations must be {MIN_ITERATIONS} to {MAX_ITERATIONS}")
+    user, password = fields.get("name"), fields.get("password")
     if not user or (password is None and not (salt and salted)):
         raise StartError("--add-scram requires name and either password, or salt and saltedpassword")
     if password is None:

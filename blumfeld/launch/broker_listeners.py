@@ -50,7 +50,7 @@ class BrokerListeners:
         self.serving: list[Listener] = []
         """The open listeners in the configured order. The list is updated in place."""
         self._config = static
-        self._wanted = configured
+        self._desired = configured
         self._follows = False
         self._is_serving = False
         self._task: asyncio.Task[None] | None = None
@@ -84,12 +84,12 @@ class BrokerListeners:
         names = ("listeners", "listener.security.protocol.map")
         if all(config[name] == previous[name] for name in names):
             return
-        self._wanted = self._configured
+        self._desired = self._configured
         if any(setting.source is not Source.STATIC_BROKER for name in names for setting in config.settings(name)):
             from blumfeld.broker.dynamic_config.listener_changes import dynamic_listeners
 
             try:
-                self._wanted = dynamic_listeners(self._static, config).broker
+                self._desired = dynamic_listeners(self._static, config).broker
             except ConfigError as error:
                 _log.warning("Using the static listeners. Correct or delete this dynamic config: %s", error)
         self._schedule()
@@ -104,25 +104,25 @@ class BrokerListeners:
 
     def _schedule(self) -> None:
         is_idle = self._task is None or self._task.done()
-        if self._follows and is_idle and self._wanted != tuple(self._open):
+        if self._follows and is_idle and self._desired != tuple(self._open):
             self._task = asyncio.get_running_loop().create_task(self._apply_changes())
 
     async def _apply_changes(self) -> None:
         applied = None
-        while self._follows and applied != self._wanted:
-            applied = self._wanted
+        while self._follows and applied != self._desired:
+            applied = self._desired
             await self._apply(applied)
             self._on_changed()
 
-    async def _apply(self, wanted: tuple[Endpoint, ...]) -> None:
-        closed = {endpoint.name: endpoint for endpoint in self._open if endpoint not in wanted}
+    async def _apply(self, desired: tuple[Endpoint, ...]) -> None:
+        closed = {endpoint.name: endpoint for endpoint in self._open if endpoint not in desired}
         for endpoint in closed.values():
             await self._open[endpoint].stop()
             self.serving.remove(self._open.pop(endpoint))
-        for endpoint in wanted:
+        for endpoint in desired:
             if endpoint not in self._open and not await self._try_add(endpoint) and endpoint.name in closed:
                 await self._try_add(closed[endpoint.name])  # the previous address is better than none
-        order = [endpoint.name for endpoint in wanted]
+        order = [endpoint.name for endpoint in desired]
         self._open = dict(sorted(self._open.items(), key=lambda item: order.index(item[0].name)))
         self.serving[:] = self._open.values()
 

@@ -14,59 +14,59 @@ from typing import TYPE_CHECKING
 
 from blumfeld.broker.api.describe_configs import current_config
 from blumfeld.broker.api_table import SERVED
-from blumfeld.broker.context import Broker, Member
+from blumfeld.broker.context import Broker, NodeContext
 from blumfeld.broker.dispatch import Dispatcher
-from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
+from blumfeld.broker.fetch.fetch_session_cache import FetchSessionCache
 from blumfeld.broker.metadata.published_image import publish
 from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
 from blumfeld.broker.middleware.chain import Layer, Middleware
-from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.broker.network.listener import Listener
-from blumfeld.broker.share.components import Shares
+from blumfeld.broker.share.components import ShareComponents
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
-from blumfeld.cluster.membership.broker_lifecycle import BrokerLifecycle, Identity
+from blumfeld.cluster.membership.broker_lifecycle import BrokerIdentity, BrokerLifecycle
 from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
 from blumfeld.cluster.replica.data_plane import DataPlane
 from blumfeld.cluster.replica.log_end_reporter import LogEndReporter
 from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.concurrency import budgets
-from blumfeld.concurrency.time_slicing import Pace
+from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.config.listeners import Endpoint, Listeners
 from blumfeld.config.tables.replication import RACK_AWARE
 from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
 from blumfeld.launch.broker_listeners import BrokerListeners
 from blumfeld.launch.listening import add_request_metrics, listen
-from blumfeld.launch.own_addresses import check_brokers_meet, told
-from blumfeld.security.access import OPEN
+from blumfeld.launch.own_addresses import check_broker_reachable, with_advertised_host
+from blumfeld.security.access import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Nearest
-    from blumfeld.broker.middleware.quotas import Throttling
+    from blumfeld.broker.context import ReplicaSelector
+    from blumfeld.broker.middleware.quotas import QuotaEnforcement
     from blumfeld.cluster.metadata.delta import MetadataDelta
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.config.sources import Config
     from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
-    from blumfeld.security.access import GivesAccess
+    from blumfeld.security.access import ClientSecurityProvider
     from blumfeld.security.authorizer import Authorizer
     from blumfeld.storage.log_manager import LogManager
 
 TRANSACTIONS_TOPIC = "__transaction_state"
 LOADED_POLL_S = 0.002
-LAST_POLL_S = 0.05
+SHUTDOWN_POLL_S = 0.05
 CONTROLLED_SHUTDOWN_S = 5.0
-UNANSWERED_S = 1.0
+CONTROLLER_SILENCE_TIMEOUT_S = 1.0
 """The time after which a stopping broker gives up controlled shutdown if the controller does not respond."""
 
-Undo = list[Callable[[], Awaitable[object]]]
+ShutdownActions = list[Callable[[], Awaitable[object]]]
 
 
-def _nearest(config: Config) -> Nearest | None:
+def _replica_selector(config: Config) -> ReplicaSelector | None:
     """Return the configured replica selector, or None if consumers always fetch from the leader."""
     if config.optional_str("replica.selector.class") != RACK_AWARE:
         return None
-    from blumfeld.cluster.replica.replica_selector import nearest_in_rack
+    from blumfeld.cluster.replica.replica_selector import select_replica_in_rack
 
-    return nearest_in_rack
+    return select_replica_in_rack
 
 
 class BrokerRole:
@@ -83,11 +83,11 @@ class BrokerRole:
 
     def __init__(
         self,
-        member: Member,
+        member: NodeContext,
         listeners: Listeners,
         host: str,
         logs: LogManager,
-        access: GivesAccess = OPEN,
+        access: ClientSecurityProvider = PLAINTEXT_SECURITY,
         authorizer: Authorizer | None = None,
     ) -> None:
         env, config, channel = member.env, member.config, member.controller
@@ -104,17 +104,17 @@ class BrokerRole:
         self._serving = self._open.serving
         self.on_listeners_changed: Callable[[], None] | None = None
         """Called after a dynamic change has opened or closed listeners."""
-        self._throttling: Throttling | None = None
+        self._throttling: QuotaEnforcement | None = None
         self._middleware: dict[Layer, Middleware | None] = {}
         """The middleware that changes at run time. Listeners that open later get it too."""
-        self._pace = Pace(env.clock.monotonic, budgets.METADATA_SLICE_S)
+        self._pace = TimeSlicer(env.clock.monotonic, budgets.METADATA_SLICE_S)
         purgatory = Purgatory(env.clock)
-        self.admission = Admission(config, protected=inter_broker if len(listeners.broker) > 1 else None)
+        self.admission = ConnectionLimits(config, protected=inter_broker if len(listeners.broker) > 1 else None)
         self.data_plane = DataPlane(env, config, member.node_id, logs, purgatory, channel, inter_broker, access)
         self._groups = GroupCoordinator(env, config, self.data_plane.replicas, channel)
         self._transactions: TransactionCoordinator | None = None
-        self._shares = Shares(env, config, self.data_plane.replicas, channel, self._groups, inter_broker)
-        nearest = _nearest(config)
+        self._shares = ShareComponents(env, config, self.data_plane.replicas, channel, self._groups, inter_broker)
+        replica_selector = _replica_selector(config)
         self.broker = Broker(
             env=env,
             config=config,
@@ -125,16 +125,16 @@ class BrokerRole:
             replicas=self.data_plane.replicas,
             groups=self._groups,
             purgatory=purgatory,
-            fetch_sessions=FetchSessions(
+            fetch_sessions=FetchSessionCache(
                 config.int("max.incremental.fetch.session.cache.slots"),
-                followers_serve=nearest is not None,
-                patience_ms=config.int("replica.fetch.wait.max.ms"),
+                follower_fetching=replica_selector is not None,
+                prompt_update_threshold_ms=config.int("replica.fetch.wait.max.ms"),
             ),
             recently_fenced=RecentlyFenced(env.clock),
             open_transactions=self._open_transactions,
             shares=self._shares,
             meter=member.meter,
-            nearest=nearest,
+            replica_selector=replica_selector,
         )
         self.on_fault: Callable[[str], None] = logging.getLogger(__name__).error
         """Called with the reason when the node must stop. The node replaces it."""
@@ -145,7 +145,7 @@ class BrokerRole:
             channel,
             config,
             metadata_offset=lambda: self.broker.image.offset,
-            on_registered=self.data_plane.registered,
+            on_registered=self.data_plane.on_registered,
             offline_directories=logs.offline_directory_ids,
             cordoned_directories=self._cordoned_directories,
             log_ends=self._log_ends.report,
@@ -153,9 +153,9 @@ class BrokerRole:
         )
         self.broker.may_accept_writes = self._lifecycle.may_accept_writes
 
-    def _identity(self) -> Identity:
+    def _identity(self) -> BrokerIdentity:
         broker = self.broker
-        return Identity(
+        return BrokerIdentity(
             node_id=broker.node_id,
             cluster_id=broker.cluster_id,
             features=SUPPORTED_FEATURES,
@@ -165,8 +165,8 @@ class BrokerRole:
         )
 
     def _cordoned_directories(self) -> list[bytes] | None:
-        knows = self.broker.image.features.has_cordoned_directories
-        return self._logs.cordoned_directory_ids() if knows else None
+        is_supported = self.broker.image.features.has_cordoned_directories
+        return self._logs.cordoned_directory_ids() if is_supported else None
 
     def _open_transactions(self) -> TransactionCoordinator:
         """Return the transaction coordinator, importing and creating it on first use."""
@@ -189,13 +189,15 @@ class BrokerRole:
         if self._transactions is not None:
             await self._transactions.stop()
 
-    def _registered(self) -> list[RegisteredEndpoint]:
+    def _registered_endpoints(self) -> list[RegisteredEndpoint]:
         """Return the endpoints to register: each listener's advertised address, or else its bound address."""
-        known = told((self._listeners.advertised.get(end.name, end) for end in self._open.bound), self._host)
+        known = with_advertised_host(
+            (self._listeners.advertised.get(end.name, end) for end in self._open.bound), self._host
+        )
         return [RegisteredEndpoint(end.name, end.host, end.port, end.security_protocol_id) for end in known]
 
     def _listeners_changed(self) -> None:
-        self._lifecycle.update_listeners(self._registered())
+        self._lifecycle.update_listeners(self._registered_endpoints())
         if self.on_listeners_changed is not None and self._serving:
             self.on_listeners_changed()
 
@@ -205,12 +207,15 @@ class BrokerRole:
         return self._open.bound
 
     @property
-    def waits_for(self) -> str | None:
+    def wait_reason(self) -> str | None:
         """A description of why the broker is still waiting to be registered, or None if it is not waiting."""
         if self._lifecycle.broker_epoch >= 0 or not self._serving:
             return None
-        controller, why = self.broker.controller, self._lifecycle.refusal or self.broker.controller.trouble
-        return f"controller {controller.leader_id} to register it{f': {why}' if why else ''}"
+        controller, reason = (
+            self.broker.controller,
+            self._lifecycle.registration_error or self.broker.controller.last_error,
+        )
+        return f"controller {controller.leader_id} to register it{f': {reason}' if reason else ''}"
 
     @property
     def last_epoch(self) -> int:
@@ -231,9 +236,9 @@ class BrokerRole:
         if self._lifecycle.check_superseded(image.cluster):
             return
         new_controller = image.epoch != self.broker.image.epoch
-        yield from self.data_plane.replicas.applying(delta, image)
+        yield from self.data_plane.replicas.apply_steps(delta, image)
         if self._log_ends.apply(delta):
-            self._lifecycle.hurry()  # the controller may be waiting for this report to elect a leader
+            self._lifecycle.heartbeat_now()  # the controller may be waiting for this report to elect a leader
         if delta.cluster is not None:
             self.broker.recently_fenced.apply(delta.cluster)
         self._groups.apply(delta, image)
@@ -244,14 +249,14 @@ class BrokerRole:
         self._shares.apply(delta, image)
         publish(self.broker, image)
         if delta.security is not None:
-            self._hold_to_quotas(image)
+            self._apply_quotas(image)
         if delta.configs is not None:
             config = current_config(self.broker)
             self.admission.reconfigure(config)
             self.data_plane.reconfigure(config, image)
             own = image.cluster.brokers.get(self.broker.node_id)
             if own is not None and set(own.cordoned_directories or ()) != set(self._cordoned_directories() or ()):
-                self._lifecycle.hurry()
+                self._lifecycle.heartbeat_now()
             self._groups.reconfigure(config)
             self.data_plane.membership.access.configure(config)
             self._open.configure(config)
@@ -259,24 +264,24 @@ class BrokerRole:
                 if serving.encryption is not None:
                     serving.encryption.configure(config)
         self._lifecycle.metadata_applied(image.offset)
-        if delta.cluster is not None and self._somebody_leaves(delta.cluster.changed_brokers, image):
-            self._lifecycle.hurry()
+        if delta.cluster is not None and self._is_other_broker_stopping(delta.cluster.changed_brokers, image):
+            self._lifecycle.heartbeat_now()
         if new_controller:
             # Connect to the new controller now: it detects a crash when the heartbeat connection closes.
-            self._lifecycle.hurry()
+            self._lifecycle.heartbeat_now()
 
-    def _hold_to_quotas(self, image: MetadataImage) -> None:
+    def _apply_quotas(self, image: MetadataImage) -> None:
         """Apply the quotas in `image`. The quota middleware is installed only while quotas exist."""
         quotas = image.security.quotas
-        self.admission.follow(quotas, self.broker.config)
+        self.admission.update_quotas(quotas, self.broker.config)
         if self._throttling is None:
             if not quotas:
                 return
-            from blumfeld.broker.middleware.quotas import Throttling
+            from blumfeld.broker.middleware.quotas import QuotaEnforcement
 
-            self._throttling = Throttling(self.broker.env.clock.elapsed, self.broker.config)
+            self._throttling = QuotaEnforcement(self.broker.env.clock.elapsed, self.broker.config)
         before = self._throttling.kinds
-        self._throttling.follow(quotas)
+        self._throttling.update_quotas(quotas)
         if self._throttling.kinds != before:
             self.set_middleware(Layer.QUOTAS, self._throttling if self._throttling.kinds else None)
         if not quotas:
@@ -300,7 +305,7 @@ class BrokerRole:
         """The listeners for clients and other brokers."""
         return self._serving
 
-    def _somebody_leaves(self, changed: Iterable[int], image: MetadataImage) -> bool:
+    def _is_other_broker_stopping(self, changed: Iterable[int], image: MetadataImage) -> bool:
         """Return whether another changed broker is in controlled shutdown.
 
         Such a broker waits until all brokers have applied its leadership changes.
@@ -308,28 +313,28 @@ class BrokerRole:
         brokers, own_id = image.cluster.brokers, self.broker.node_id
         return any(i in brokers and brokers[i].in_controlled_shutdown for i in changed if i != own_id)
 
-    async def start(self, undo: Undo) -> None:
+    async def start(self, undo: ShutdownActions) -> None:
         """Register the broker and start serving. Shutdown actions are appended to `undo` before each step that can
         fail.
         """
-        await self.admission.look_up(self.broker.config, self.broker.env.network)
+        await self.admission.resolve_overrides(self.broker.config, self.broker.env.network)
         undo.append(self._open.stop)
         await self._open.start()
         undo.append(self._lifecycle.stop)
-        self._lifecycle.start(self._registered())
+        self._lifecycle.start(self._registered_endpoints())
         await self._lifecycle.caught_up()
         await self._open.follow()
         undo += [self.data_plane.stop, self._groups.stop, self._stop_transactions, self._shares.stop, self._pace.stop]
-        await self._pace.done(self.data_plane.starting())
+        await self._pace.done(self.data_plane.start_steps())
         self.data_plane.replicas.remove_strays()
-        await self.data_plane.lost_replicas_reported()
+        await self.data_plane.wait_for_lost_replica_reports()
         self._lifecycle.ready()
         await self._lifecycle.unfenced()
-        own = next(end for end in self._registered() if end.name == self._inter_broker)
-        await check_brokers_meet(self.broker.image.cluster, self.broker.node_id, own, self.broker.env.network.names)
+        own = next(end for end in self._registered_endpoints() if end.name == self._inter_broker)
+        await check_broker_reachable(self.broker.image.cluster, self.broker.node_id, own, self.broker.env.network.names)
         # Serve only now: librdkafka drops a broker that is missing from a metadata response and may not rediscover it.
         self._open.serve()
-        undo.append(self._leave)
+        undo.append(self._controlled_shutdown)
 
     async def _open_listener(self, endpoint: Endpoint, config: Config) -> Listener:
         """Bind a listener that queues its requests until serving starts. Raises StartError and ConfigError."""
@@ -366,12 +371,12 @@ class BrokerRole:
 
             dispatcher.set_middleware(Layer.AS_VERSION, AsVersion(release))
         if listener in self._listeners.advertised:
-            from blumfeld.broker.middleware.advertised_listener_check import LostClients
+            from blumfeld.broker.middleware.advertised_listener_check import AdvertisedListenerCheck
 
-            dispatcher.set_middleware(Layer.ADVERTISED_LISTENER_CHECK, LostClients(self.broker, dispatcher))
+            dispatcher.set_middleware(Layer.ADVERTISED_LISTENER_CHECK, AdvertisedListenerCheck(self.broker, dispatcher))
         return dispatcher
 
-    async def loaded(self) -> None:
+    async def wait_until_loaded(self) -> None:
         """Wait until the coordinators have loaded their partitions, so that clients can join groups once the node is
         ready.
         """
@@ -386,17 +391,21 @@ class BrokerRole:
     def directory_failed(self) -> None:
         """Stop replicating into a failed log directory, and notify the controller so that it elects other leaders."""
         self.data_plane.replicas.directory_failed()
-        self._lifecycle.hurry()
+        self._lifecycle.heartbeat_now()
 
-    async def _leave(self) -> None:
+    async def _controlled_shutdown(self) -> None:
         """Perform a controlled shutdown. Stop waiting if no other broker can take over or the controller does not
         respond.
         """
-        leaving = asyncio.ensure_future(self._lifecycle.controlled_shutdown(CONTROLLED_SHUTDOWN_S))
-        while not leaving.done() and not self._is_last() and self._lifecycle.unanswered_s < UNANSWERED_S:
-            await asyncio.wait([leaving], timeout=LAST_POLL_S)
-        leaving.cancel()
-        await asyncio.wait([leaving])
+        shutdown = asyncio.ensure_future(self._lifecycle.controlled_shutdown(CONTROLLED_SHUTDOWN_S))
+        while (
+            not shutdown.done()
+            and not self._is_last()
+            and self._lifecycle.seconds_since_response < CONTROLLER_SILENCE_TIMEOUT_S
+        ):
+            await asyncio.wait([shutdown], timeout=SHUTDOWN_POLL_S)
+        shutdown.cancel()
+        await asyncio.wait([shutdown])
 
     def _is_last(self) -> bool:
         """Return whether all other brokers are fenced or shutting down, so that none can take over leadership."""

@@ -18,9 +18,9 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.concurrency.backoff import Backoff
-from blumfeld.launch.errors import StartError, busy_port
+from blumfeld.launch.errors import StartError, explain_bind_error
 from blumfeld.launch.private_files import write_privately
-from blumfeld.launch.process import able_to_import_us
+from blumfeld.launch.process import with_package_path
 
 if TYPE_CHECKING:
     from blumfeld.launch.ready import Ready
@@ -30,16 +30,16 @@ _log = logging.getLogger("blumfeld")
 HOST: Final = "127.0.0.1"
 PORT: Final = 9080
 PASSWORD: Final = "BLUMFELD_CONSOLE_PASSWORD"  # noqa: S105  a variable name, not a secret
-_OF_OTHER_CLUSTERS: Final = (
+_OTHER_CLUSTER_VARIABLES: Final = (
     "KAFKA_BOOTSTRAP_SERVERS",
     "BLUMFELD_BOOTSTRAP",
     "BLUMFELD_COMMAND_CONFIG",
     "BLUMFELD_TOKEN",
 )
 """Environment variables that could point the console at another cluster. They are not passed on."""
-AGAIN_S, LONGEST_AGAIN_S = 1.0, 30.0
+RESTART_BACKOFF_S, MAX_RESTART_BACKOFF_S = 1.0, 30.0
 """The initial and maximum backoff before the console is restarted. The backoff doubles each time."""
-FAREWELL_S: Final = 5.0
+STOP_TIMEOUT_S: Final = 5.0
 
 
 def is_loopback(host: str) -> bool:
@@ -56,31 +56,31 @@ def open_socket(host: str, port: int | None) -> socket.socket:
         family = socket.getaddrinfo(host, port or 0, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0][0]
     except OSError as error:
         raise StartError(f"Cannot start the console on {host}: {error.strerror or error}") from error
-    for each in (PORT, 0) if port is None else (port,):
+    for candidate in (PORT, 0) if port is None else (port,):
         opened = socket.socket(family, socket.SOCK_STREAM)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            opened.bind((host, each))
+            opened.bind((host, candidate))
             opened.listen(64)
         except OSError as error:
             opened.close()
-            if port is not None or each == 0:
-                why = busy_port(host, each, error).replace("`listeners`", "--host")
-                raise StartError(f"Cannot start the console: {why}") from error
+            if port is not None or candidate == 0:
+                reason = explain_bind_error(host, candidate, error).replace("`listeners`", "--host")
+                raise StartError(f"Cannot start the console: {reason}") from error
         else:
             return opened
     raise AssertionError("unreachable: the last iteration returns or raises")
 
 
-def url_of(listening: socket.socket) -> str:
+def url_of(server_socket: socket.socket) -> str:
     """Return the browser URL of a listening socket."""
-    host, port = listening.getsockname()[:2]
+    host, port = server_socket.getsockname()[:2]
     if host in ("0.0.0.0", "::"):  # noqa: S104  compared, not bound
         host = HOST
     return f"http://{f'[{host}]' if ':' in host else host}:{port}"
 
 
-class Console:
+class ConsoleProcess:
     """The console process of one `up` command. The constructor binds the port and raises StartError on failure.
 
     Args:
@@ -89,25 +89,29 @@ class Console:
             its users act with its credentials.
     """
 
-    def __init__(self, address: str = "", *, has_logins: bool = False) -> None:
+    def __init__(self, address: str = "", *, has_authentication: bool = False) -> None:
         host, _, port = address.rpartition(":")
         host = host.strip("[]") or HOST
         if address and not (port.isascii() and port.isdecimal() and int(port) < 65536):
             raise StartError(f"--console {address}: expected a port, or HOST:PORT")
         self._password = os.environ.pop(PASSWORD, "")  # do not pass the password on to broker processes
-        if not self._password and (has_logins or not is_loopback(host)):
-            why = "the cluster requires authentication" if has_logins else f"{host} is reachable from other machines"
-            raise StartError(f"--console needs a password because {why}. Set ${PASSWORD}.")
+        if not self._password and (has_authentication or not is_loopback(host)):
+            reason = (
+                "the cluster requires authentication"
+                if has_authentication
+                else f"{host} is reachable from other machines"
+            )
+            raise StartError(f"--console needs a password because {reason}. Set ${PASSWORD}.")
         self._socket = open_socket(host, int(port) if port else None)
         self.url = url_of(self._socket)
         self.properties: Mapping[str, str] = {}
         """The client properties with which the console connects to the cluster."""
-        self._scratch = tempfile.mkdtemp(prefix="blumfeld-")
+        self._temp_dir = tempfile.mkdtemp(prefix="blumfeld-")
         self._stopping = threading.Event()
         self._child: subprocess.Popen[bytes] | None = None
-        self._keeper: threading.Thread | None = None
+        self._supervisor: threading.Thread | None = None
 
-    def __enter__(self) -> Console:
+    def __enter__(self) -> ConsoleProcess:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -117,23 +121,25 @@ class Console:
         """Start the console for a running cluster. `ready_files` are the nodes' own ready files, if they write any."""
         files = list(ready_files)
         if not files:
-            files = [os.path.join(self._scratch, "ready.json")]
+            files = [os.path.join(self._temp_dir, "ready.json")]
             ready.write(files[0])
         options = [word for file in files for word in ("--ready-file", file)]
         if self.properties:
-            path = os.path.join(self._scratch, "client.properties")
-            write_privately(path, "".join(f"{name}={_written(value)}\n" for name, value in self.properties.items()))
+            path = os.path.join(self._temp_dir, "client.properties")
+            write_privately(
+                path, "".join(f"{name}={_escape_property(value)}\n" for name, value in self.properties.items())
+            )
             options += ["--command-config", path]
         command = [sys.executable, "-P", "-m", "blumfeld", "console", *options]
-        self._keeper = threading.Thread(target=self._keep, args=(command,), name="console", daemon=True)
-        self._keeper.start()
+        self._supervisor = threading.Thread(target=self._supervise, args=(command,), name="console", daemon=True)
+        self._supervisor.start()
 
-    def _keep(self, command: Sequence[str]) -> None:
+    def _supervise(self, command: Sequence[str]) -> None:
         """Run the console process, and restart it with exponential backoff until `stop` is called."""
-        backoff = Backoff(AGAIN_S, LONGEST_AGAIN_S)
+        backoff = Backoff(RESTART_BACKOFF_S, MAX_RESTART_BACKOFF_S)
         descriptor = self._socket.fileno()
         environment = {
-            name: value for name, value in able_to_import_us(os.environ).items() if name not in _OF_OTHER_CLUSTERS
+            name: value for name, value in with_package_path(os.environ).items() if name not in _OTHER_CLUSTER_VARIABLES
         }
         environment[PASSWORD] = self._password
         while not self._stopping.is_set():
@@ -151,13 +157,13 @@ class Console:
                 _log.warning("Cannot start the console: %s", error)
             else:
                 if self._stopping.is_set():  # `stop` was called while the child was starting
-                    self._end()
+                    self._request_exit()
                 code = self._child.wait()
                 if not self._stopping.is_set():
                     _log.warning("The console exited with code %s. Restarting it in %.0f s", code, delay_s)
             self._stopping.wait(delay_s)
 
-    def _end(self) -> None:
+    def _request_exit(self) -> None:
         """Ask the console process to exit by closing its standard input."""
         if self._child is not None and self._child.stdin is not None:
             self._child.stdin.close()
@@ -165,16 +171,16 @@ class Console:
     def stop(self) -> None:
         """Stop the console process and close its socket."""
         self._stopping.set()
-        self._end()
-        if self._keeper is not None:
-            self._keeper.join(FAREWELL_S)
-            if self._keeper.is_alive() and self._child is not None:
+        self._request_exit()
+        if self._supervisor is not None:
+            self._supervisor.join(STOP_TIMEOUT_S)
+            if self._supervisor.is_alive() and self._child is not None:
                 self._child.kill()
-                self._keeper.join()
+                self._supervisor.join()
         self._socket.close()
-        shutil.rmtree(self._scratch, ignore_errors=True)
+        shutil.rmtree(self._temp_dir, ignore_errors=True)
 
 
-def _written(value: str) -> str:
+def _escape_property(value: str) -> str:
     """Escape a value for a Java properties file."""
     return value.replace("\\", "\\\\").replace("\n", "\\n")

@@ -7,40 +7,45 @@ from __future__ import annotations
 
 import os
 
-from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError, is_home, is_log_directory, kept_cluster_id
+from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError, is_cluster_directory, is_log_directory, stored_cluster_id
 from blumfeld.storage.directories.checkpoint import PARTITION_METADATA
 
 
-def check_place(data: str) -> None:
+def check_data_directory(data: str) -> None:
     """Raise PlanError if `data` is a subdirectory of an existing cluster's or broker's data."""
     path = os.path.abspath(data)
-    above = os.path.dirname(path)
-    if is_home(path):
+    parent_directory = os.path.dirname(path)
+    if is_cluster_directory(path):
         return
     if is_log_directory(path):
-        if is_home(above) and len(Plan.load(os.path.join(above, PLAN_FILE)).nodes) > 1:
+        if (
+            is_cluster_directory(parent_directory)
+            and len(Plan.load(os.path.join(parent_directory, PLAN_FILE)).nodes) > 1
+        ):
             node = os.path.basename(path)
             raise PlanError(
-                f"{data} holds one broker of the cluster in {above}. Use --data {above} to start all "
+                f"{data} holds one broker of the cluster in {parent_directory}. Use --data {parent_directory} to start all "
                 f"brokers, and add --node {node} to start only this one"
             )
-    elif is_log_directory(above):
-        home = os.path.dirname(above)
-        raise PlanError(f"{data} is inside a broker's log directory. Use --data {home if is_home(home) else above}")
+    elif is_log_directory(parent_directory):
+        home = os.path.dirname(parent_directory)
+        raise PlanError(
+            f"{data} is inside a broker's log directory. Use --data {home if is_cluster_directory(home) else parent_directory}"
+        )
     elif _is_partition(path):
         raise PlanError(f"{data} is the log of one partition, not a broker's data directory. Choose another --data")
 
 
-def check_new(plan: Plan, data: str) -> None:
+def check_new_plan(plan: Plan, data: str) -> None:
     """Raise PlanError if the directories of a new plan already contain logs of another cluster."""
     for node in plan.nodes:
-        found = None if node.directory is None else kept_cluster_id(node.directory)
+        found = None if node.directory is None else stored_cluster_id(node.directory)
         if found not in (None, plan.cluster_id):
             is_alone = not is_log_directory(os.path.join(data, str(node.id + 1)))
-            alone = f", or use --data {node.directory}" if is_alone else ""
+            hint = f", or use --data {node.directory}" if is_alone else ""
             raise PlanError(
                 f"{data} has the logs of broker {node.id} of the cluster {found}, but no {PLAN_FILE}. "
-                f"Restore that file from a backup{alone}"
+                f"Restore that file from a backup{hint}"
             )
 
 

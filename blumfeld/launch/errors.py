@@ -7,9 +7,9 @@ import os
 from contextlib import suppress
 
 LISTEN_STATE = "0A"
-READ_ONLY = (errno.EROFS, errno.EACCES, errno.EPERM)
-NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-IN_THE_WAY = (errno.ENOTDIR, errno.EEXIST, errno.EISDIR)
+PERMISSION_ERRNOS = (errno.EROFS, errno.EACCES, errno.EPERM)
+NO_SPACE_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+WRONG_FILE_TYPE_ERRNOS = (errno.ENOTDIR, errno.EEXIST, errno.EISDIR)
 
 
 class StartError(Exception):
@@ -18,16 +18,16 @@ class StartError(Exception):
 
 def start_failures() -> tuple[type[Exception], ...]:
     """Return the exception types of expected startup failures, such as invalid configuration or corrupt data."""
-    from blumfeld.cluster.membership.broker_lifecycle import RegistrationRefused
+    from blumfeld.cluster.membership.broker_lifecycle import RegistrationRejected
     from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
     from blumfeld.config.values import ConfigError
     from blumfeld.storage.errors import StorageError
 
-    wrong = (OSError, ConfigError, StartError, StorageError, RegistrationRefused, ControllerUnavailable)
-    return wrong + _damages()
+    expected = (OSError, ConfigError, StartError, StorageError, RegistrationRejected, ControllerUnavailable)
+    return expected + _corruption_errors()
 
 
-def _damages() -> tuple[type[Exception], ...]:
+def _corruption_errors() -> tuple[type[Exception], ...]:
     """Return the exception types that indicate a corrupt metadata log."""
     from blumfeld.cluster.raft.io.recovery import InconsistentLogError
     from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError
@@ -36,11 +36,11 @@ def _damages() -> tuple[type[Exception], ...]:
     return (CorruptQuorumStateError, InconsistentLogError, CorruptBatch)
 
 
-def explain(error: Exception, metadata_directory: str) -> str:
+def explain_start_error(error: Exception, metadata_directory: str) -> str:
     """Return the message for a startup error of one of the types in `start_failures`."""
     if isinstance(error, OSError):
         return explain_os_error(error)
-    if isinstance(error, _damages()):
+    if isinstance(error, _corruption_errors()):
         return (
             f"The metadata log in {metadata_directory} cannot be used: {error}. Nothing was changed. To "
             "repair it, run `blumfeld recover quorum` with the same --data or configuration, or restore "
@@ -53,29 +53,31 @@ def explain_os_error(error: OSError) -> str:
     """Return a message with the file name, the OS error and a suggested fix."""
     if error.filename is None or error.errno is None:
         return str(error)
-    what = f"{error.filename}: {error.strerror or error}"
-    if error.errno in READ_ONLY:
+    message = f"{error.filename}: {error.strerror or error}"
+    if error.errno in PERMISSION_ERRNOS:
         return (
-            f"{what}. The broker needs write access there. Change the permissions or the mount, or choose "
+            f"{message}. The broker needs write access there. Change the permissions or the mount, or choose "
             "another directory"
         )
-    if error.errno in NO_ROOM:
-        return f"{what}. Free space on that file system or enlarge it, then start again. The stored data is unchanged"
-    if error.errno in IN_THE_WAY:
-        return f"{what}. The broker found a file where it needs a directory, or the reverse. Move it out of the way"
-    return what
+    if error.errno in NO_SPACE_ERRNOS:
+        return (
+            f"{message}. Free space on that file system or enlarge it, then start again. The stored data is unchanged"
+        )
+    if error.errno in WRONG_FILE_TYPE_ERRNOS:
+        return f"{message}. The broker found a file where it needs a directory, or the reverse. Move it out of the way"
+    return message
 
 
-def busy_port(host: str, port: int, error: OSError) -> str:
+def explain_bind_error(host: str, port: int, error: OSError) -> str:
     """Return the message for a failed bind. If the port is in use, name the process that uses it."""
     if error.errno == errno.EADDRINUSE:
-        holder = _holder_of(port)
-        by = f" by {holder}" if holder else ""
-        where = host or "all interfaces"
+        owner = _port_owner(port)
+        owner_text = f" by {owner}" if owner else ""
+        address = host or "all interfaces"
         choice = "choose another port with --port or `listeners` (0 picks a free port)"
-        if holder and holder.startswith("blumfeld"):
+        if owner and owner.startswith("blumfeld"):
             choice += "; to give a copied data directory its own ports, run `blumfeld recover copy`"
-        return f"Port {port} on {where} is in use{by}. Stop that process, or {choice}"
+        return f"Port {port} on {address} is in use{owner_text}. Stop that process, or {choice}"
     if error.errno == errno.EADDRNOTAVAIL:
         return f"{host} is not an address of this machine. Change `listeners`"
     if error.errno == errno.EACCES:
@@ -83,7 +85,7 @@ def busy_port(host: str, port: int, error: OSError) -> str:
     return f"Cannot listen on {host}:{port}: {error.strerror or error}"
 
 
-def _holder_of(port: int) -> str | None:
+def _port_owner(port: int) -> str | None:
     """Return `name (pid 123)` for the process that listens on `port`, or None if /proc does not show it."""
     inodes = set()
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
@@ -98,18 +100,18 @@ def _holder_of(port: int) -> str | None:
         for descriptor in _entries(f"/proc/{pid}/fd"):
             with suppress(OSError):
                 if os.readlink(f"/proc/{pid}/fd/{descriptor}") in inodes:
-                    return f"{_name_of(pid)} (pid {pid})"
+                    return f"{_process_name(pid)} (pid {pid})"
     return None
 
 
-def _name_of(pid: str) -> str:
+def _process_name(pid: str) -> str:
     """Return the program name of a process, or the module name for `python -m MODULE`."""
     with open(f"/proc/{pid}/comm", encoding="utf-8") as comm:
         name = comm.read().strip()
     if name.startswith("python"):
         with open(f"/proc/{pid}/cmdline", encoding="utf-8", errors="replace") as line:
-            words = iter(line.read().split("\0"))
-        module = next(words, name) if "-m" in words else name
+            arguments = iter(line.read().split("\0"))
+        module = next(arguments, name) if "-m" in arguments else name
         return "blumfeld" if module.startswith("blumfeld.") else module
     return name
 

@@ -33,17 +33,17 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
-NUMBER: Final = struct.Struct("<i")
+INT32: Final = struct.Struct("<i")
 GRACE_S: Final = 1.0
 POLL_S: Final = 0.01
 FORK_TIMEOUT_S: Final = 60.0
 EXIT_TIMEOUT_S: Final = 30.0
-FIXED: Final = ("PYTHON", "LD_", "DYLD_", "MALLOC_", "GLIBC_", "LANG", "LC_")
+STARTUP_VARIABLE_PREFIXES: Final = ("PYTHON", "LD_", "DYLD_", "MALLOC_", "GLIBC_", "LANG", "LC_")
 """Prefixes of the environment variables that take effect only at interpreter startup, so a fork cannot change them."""
-WORKER: Final = "PYTEST_XDIST_WORKER"
+XDIST_WORKER_VARIABLE: Final = "PYTEST_XDIST_WORKER"
 """An environment variable that is set only in pytest-xdist workers."""
 LIMITS: Final = tuple(getattr(resource, name) for name in dir(resource) if name.startswith("RLIMIT_"))
-WARM: Final = (
+PRELOADED_MODULES: Final = (
     "encodings.idna",
     "uvloop",
     "blumfeld.cli.main",
@@ -62,18 +62,18 @@ WARM: Final = (
 # Client side.
 
 
-class Child:
+class ForkedProcess:
     """A process forked by the fork server, with the required subset of the `subprocess.Popen` interface."""
 
     stdout = None
 
-    def __init__(self, leash: int, stdin: int) -> None:
+    def __init__(self, status_socket: int, stdin: int) -> None:
         self.stdin = os.fdopen(stdin, "wb", buffering=0)
-        self._leash = leash
+        self._status_fd = status_socket
         self._lock = threading.Lock()
         self._pid: int | None = None
         self._code: int | None = None
-        self._close = weakref.finalize(self, os.close, leash)
+        self._close = weakref.finalize(self, os.close, status_socket)
 
     @property
     def pid(self) -> int:
@@ -87,11 +87,11 @@ class Child:
 
     def poll(self) -> int | None:
         """Return the exit code, or None if the process is running."""
-        return self._end(0)
+        return self._wait_for_exit(0)
 
     def wait(self, timeout: float) -> int:
         """Wait for the process to exit and return its exit code. Raises `subprocess.TimeoutExpired`."""
-        code = self._end(timeout)
+        code = self._wait_for_exit(timeout)
         if code is None:
             raise subprocess.TimeoutExpired("blumfeld", timeout)
         return code
@@ -104,14 +104,14 @@ class Child:
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
 
-    def _end(self, timeout_s: float) -> int | None:
+    def _wait_for_exit(self, timeout_s: float) -> int | None:
         if self._code is None and self._receive_pid(timeout_s) and self._is_readable(timeout_s):
-            with socket.socket(fileno=os.dup(self._leash)) as leash:
-                found = leash.recv(NUMBER.size, socket.MSG_PEEK)  # peek, because several threads may be waiting
+            with socket.socket(fileno=os.dup(self._status_fd)) as status_socket:
+                found = status_socket.recv(INT32.size, socket.MSG_PEEK)  # peek, because several threads may be waiting
             if not found and self._pid:  # the fork server was killed, so its child is no longer supervised
                 with suppress(ProcessLookupError):
                     os.kill(self._pid, signal.SIGKILL)
-            self._code = NUMBER.unpack(found)[0] if found else -int(signal.SIGKILL)
+            self._code = INT32.unpack(found)[0] if found else -int(signal.SIGKILL)
         return self._code
 
     def _receive_pid(self, timeout_s: float) -> bool:
@@ -119,42 +119,42 @@ class Child:
         if self._lock.acquire(timeout=timeout_s):
             try:
                 if self._pid is None and self._is_readable(timeout_s):
-                    found = os.read(self._leash, NUMBER.size)
-                    self._pid = NUMBER.unpack(found)[0] if found else 0
+                    found = os.read(self._status_fd, INT32.size)
+                    self._pid = INT32.unpack(found)[0] if found else 0
             finally:
                 self._lock.release()
         return self._pid is not None
 
     def _is_readable(self, timeout_s: float) -> bool:
         poll = select.poll()
-        poll.register(self._leash, select.POLLIN)  # gevent and gVisor report no hang-up for an empty event mask
+        poll.register(self._status_fd, select.POLLIN)  # gevent and gVisor report no hang-up for an empty event mask
         return bool(poll.poll(timeout_s * 1000))
 
 
-class Nursery:
+class ForkServer:
     """The client of a fork server process, which the constructor starts. Requests queue until its imports finish."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._owner = os.getpid()
-        self._master = os.getppid() if WORKER in os.environ else None
-        self._fixed = _fixed(environment)
+        self._master = os.getppid() if XDIST_WORKER_VARIABLE in os.environ else None
+        self._startup_variables = _startup_variables(environment)
         self._lock = threading.Lock()
-        self._children: weakref.WeakSet[Child] = weakref.WeakSet()
-        self._socket, theirs = socket.socketpair()
+        self._children: weakref.WeakSet[ForkedProcess] = weakref.WeakSet()
+        self._socket, server_end = socket.socketpair()
         self._socket.settimeout(FORK_TIMEOUT_S)
-        with theirs:
+        with server_end:
             self._process = subprocess.Popen(  # noqa: S603  runs Blumfeld itself
-                [sys.executable, "-P", "-m", "blumfeld.launch.forkserver", *self._whom_to_watch()],
-                stdin=theirs.fileno(),
+                [sys.executable, "-P", "-m", "blumfeld.launch.forkserver", *self._watched_pids()],
+                stdin=server_end.fileno(),
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
                 start_new_session=True,
                 env=environment,
             )
         atexit.register(self.close)
-        os.register_at_fork(after_in_child=self._let_go)
+        os.register_at_fork(after_in_child=self._close_after_fork)
 
-    def _whom_to_watch(self) -> list[str]:
+    def _watched_pids(self) -> list[str]:
         return [] if self._master is None else [str(self._master), str(self._owner)]
 
     @property
@@ -162,7 +162,7 @@ class Nursery:
         return self._process.pid
 
     @property
-    def is_there(self) -> bool:
+    def is_running(self) -> bool:
         """Whether the fork server is running and was started by this process."""
         return self._owner == os.getpid() and self._process.poll() is None
 
@@ -171,11 +171,11 @@ class Nursery:
         """Whether this process is a pytest-xdist worker whose main pytest process has exited."""
         return self._owner == os.getpid() and self._master not in (None, os.getppid())
 
-    def can(self, environment: Mapping[str, str]) -> bool:
+    def supports(self, environment: Mapping[str, str]) -> bool:
         """Return whether a child can be forked with `environment`, which must have the same startup-only variables."""
-        return _fixed(environment) == self._fixed
+        return _startup_variables(environment) == self._startup_variables
 
-    def fork(self, arguments: Sequence[str], environment: Mapping[str, str], log: int, scratch: str) -> Child:
+    def fork(self, arguments: Sequence[str], environment: Mapping[str, str], log: int, temp_dir: str) -> ForkedProcess:
         """Fork a child that runs `blumfeld ARGUMENTS` in the current directory and writes to `log`. Raises OSError.
 
         `temp_dir` is removed when this process exits.
@@ -184,23 +184,23 @@ class Nursery:
             "arguments": list(arguments),
             "environment": dict(environment),
             "directory": os.getcwd(),
-            "scratch": scratch,
+            "scratch": temp_dir,
             "limits": [resource.getrlimit(limit) for limit in LIMITS],
         }
         text = json.dumps(request).encode()
-        stdin, ours = os.pipe()
-        leash, theirs = socket.socketpair()
+        stdin, stdin_writer = os.pipe()
+        status_socket, server_end = socket.socketpair()
         try:
-            with theirs, self._lock:
-                socket.send_fds(self._socket, [NUMBER.pack(len(text))], [stdin, log, theirs.fileno()])
+            with server_end, self._lock:
+                socket.send_fds(self._socket, [INT32.pack(len(text))], [stdin, log, server_end.fileno()])
                 self._socket.sendall(text)
         except OSError:
-            os.close(ours)
-            leash.close()
+            os.close(stdin_writer)
+            status_socket.close()
             raise
         finally:
             os.close(stdin)
-        child = Child(leash.detach(), ours)
+        child = ForkedProcess(status_socket.detach(), stdin_writer)
         self._children.add(child)
         return child
 
@@ -213,7 +213,7 @@ class Nursery:
             except subprocess.TimeoutExpired:
                 self._process.kill()
 
-    def _let_go(self) -> None:
+    def _close_after_fork(self) -> None:
         """Close inherited descriptors after the owner forks, so that the copy does not keep the server or brokers
         alive.
         """
@@ -223,29 +223,29 @@ class Nursery:
                 child.stdin.close()
 
 
-_nursery: Nursery | None = None
+_fork_server: ForkServer | None = None
 
 
-def nursery(environment: Mapping[str, str]) -> Nursery | None:
+def get_fork_server(environment: Mapping[str, str]) -> ForkServer | None:
     """Return this process's fork server, starting it if needed, or None if it cannot fork with `environment`."""
-    global _nursery
-    if _nursery is not None and _nursery.is_orphaned:
+    global _fork_server
+    if _fork_server is not None and _fork_server.is_orphaned:
         raise RuntimeError(
             "Cannot start a broker in this pytest-xdist worker because the main pytest process has exited"
         )
-    if _nursery is None or not _nursery.is_there:
-        _nursery = Nursery(environment)
-    return _nursery if _nursery.can(environment) else None
+    if _fork_server is None or not _fork_server.is_running:
+        _fork_server = ForkServer(environment)
+    return _fork_server if _fork_server.supports(environment) else None
 
 
-def _fixed(environment: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in environment.items() if name.startswith(FIXED)}
+def _startup_variables(environment: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in environment.items() if name.startswith(STARTUP_VARIABLE_PREFIXES)}
 
 
 # Server side.
 
 
-def nurse(master: int | None = None, worker: int | None = None) -> list[str] | None:
+def serve_forks(master: int | None = None, worker: int | None = None) -> list[str] | None:
     """Fork a child for each request until the client disconnects or the process `master` exits.
 
     `master` and `worker` are the PIDs of the main pytest process and of its xdist worker, if the client is one. In each
@@ -253,48 +253,48 @@ def nurse(master: int | None = None, worker: int | None = None) -> list[str] | N
     """
     control = socket.socket(fileno=os.dup(0))
     control.setblocking(True)  # gevent creates socket pairs in non-blocking mode
-    waking, wake = os.pipe()
-    os.set_blocking(wake, False)
-    signal.set_wakeup_fd(wake)
+    wakeup_reader, wakeup_writer = os.pipe()
+    os.set_blocking(wakeup_writer, False)
+    signal.set_wakeup_fd(wakeup_writer)
     signal.signal(signal.SIGCHLD, lambda number, frame: None)
-    leashes: dict[int, socket.socket] = {}
-    scratch: set[str] = set()
-    masters = _watched(master)
+    status_sockets: dict[int, socket.socket] = {}
+    temp_dirs: set[str] = set()
+    masters = _open_pidfd(master)
     orphan: int | None = None
     while True:
-        readable = select.select([control.fileno(), waking, *masters], [], [])[0]
+        readable = select.select([control.fileno(), wakeup_reader, *masters], [], [])[0]
         if not set(masters).isdisjoint(readable):
             orphan = worker
             break
-        if waking in readable:
-            os.read(waking, 4096)
-            _reap(leashes)
+        if wakeup_reader in readable:
+            os.read(wakeup_reader, 4096)
+            _reap(status_sockets)
         if control.fileno() not in readable:
             continue
         request, descriptors = _receive(control)
         if request is None:
             break
-        scratch.add(request["scratch"])
-        leash = socket.socket(fileno=descriptors.pop())
+        temp_dirs.add(request["scratch"])
+        status_socket = socket.socket(fileno=descriptors.pop())
         pid = os.fork()
         if pid == 0:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            for each in (control, leash, *leashes.values()):
-                each.close()
-            return _become(request, [*descriptors, waking, wake, *masters])
+            for inherited in (control, status_socket, *status_sockets.values()):
+                inherited.close()
+            return _set_up_child(request, [*descriptors, wakeup_reader, wakeup_writer, *masters])
         for descriptor in descriptors:
             os.close(descriptor)
         with suppress(OSError):  # the client may have exited already
-            leash.sendall(NUMBER.pack(pid))
-        leashes[pid] = leash
-    _end(leashes, control, orphan)
-    for directory in scratch:
+            status_socket.sendall(INT32.pack(pid))
+        status_sockets[pid] = status_socket
+    _stop_children(status_sockets, control, orphan)
+    for directory in temp_dirs:
         shutil.rmtree(directory, ignore_errors=True)
     return None
 
 
-def _watched(pid: int | None) -> list[int]:
+def _open_pidfd(pid: int | None) -> list[int]:
     """Return a list with a pidfd that becomes readable when `pid` exits, or an empty list if none is available."""
     if pid is None or not hasattr(os, "pidfd_open"):
         return []
@@ -307,27 +307,27 @@ def _watched(pid: int | None) -> list[int]:
 def _receive(control: socket.socket) -> tuple[dict[str, Any] | None, list[int]]:
     """Return the next request and its file descriptors. The request is None if the client has disconnected."""
     with suppress(ConnectionError):
-        size, descriptors, _, _ = socket.recv_fds(control, NUMBER.size, 3)
+        size, descriptors, _, _ = socket.recv_fds(control, INT32.size, 3)
         if size:
             with control.makefile("rb", buffering=0) as file:
                 text = b""
-                while len(text) < NUMBER.unpack(size)[0]:
-                    text += file.read(NUMBER.unpack(size)[0] - len(text)) or _gone()
+                while len(text) < INT32.unpack(size)[0]:
+                    text += file.read(INT32.unpack(size)[0] - len(text)) or _raise_disconnected()
             found: dict[str, Any] = json.loads(text)
             return found, descriptors
     return None, []
 
 
-def _gone() -> bytes:
+def _raise_disconnected() -> bytes:
     raise ConnectionError
 
 
-def _become(request: Mapping[str, Any], descriptors: list[int]) -> list[str]:
+def _set_up_child(request: Mapping[str, Any], descriptors: list[int]) -> list[str]:
     """Set up a forked child's streams, directory, environment and limits, and return its arguments."""
     stdin, log, *_ = descriptors
     os.setsid()
-    for descriptor, place in ((stdin, 0), (log, 1), (log, 2)):
-        os.dup2(descriptor, place)
+    for descriptor, target_fd in ((stdin, 0), (log, 1), (log, 2)):
+        os.dup2(descriptor, target_fd)
     for descriptor in descriptors:
         os.close(descriptor)
     os.chdir(request["directory"])
@@ -341,17 +341,17 @@ def _become(request: Mapping[str, Any], descriptors: list[int]) -> list[str]:
     return arguments
 
 
-def _reap(leashes: dict[int, socket.socket]) -> None:
+def _reap(status_sockets: dict[int, socket.socket]) -> None:
     """Reap the children that have exited, and send each exit code to the client."""
-    while leashes:
+    while status_sockets:
         pid, status = os.waitpid(-1, os.WNOHANG)
         if pid == 0:
             return
-        with leashes.pop(pid) as leash, suppress(OSError):
-            leash.sendall(NUMBER.pack(os.waitstatus_to_exitcode(status)))
+        with status_sockets.pop(pid) as status_socket, suppress(OSError):
+            status_socket.sendall(INT32.pack(os.waitstatus_to_exitcode(status)))
 
 
-def _end(leashes: dict[int, socket.socket], control: socket.socket, orphan: int | None) -> None:
+def _stop_children(status_sockets: dict[int, socket.socket], control: socket.socket, orphan: int | None) -> None:
     """Wait for the children to exit, and kill those that remain after the grace period.
 
     Children stop when the client exits, because that closes their standard input. `orphan` is an xdist worker that is
@@ -359,14 +359,14 @@ def _end(leashes: dict[int, socket.socket], control: socket.socket, orphan: int 
     """
     deadline = time.monotonic() + GRACE_S
     _signal(orphan, signal.SIGINT)
-    while (leashes or _is_busy(orphan, control)) and time.monotonic() < deadline:
-        _reap(leashes)
+    while (status_sockets or _is_connected(orphan, control)) and time.monotonic() < deadline:
+        _reap(status_sockets)
         time.sleep(POLL_S)
-    for pid in leashes:
+    for pid in status_sockets:
         os.kill(pid, signal.SIGKILL)
-    for pid in leashes:
+    for pid in status_sockets:
         os.waitpid(pid, 0)
-    if _is_busy(orphan, control):
+    if _is_connected(orphan, control):
         _signal(orphan, signal.SIGKILL)
 
 
@@ -377,7 +377,7 @@ def _signal(parent: int | None, number: signal.Signals) -> None:
             os.kill(parent, number)
 
 
-def _is_busy(parent: int | None, control: socket.socket) -> bool:
+def _is_connected(parent: int | None, control: socket.socket) -> bool:
     """Return whether `parent` is alive and still connected. After it disconnects, it only waits for this process."""
     if parent != os.getppid():
         return False
@@ -392,11 +392,11 @@ def _is_busy(parent: int | None, control: socket.socket) -> bool:
 def main() -> None:
     """Preload the modules and serve fork requests. An import error is left for the child that needs the module."""
     gc.disable()
-    for name in WARM:
+    for name in PRELOADED_MODULES:
         with suppress(ImportError):
             importlib.import_module(name)
     gc.freeze()
-    arguments = nurse(*map(int, sys.argv[1:]))
+    arguments = serve_forks(*map(int, sys.argv[1:]))
     if arguments is None:
         os._exit(0)  # skip interpreter cleanup, because the exiting client waits for this process
     sys.argv[1:] = arguments

@@ -26,7 +26,7 @@ from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.paths import join, parent
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.own_addresses import is_own_quorum
-from blumfeld.launch.plan import BEGUN, PLAN_FILE
+from blumfeld.launch.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties, encode_properties
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 METADATA_DIRECTORY = "__cluster_metadata-0"
-VOTES_AS = "voter.directory.id"
+VOTER_DIRECTORY_ID_KEY = "voter.directory.id"
 """A Blumfeld-specific key in `meta.properties` for the directory ID to vote with. Apache Kafka ignores it."""
 
 
@@ -59,7 +59,7 @@ def separate_metadata_root(config: Config) -> str | None:
     return None if realpath(root) in map(realpath, config.log_dirs) else root
 
 
-def first_records(config: Config, env: Env) -> tuple[Record, ...]:
+def bootstrap_records(config: Config, env: Env) -> tuple[Record, ...]:
     """Return the bootstrap records that this node writes if it is the cluster's first active controller."""
     directory = _metadata_root(config)
     users = config.optional_str("blumfeld.create.users")
@@ -67,11 +67,11 @@ def first_records(config: Config, env: Env) -> tuple[Record, ...]:
     has_file = env.disk.exists(join(directory, BOOTSTRAP_FILE))
     if not users and not acls and not has_file:
         return ()
-    from blumfeld.launch.bootstrap_metadata import parse_acl, parse_user, read_first_records
+    from blumfeld.launch.bootstrap_metadata import parse_acl, parse_user, read_bootstrap_records
 
-    made: list[Record] = [parse_user(line, env.entropy) for line in (users or "").splitlines() if line.strip()]
-    made += [parse_acl(line, env.entropy) for line in dict.fromkeys((acls or "").splitlines()) if line.strip()]
-    return (*made, *(read_first_records(env.disk, directory) if has_file else ()))
+    records: list[Record] = [parse_user(line, env.entropy) for line in (users or "").splitlines() if line.strip()]
+    records += [parse_acl(line, env.entropy) for line in dict.fromkeys((acls or "").splitlines()) if line.strip()]
+    return (*records, *(read_bootstrap_records(env.disk, directory) if has_file else ()))
 
 
 def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None:
@@ -83,15 +83,17 @@ def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None
     """
     disk, directory, own_id = env.disk, config.log_dirs[0], plan.node(node_id).directory_id
     home = parent(directory)
-    mark = join(home, f"{node_id}{BEGUN}")
+    marker = join(home, f"{node_id}{FORMATTED_MARKER_SUFFIX}")
     is_planned = directory == plan.node(node_id).directory and disk.exists(join(home, PLAN_FILE))
     if not disk.exists(join(directory, META_PROPERTIES)):
-        is_lost = is_planned and disk.exists(mark)
+        is_lost = is_planned and disk.exists(marker)
         votes_as = own_id if is_lost and len(plan.nodes) == 2 and not any(n.joins for n in plan.nodes) else None
         own_id = _initial_directory_id(plan, node_id, config)
-        _identify(disk, directory, plan.cluster_id, node_id, env.entropy.uuid() if is_lost else own_id, votes_as)
-    if is_planned and not disk.exists(mark):
-        disk.write_file_atomically(mark, b"", sync=False)
+        _write_meta_properties(
+            disk, directory, plan.cluster_id, node_id, env.entropy.uuid() if is_lost else own_id, votes_as
+        )
+    if is_planned and not disk.exists(marker):
+        disk.write_file_atomically(marker, b"", sync=False)
 
 
 def initial_controllers(plan: Plan, config: Config) -> VoterSet:
@@ -143,40 +145,42 @@ def format_node(
             "and use controller.quorum.bootstrap.servers instead of controller.quorum.voters"
         )
     if voters is None and not standalone and len(initial_controllers(plan, config)):
-        voters = first_voters(plan, node_id, config, _initial_directory_id(plan, node_id, config))
+        voters = initial_voters(plan, node_id, config, _initial_directory_id(plan, node_id, config))
     own = None if voters is None else voters.get(node_id)
     if own is not None:
         nodes = tuple(replace(n, directory_id=own.key.directory_id) if n.id == node_id else n for n in plan.nodes)
         plan = replace(plan, nodes=nodes)
-    fresh = [path for path in config.log_dirs if not env.disk.exists(join(path, META_PROPERTIES))]
+    unformatted = [path for path in config.log_dirs if not env.disk.exists(join(path, META_PROPERTIES))]
     if not ignore_formatted:
         require_unformatted(env.disk, config.log_dirs)
     first, own_id = config.log_dirs[0], plan.node(node_id).directory_id
-    if first in fresh:
+    if first in unformatted:
         if voters is None:
             is_alone = standalone or asyncio.run(is_own_quorum(config, parse_listeners(config), env.network.names))
             voters = _planned_voters(plan, node_id, config, own_id, is_alone=is_alone)
-        _undo_interrupted(env.disk, metadata_directory(config))
+        _clean_up_interrupted_format(env.disk, metadata_directory(config))
         format_quorum(env, metadata_directory(config), voters)
         if (users or levels) and "controller" in config.list("process.roles"):
-            from blumfeld.launch.bootstrap_metadata import write_first_records
+            from blumfeld.launch.bootstrap_metadata import write_bootstrap_records
 
-            write_first_records(env, _metadata_root(config), users, levels)
-    for path in fresh:
-        _identify(env.disk, path, plan.cluster_id, node_id, own_id if path == first else env.entropy.uuid())
-    return fresh
+            write_bootstrap_records(env, _metadata_root(config), users, levels)
+    for path in unformatted:
+        _write_meta_properties(
+            env.disk, path, plan.cluster_id, node_id, own_id if path == first else env.entropy.uuid()
+        )
+    return unformatted
 
 
 def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
     """Raise StartError if one of the log directories is formatted."""
-    done = [path for path in directories if disk.exists(join(path, META_PROPERTIES))]
-    if done:
+    formatted = [path for path in directories if disk.exists(join(path, META_PROPERTIES))]
+    if formatted:
         raise StartError(
-            f"{done[0]} is already formatted. Nothing was changed. Use --ignore-formatted to skip formatted directories"
+            f"{formatted[0]} is already formatted. Nothing was changed. Use --ignore-formatted to skip formatted directories"
         )
 
 
-def first_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:
+def initial_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:
     """Return the initial voters from the plan and the configuration, or none if this node is not an initial voter.
 
     `is_alone` is true if the configuration of a single node lists no other controller.
@@ -223,15 +227,15 @@ def parse_initial_controllers(text: str, listener: str = "CONTROLLER") -> VoterS
     return VoterSet(voters.values())
 
 
-def former_id(disk: Disk, directory: str) -> bytes | None:
+def former_directory_id(disk: Disk, directory: str) -> bytes | None:
     """Return the former directory ID with which a replaced directory votes, or None if it has none."""
     with suppress(OSError, ValueError):
         identity = decode_properties(disk.read_file(join(directory, META_PROPERTIES)))
-        return uuid_from_text(identity[VOTES_AS]) if VOTES_AS in identity else None
+        return uuid_from_text(identity[VOTER_DIRECTORY_ID_KEY]) if VOTER_DIRECTORY_ID_KEY in identity else None
     return None
 
 
-def _identify(
+def _write_meta_properties(
     disk: Disk, directory: str, cluster_id: str, node_id: int, directory_id: bytes, votes_as: bytes | None = None
 ) -> None:
     make_durable_directories(disk, directory)
@@ -240,12 +244,12 @@ def _identify(
         "cluster.id": cluster_id,
         "node.id": str(node_id),
         "directory.id": uuid_to_text(directory_id),
-        **({VOTES_AS: uuid_to_text(votes_as)} if votes_as is not None else {}),
+        **({VOTER_DIRECTORY_ID_KEY: uuid_to_text(votes_as)} if votes_as is not None else {}),
     }
     disk.write_file_atomically(join(directory, META_PROPERTIES), encode_properties(identity))
 
 
-def _undo_interrupted(disk: Disk, directory: str) -> None:
+def _clean_up_interrupted_format(disk: Disk, directory: str) -> None:
     """Remove a bootstrap snapshot left by an interrupted format.
 
     `meta.properties` is written last. Without it, the snapshot lists this node with a directory ID that was never

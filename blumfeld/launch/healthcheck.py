@@ -19,18 +19,18 @@ READY_FILE = "BLUMFELD_READY_FILE"
 READY_MESSAGE = "BLUMFELD_READY_MESSAGE"
 """The variable with extra lines that a node prints when it is ready. `{node_id}` in them is replaced."""
 TIMEOUT_S = 2.5
-EVERY_ADDRESS = ("", "0.0.0.0", "::")  # noqa: S104  compared, not bound
+WILDCARD_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104  compared, not bound
 _CLIENT = b"blumfeld-health"
 _CORRELATION = 1
 _REQUEST = struct.pack(f">hhih{len(_CLIENT)}s", 18, 0, _CORRELATION, len(_CLIENT), _CLIENT)
 """An ApiVersions v0 request. Every broker supports it, and Blumfeld responds only once the broker is unfenced."""
-_ANSWER = struct.Struct(">iih")
+_RESPONSE_HEADER = struct.Struct(">iih")
 _TLS_HANDSHAKE = 0x16
 _RESET = struct.pack("ii", 1, 0)
 """The SO_LINGER value that closes a connection with a reset, so that the node does not report a failed handshake."""
 
 
-class Silent(Exception):
+class HealthCheckError(Exception):
     """A node failed the health check. The message gives the cause."""
 
 
@@ -40,8 +40,8 @@ def health() -> int | None:
     if not nodes:
         return None
     try:
-        print(f"{ask(nodes)} is healthy")  # noqa: T201  command output
-    except Silent as error:
+        print(f"{check_nodes(nodes)} is healthy")  # noqa: T201  command output
+    except HealthCheckError as error:
         print(f"Error: {error}", file=sys.stderr)  # noqa: T201
         return 1
     return 0
@@ -62,21 +62,21 @@ def addresses(ready_file: str | None) -> list[tuple[str, int, bool]]:
     ]
 
 
-def ask(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEOUT_S) -> str:
-    """Check that all nodes respond within a total of `timeout_s`, and return their addresses. Raises `Silent`."""
+def check_nodes(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEOUT_S) -> str:
+    """Check that all nodes respond within a total of `timeout_s`, and return their addresses. Raises `HealthCheckError`."""
     deadline = time.monotonic() + timeout_s
-    asked = []
+    checked = []
     for host, port, has_tls in nodes:
-        address = "127.0.0.1" if host in EVERY_ADDRESS else host, port
-        asked.append(f"{address[0]}:{port}")
+        address = "127.0.0.1" if host in WILDCARD_ADDRESSES else host, port
+        checked.append(f"{address[0]}:{port}")
         try:
-            (_greet if has_tls else _converse)(address, deadline)
+            (_check_tls if has_tls else _check_api_versions)(address, deadline)
         except (OSError, ValueError) as error:
-            raise Silent(f"{asked[-1]} does not respond: {error}") from error
-    return ", ".join(asked)
+            raise HealthCheckError(f"{checked[-1]} does not respond: {error}") from error
+    return ", ".join(checked)
 
 
-def _greet(address: tuple[str, int], deadline: float) -> None:
+def _check_tls(address: tuple[str, int], deadline: float) -> None:
     """Send a TLS ClientHello and check that the reply is a handshake record."""
     import ssl
 
@@ -91,22 +91,22 @@ def _greet(address: tuple[str, int], deadline: float) -> None:
     with socket.create_connection(address, max(deadline - time.monotonic(), 0.001)) as connection:
         connection.sendall(hello)
         connection.settimeout(max(deadline - time.monotonic(), 0.001))
-        answer = connection.recv(1)
+        response = connection.recv(1)
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
-    if answer[:1] != bytes([_TLS_HANDSHAKE]):
+    if response[:1] != bytes([_TLS_HANDSHAKE]):
         raise ValueError("the listener does not use a supported version of TLS")
 
 
-def _converse(address: tuple[str, int], deadline: float) -> None:
+def _check_api_versions(address: tuple[str, int], deadline: float) -> None:
     with socket.create_connection(address, max(deadline - time.monotonic(), 0.001)) as connection:
         connection.sendall(struct.pack(">i", len(_REQUEST)) + _REQUEST)
-        answer = b""
-        while len(answer) < _ANSWER.size:
+        response = b""
+        while len(response) < _RESPONSE_HEADER.size:
             connection.settimeout(max(deadline - time.monotonic(), 0.001))
             received = connection.recv(4096)
             if not received:
                 raise ValueError("the node closed the connection")
-            answer += received
-    _, correlation, code = _ANSWER.unpack_from(answer)
+            response += received
+    _, correlation, code = _RESPONSE_HEADER.unpack_from(response)
     if (correlation, code) != (_CORRELATION, 0):
         raise ValueError(f"the listener uses another protocol, or returned error code {code}")

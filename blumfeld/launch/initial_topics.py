@@ -25,15 +25,17 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld")
 
 TIMEOUT_S = 30.0
-ALONE_S = 1.0
+SINGLE_BROKER_WAIT_S = 1.0
 """The time that a broker with no configured peers waits for other brokers before it lowers a replication factor."""
-RETRY_S = 0.1
-WAITS = frozenset({ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_CONTROLLER})
+RETRY_BACKOFF_S = 0.1
+RETRIABLE_ERRORS = frozenset(
+    {ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_CONTROLLER}
+)
 """The errors that are retried, because too few brokers have registered or no controller is active yet."""
-_THERE = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
+_SUCCESS_CODES = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
 
 
-async def make_first_topics(broker: Broker, *, nodes: int = 1) -> None:
+async def create_initial_topics(broker: Broker, *, nodes: int = 1) -> None:
     """Create the configured topics that are missing, and wait until they appear in this broker's metadata.
 
     Args:
@@ -43,49 +45,53 @@ async def make_first_topics(broker: Broker, *, nodes: int = 1) -> None:
     clock = broker.env.clock
     deadline = clock.monotonic() + TIMEOUT_S
     known = max(nodes, len(parse_voters(broker.config)), len(parse_bootstrap(broker.config)))
-    patience = deadline if known > 1 else clock.monotonic() + ALONE_S
-    wanted, made = _wanted(broker), set()
-    while wanted:
-        request = CreateTopicsRequest(topics=[_topic(t) for t in wanted.values()], timeout_ms=int(TIMEOUT_S * 1000))
+    replication_deadline = deadline if known > 1 else clock.monotonic() + SINGLE_BROKER_WAIT_S
+    pending, created = _configured_topics(broker), set()
+    while pending:
+        request = CreateTopicsRequest(topics=[_topic(t) for t in pending.values()], timeout_ms=int(TIMEOUT_S * 1000))
         response = await broker.controller.send(request, timeout_ms=TIMEOUT_S * 1000)
-        for answer in response.topics:
-            code, topic = ErrorCode(answer.error_code), wanted[answer.name]
+        for result in response.topics:
+            code, topic = ErrorCode(result.error_code), pending[result.name]
             fewer = _with_fewer_replicas(broker, topic)
-            if code in _THERE:
-                made.add(answer.name)
-                del wanted[answer.name]
-            elif code is ErrorCode.INVALID_REPLICATION_FACTOR and clock.monotonic() > patience and fewer != topic:
+            if code in _SUCCESS_CODES:
+                created.add(result.name)
+                del pending[result.name]
+            elif (
+                code is ErrorCode.INVALID_REPLICATION_FACTOR
+                and clock.monotonic() > replication_deadline
+                and fewer != topic
+            ):
                 _log.warning(
                     "KAFKA_CREATE_TOPICS: creating %s with only %d replica(s) because there are not enough brokers",
                     topic.name,
                     fewer.replicas,
                 )
-                wanted[answer.name] = fewer
-            elif code not in WAITS or clock.monotonic() > deadline:
+                pending[result.name] = fewer
+            elif code not in RETRIABLE_ERRORS or clock.monotonic() > deadline:
                 _log.warning(
                     "KAFKA_CREATE_TOPICS: cannot create %s: %s: %s",
-                    answer.name,
+                    result.name,
                     code.name,
-                    answer.error_message or code.text,
+                    result.error_message or code.text,
                 )
-                del wanted[answer.name]
-        if wanted:
-            await asyncio.sleep(RETRY_S)
+                del pending[result.name]
+        if pending:
+            await asyncio.sleep(RETRY_BACKOFF_S)
     await wait_for_metadata(
-        broker, lambda image: made <= image.topics.ids.keys(), (deadline - clock.monotonic()) * 1000
+        broker, lambda image: created <= image.topics.ids.keys(), (deadline - clock.monotonic()) * 1000
     )
 
 
-def _wanted(broker: Broker) -> dict[str, NewTopic]:
+def _configured_topics(broker: Broker) -> dict[str, NewTopic]:
     """Return the configured topics by name. Log a warning for invalid entries and duplicates, which are skipped."""
-    wrong: list[ConfigError] = []
-    wanted: dict[str, NewTopic] = {}
-    for topic in parse_create_topics(broker.config, wrong):
-        if wanted.setdefault(topic.name, topic) is not topic:
+    errors: list[ConfigError] = []
+    pending: dict[str, NewTopic] = {}
+    for topic in parse_create_topics(broker.config, errors):
+        if pending.setdefault(topic.name, topic) is not topic:
             _log.warning("KAFKA_CREATE_TOPICS lists %s twice; using the first entry", topic.name)
-    for error in wrong:
+    for error in errors:
         _log.warning("KAFKA_CREATE_TOPICS: %s; skipping this topic", error)
-    return wanted
+    return pending
 
 
 def _with_fewer_replicas(broker: Broker, topic: NewTopic) -> NewTopic:

@@ -146,15 +146,15 @@ def _sasl_layers(environment: Mapping[str, str], given: Mapping[str, str | list[
     uses_sasl = bool(listeners)
     jaas = None
     if uses_sasl or "java.security.auth" in environment.get("KAFKA_OPTS", ""):
-        from blumfeld.launch.container.java_options import login_file
+        from blumfeld.launch.container.java_options import jaas_layer
 
-        jaas = login_file(environment, uses_sasl=uses_sasl)
+        jaas = jaas_layer(environment, uses_sasl=uses_sasl)
     layers = [] if jaas is None else [jaas]
     is_bitnami = uses_sasl and any(name.startswith((LONG_PREFIX, *OLD_USERS)) for name in environment)
     if is_bitnami or any(environment.get(name) for name in USERS):
-        from blumfeld.launch.container.mounted_users import users_of_bitnami
+        from blumfeld.launch.container.mounted_users import bitnami_users_layer
 
-        layers.append(users_of_bitnami(environment, given, listeners, jaas))
+        layers.append(bitnami_users_layer(environment, given, listeners, jaas))
     return layers
 
 

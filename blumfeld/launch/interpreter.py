@@ -17,19 +17,19 @@ import sys
 SWITCH_INTERVAL_S = 0.0001
 """The time that a thread waits for the GIL before it forces a switch."""
 
-YOUNG_OBJECTS = 1_000
+GEN0_THRESHOLD = 1_000
 """The net number of allocations that triggers a generation 0 collection."""
-YOUNG_PER_MIDDLE = 1
+GEN1_THRESHOLD = 1
 """The number of generation 0 collections per generation 1 collection.
 
 A surviving object is scanned twice regardless, so frequent collections only shorten the pauses. A metadata burst or a
 large group creates many survivors, and scanning 10,000 at once takes at least 2 ms.
 """
-MIDDLE_PER_OLD = 600
+GEN2_THRESHOLD = 600
 """The number of generation 1 collections per full collection, which is far more expensive."""
 
 
-def take_short_turns() -> None:
+def shorten_switch_interval() -> None:
     """Shorten the GIL switch interval, so that no thread blocks another for long."""
     sys.setswitchinterval(SWITCH_INTERVAL_S)
 
@@ -37,11 +37,11 @@ def take_short_turns() -> None:
 def prepare() -> None:
     """Disable garbage collection until `resume` is called, and shorten the GIL switch interval."""
     gc.disable()
-    take_short_turns()
+    shorten_switch_interval()
 
 
 def resume() -> None:
     """Enable garbage collection, excluding all objects that exist now."""
     gc.freeze()
-    gc.set_threshold(YOUNG_OBJECTS, YOUNG_PER_MIDDLE, MIDDLE_PER_OLD)
+    gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, GEN2_THRESHOLD)
     gc.enable()

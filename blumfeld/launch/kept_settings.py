@@ -19,11 +19,11 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
-from blumfeld.config.options import option_behind
+from blumfeld.config.options import find_option
 from blumfeld.config.profiles import PROFILES
 from blumfeld.config.sources import parse_settings
 from blumfeld.config.values import HIDDEN
-from blumfeld.launch.plan import PLAN_FILE, NodePlan, Plan, PlanError, is_home
+from blumfeld.launch.plan import PLAN_FILE, NodePlan, Plan, PlanError, is_cluster_directory
 
 LOG_DIRECTORY_FILE: Final = "blumfeld-settings.json"
 NODE_SUFFIX: Final = ".settings.json"
@@ -54,7 +54,7 @@ class Settings(NamedTuple):
             tuple(name for name in self.unset if name not in replaced),
         )
 
-    def then(self, newer: Settings) -> Settings:
+    def updated_with(self, newer: Settings) -> Settings:
         """Return the effective settings of a later start that is given `newer`."""
         older = self.without(newer)
         return Settings(
@@ -80,7 +80,7 @@ class Settings(NamedTuple):
             lines.append(f"config  {self.config_file}  (--no-config removes it)")
         shown = []
         for name, value in parse_settings(self.values).items():
-            option = option_behind(name)
+            option = find_option(name)
             if not _opens_control_port(f"{name}={value}"):
                 shown.append(f"{name}={HIDDEN if option is None or option.sensitive else ' '.join(value.split())}")
         if shown:
@@ -90,10 +90,10 @@ class Settings(NamedTuple):
         return [LINE_PREFIX + scope + line for line in lines]
 
 
-NOTHING: Final = Settings()
+NO_SETTINGS: Final = Settings()
 
 
-class Kept(NamedTuple):
+class SavedSettings(NamedTuple):
     """The settings of a start that has a data directory, and the files in which to save them."""
 
     settings: Settings
@@ -138,19 +138,23 @@ def _opens_control_port(text: str) -> bool:
 def of_cluster(plan: Plan) -> Settings:
     """Return the saved settings that apply to all nodes of a cluster. Raises PlanError and OSError."""
     settings = Settings(plan.profile, plan.config_file, (*plan.settings, *plan.address_settings))
-    return settings.then(of_node(plan.nodes[0])) if len(plan.nodes) == 1 else settings
+    return settings.updated_with(of_node(plan.nodes[0])) if len(plan.nodes) == 1 else settings
 
 
 def of_data(data: str | None) -> Settings:
     """Return the settings saved in `--data`, which is a cluster or a log directory. Raises PlanError and OSError."""
     if data is None:
-        return NOTHING
-    return of_cluster(Plan.load(os.path.join(data, PLAN_FILE))) if is_home(data) else of_log_directories([data])
+        return NO_SETTINGS
+    return (
+        of_cluster(Plan.load(os.path.join(data, PLAN_FILE)))
+        if is_cluster_directory(data)
+        else of_log_directories([data])
+    )
 
 
 def of_node(node: NodePlan) -> Settings:
     """Return the saved overrides of one node of a cluster. Raises PlanError and OSError."""
-    return NOTHING if node.directory is None else _read(node.directory + NODE_SUFFIX)
+    return NO_SETTINGS if node.directory is None else _read(node.directory + NODE_SUFFIX)
 
 
 def of_log_directories(directories: Iterable[str]) -> Settings:
@@ -159,13 +163,13 @@ def of_log_directories(directories: Iterable[str]) -> Settings:
         try:
             if (planned := _planned_node(directory)) is not None:
                 plan, node = planned
-                return Settings(plan.profile, plan.config_file, plan.settings).then(of_node(node))
+                return Settings(plan.profile, plan.config_file, plan.settings).updated_with(of_node(node))
             settings = _read(os.path.join(directory, LOG_DIRECTORY_FILE))
         except OSError:  # the log manager reports a failed directory, and the other directories have copies
             continue
         if any(settings):
             return settings
-    return NOTHING
+    return NO_SETTINGS
 
 
 def files_of_log_directories(
@@ -174,14 +178,14 @@ def files_of_log_directories(
     """Return the files in which to save `settings`. A node of a plan saves only `changes`, next to the plan."""
     planned = _planned_node(directories[0])
     if planned is not None:
-        return [(f"{planned[1].directory}{NODE_SUFFIX}", of_node(planned[1]).then(changes))]
+        return [(f"{planned[1].directory}{NODE_SUFFIX}", of_node(planned[1]).updated_with(changes))]
     return [(os.path.join(directory, LOG_DIRECTORY_FILE), settings) for directory in directories]
 
 
 def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
     """Return the plan and the node that own a log directory, if it is `DIR/<id>` of a cluster in DIR."""
     path = os.path.abspath(directory)
-    if not is_home(os.path.dirname(path)):
+    if not is_cluster_directory(os.path.dirname(path)):
         return None
     plan = Plan.load(os.path.join(os.path.dirname(path), PLAN_FILE))
     return next(((plan, node) for node in plan.nodes if node.directory == path), None)
@@ -190,7 +194,7 @@ def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
 def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings]]:
     """Return the per-node overrides that remain after the whole cluster is started with the settings `newer`."""
     nodes = [(node.directory, of_node(node)) for node in plan.nodes]
-    return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != NOTHING]
+    return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != NO_SETTINGS]
 
 
 @contextmanager
@@ -200,13 +204,13 @@ def restored_on_failure(plan: Plan, home: str | None, *failures: type[Exception]
     Otherwise a setting that made one start fail would be saved and make every later start fail. A plan that added nodes
     or enabled security is not reverted, because the metadata may already depend on it.
     """
-    before = Plan.load(os.path.join(home, PLAN_FILE)) if home is not None and is_home(home) else None
+    before = Plan.load(os.path.join(home, PLAN_FILE)) if home is not None and is_cluster_directory(home) else None
     try:
         yield
     except failures:
         if home and before and (len(before.nodes), bool(before.guard)) == (len(plan.nodes), bool(plan.guard)):
             with suppress(PlanError, OSError):  # another process runs there, or the disk caused the failure
-                before.keep(home)
+                before.save_in(home)
         raise
 
 
@@ -219,7 +223,7 @@ def _read(path: str) -> Settings:
         if settings.profile not in (None, *PROFILES) or not all(isinstance(text, str) for text in texts):
             raise ValueError("unexpected value")
     except (FileNotFoundError, NotADirectoryError):
-        return NOTHING
+        return NO_SETTINGS
     except (ValueError, KeyError, TypeError) as error:
         raise PlanError(
             f"cannot read the kept settings in {path} ({type(error).__name__}: {error}). Restore the file from a"
@@ -229,7 +233,7 @@ def _read(path: str) -> Settings:
 
 
 def _write(path: str, settings: Settings) -> None:
-    settings = settings.without(NOTHING)
+    settings = settings.without(NO_SETTINGS)
     if settings == _read(path):
         return
     from blumfeld.env.disk import RealDisk

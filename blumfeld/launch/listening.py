@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING
 from blumfeld.broker.middleware.chain import Layer
 from blumfeld.broker.network.connection import Connection
 from blumfeld.broker.network.listener import Listener
-from blumfeld.launch.errors import StartError, busy_port
+from blumfeld.launch.errors import StartError, explain_bind_error
 from blumfeld.launch.ports import free_port
 
 if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Dispatcher
     from blumfeld.broker.middleware.topic_metrics import Meter
-    from blumfeld.broker.network.connection_limits import Admission
-    from blumfeld.broker.network.tls_listener import Encryption
+    from blumfeld.broker.network.connection_limits import ConnectionLimits
+    from blumfeld.broker.network.tls_listener import TlsListener
     from blumfeld.config.listeners import Endpoint, Listeners
     from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
-    from blumfeld.security.sasl.exchange import Known
+    from blumfeld.security.sasl.exchange import CredentialStore
 
 
 async def listen(
@@ -27,16 +27,16 @@ async def listen(
     env: Env,
     config: Config,
     dispatcher: Dispatcher,
-    admission: Admission,
+    admission: ConnectionLimits,
     undo: list[Callable[[], Awaitable[object]]],
-    known: Callable[[], Known],
+    known: Callable[[], CredentialStore],
     on_closed: Callable[[int], None] | None = None,
 ) -> Listener:
     """Bind a listener and append its stop action to `undo`. `known` returns the current credentials for SASL.
 
     Raises StartError if the address cannot be bound, and ConfigError if the TLS or SASL configuration is invalid.
     """
-    connect = _connecting(endpoint, env, config, known)
+    connect = _connection_factory(endpoint, env, config, known)
     listener = Listener(
         endpoint.name,
         env,
@@ -50,7 +50,7 @@ async def listen(
     try:
         await listener.start(endpoint.host, endpoint.port)
     except OSError as error:
-        raise StartError(busy_port(endpoint.host, endpoint.port, error)) from error
+        raise StartError(explain_bind_error(endpoint.host, endpoint.port, error)) from error
     undo.append(listener.stop)
     return listener
 
@@ -63,26 +63,26 @@ def add_request_metrics(dispatcher: Dispatcher, meter: Meter | None) -> None:
         dispatcher.set_middleware(Layer.METRICS, RequestMetrics(meter.requests))
 
 
-def _connecting(
-    endpoint: Endpoint, env: Env, config: Config, known: Callable[[], Known]
+def _connection_factory(
+    endpoint: Endpoint, env: Env, config: Config, known: Callable[[], CredentialStore]
 ) -> Callable[[Listener], Connection]:
     """Return the connection factory for the listener's security protocol."""
     if not endpoint.security_protocol.startswith("SASL_"):
         return Connection
-    from blumfeld.broker.network.sasl_connection import LoginConnection
-    from blumfeld.broker.network.sasl_listener import Logins
+    from blumfeld.broker.network.sasl_connection import SaslConnection
+    from blumfeld.broker.network.sasl_listener import SaslListener
 
-    logins = Logins(endpoint, config, env, known)
-    return lambda listener: LoginConnection(listener, logins)
+    sasl_listener = SaslListener(endpoint, config, env, known)
+    return lambda listener: SaslConnection(listener, sasl_listener)
 
 
-def _encryption(endpoint: Endpoint, env: Env, config: Config) -> Encryption | None:
+def _encryption(endpoint: Endpoint, env: Env, config: Config) -> TlsListener | None:
     """Return the TLS layer of a listener, or None if the listener does not use TLS. Raises ConfigError."""
     if not endpoint.security_protocol.endswith("SSL"):
         return None
-    from blumfeld.broker.network.tls_listener import Encryption
+    from blumfeld.broker.network.tls_listener import TlsListener
 
-    return Encryption(env, config, endpoint.name, is_sasl=endpoint.security_protocol == "SASL_SSL")
+    return TlsListener(env, config, endpoint.name, is_sasl=endpoint.security_protocol == "SASL_SSL")
 
 
 def check_encryption(endpoints: Iterable[Endpoint], config: Config) -> None:
@@ -105,9 +105,9 @@ def with_controller_ports(listeners: Listeners) -> Listeners:
         ports[end.name] = end.port or free_port(end.host, taken)
         taken.add(ports[end.name])
 
-    def chosen(endpoints: tuple[Endpoint, ...]) -> tuple[Endpoint, ...]:
+    def with_ports(endpoints: tuple[Endpoint, ...]) -> tuple[Endpoint, ...]:
         return tuple(end if end.port else end._replace(port=ports[end.name]) for end in endpoints)
 
     return listeners._replace(
-        controller=chosen(listeners.controller), controller_advertised=chosen(listeners.controller_advertised)
+        controller=with_ports(listeners.controller), controller_advertised=with_ports(listeners.controller_advertised)
     )

@@ -13,11 +13,11 @@ from typing import Final
 
 INTERVAL_S: Final = 10.0
 BURST: Final = 20
-_STATEMENTS: Final = 1000
+_MAX_STATEMENTS: Final = 1000
 """The maximum number of tracked logging statements, which is more than the program has."""
 
 
-class LogLimit(logging.Filter):
+class LogRateLimiter(logging.Filter):
     """A handler filter that rate-limits each logging statement, identified by its file and line number."""
 
     def __init__(self, monotonic: Callable[[], float] = time.monotonic) -> None:
@@ -35,7 +35,7 @@ class LogLimit(logging.Filter):
                 record.msg = f"{record.getMessage()} ({count - BURST} more like this in the last {now - started:.0f} s)"
                 record.args = None
             started, count = now, 0
-        if len(self._written) >= _STATEMENTS and statement not in self._written:
+        if len(self._written) >= _MAX_STATEMENTS and statement not in self._written:
             self._written.clear()
         self._written[statement] = (started, count + 1)
         return count < BURST

@@ -21,45 +21,45 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.config import rules, unserved
 from blumfeld.launch import interpreter
-from blumfeld.launch.errors import StartError, explain, explain_os_error, start_failures
+from blumfeld.launch.errors import StartError, explain_os_error, explain_start_error, start_failures
 from blumfeld.launch.healthcheck import READY_MESSAGE
-from blumfeld.launch.log_limit import LogLimit
+from blumfeld.launch.log_limit import LogRateLimiter
 from blumfeld.launch.open_files import bound_open_files, raise_open_files
-from blumfeld.launch.ready import GREETING, IN_DATA, Ready, ReadyBroker
-from blumfeld.launch.shutdown_signals import listen_for_the_end
+from blumfeld.launch.ready import BANNER_MARKER, DATA_READY_FILE, Ready, ReadyBroker
+from blumfeld.launch.shutdown_signals import install_shutdown_handlers
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
-    from blumfeld.launch.console import Console
-    from blumfeld.launch.kept_settings import Kept
+    from blumfeld.launch.console import ConsoleProcess
+    from blumfeld.launch.kept_settings import SavedSettings
     from blumfeld.launch.node import Node
     from blumfeld.launch.plan import Plan
 
 _log = logging.getLogger("blumfeld")
 
 EXIT_FAULT = 70
-NOBODY: Mapping[str, str] = MappingProxyType({})
-WHILE_OFF = {
+NO_CLIENT_FILES: Mapping[str, str] = MappingProxyType({})
+DISABLED_FEATURE_EFFECTS = {
     "transaction.version": "Transactions work as in Apache Kafka 3.x",
     "group.version": "Consumers with group.protocol=consumer are rejected",
     "share.version": "Share groups are disabled",
     "streams.version": "Kafka Streams applications with group.protocol=streams are rejected",
 }
-HOW_TO_RAISE = (
+FEATURE_UPGRADE_HINT = (
     "because the cluster was created with an earlier release. Once all brokers are upgraded, run: "
     "kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature"
 )
 MIN_IN_SYNC = "min.insync.replicas"
-HOW_TO_SET = (
+MIN_ISR_HINT = (
     "The static property applies only to a cluster's first start. To change the value, run: "
     "kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default "
     "--add-config"
 )
-ALL_AT_ONCE = (
+RELEASE_UPGRADE_HINT = (
     "Run `blumfeld features --release 4.3` to preview the upgrade to all features of Apache Kafka 4.3. The "
     "upgrade cannot be undone, and earlier releases cannot open the data afterwards"
 )
-NICE_FORMAT = "%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s"
+LOG_FORMAT = "%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s"
 
 
 def serve(
@@ -69,10 +69,10 @@ def serve(
     *,
     ready_file: str | None = None,
     stop_with_stdin: bool = False,
-    clients: Mapping[str, str] = NOBODY,
-    plant: Callable[[str], Awaitable[object]] | None = None,
-    console: Console | None = None,
-    kept: Kept | None = None,
+    clients: Mapping[str, str] = NO_CLIENT_FILES,
+    load_seed: Callable[[str], Awaitable[object]] | None = None,
+    console: ConsoleProcess | None = None,
+    kept: SavedSettings | None = None,
 ) -> int:
     """Run one node until it is asked to stop, and return the process exit code. Raises StartError.
 
@@ -85,9 +85,9 @@ def serve(
     started = time.monotonic()
     _set_up_logging()
     config = bound_open_files(config, raise_open_files())
-    for warning in (*config.warnings, *rules.advice(config), *unserved.advice(config)):
+    for warning in (*config.warnings, *rules.config_warnings(config), *unserved.config_warnings(config)):
         _log.warning("%s", warning)
-    return _run(_serve(plan, node_id, config, ready_file, stop_with_stdin, started, clients, plant, console, kept))
+    return _run(_serve(plan, node_id, config, ready_file, stop_with_stdin, started, clients, load_seed, console, kept))
 
 
 async def _serve(
@@ -98,9 +98,9 @@ async def _serve(
     stop_with_stdin: bool,
     started: float,
     clients: Mapping[str, str],
-    plant: Callable[[str], Awaitable[object]] | None,
-    console: Console | None,
-    kept: Kept | None,
+    load_seed: Callable[[str], Awaitable[object]] | None,
+    console: ConsoleProcess | None,
+    kept: SavedSettings | None,
 ) -> int:
     from blumfeld.launch.formatting import metadata_directory
     from blumfeld.launch.node import Node
@@ -108,20 +108,20 @@ async def _serve(
     stopping = asyncio.Event()
     faults: list[str] = []
 
-    def on_fault(what: str) -> None:
-        faults.append(what)
+    def on_fault(reason: str) -> None:
+        faults.append(reason)
         stopping.set()
 
-    listen_for_the_end(stopping, stop_with_stdin)
+    install_shutdown_handlers(stopping, stop_with_stdin)
     node = Node(plan, node_id, config, on_fault)
     try:
-        is_up = await bring_up(node, stopping)
+        is_up = await start_node(node, stopping)
     except start_failures() as error:
-        why = faults[0] if faults else explain(error, metadata_directory(config))
-        await take_down(node)
-        raise StartError(why) from error
+        message = faults[0] if faults else explain_start_error(error, metadata_directory(config))
+        await stop_node(node)
+        raise StartError(message) from error
     if not is_up:
-        await take_down(node)
+        await stop_node(node)
         if faults:
             raise StartError(faults[0])
         return 0
@@ -129,18 +129,18 @@ async def _serve(
         if kept is not None:
             kept.save()
     except OSError as error:
-        await take_down(node)
+        await stop_node(node)
         raise StartError(f"Cannot save the settings for the next start: {explain_os_error(error)}") from error
-    here = ReadyBroker(node_id, os.getpid(), node.host, node.port, node.has_tls)
-    if plant is not None:
+    local_node = ReadyBroker(node_id, os.getpid(), node.host, node.port, node.has_tls)
+    if load_seed is not None:
         try:
-            await plant(here.address)
+            await load_seed(local_node.address)
         except StartError:
-            await take_down(node)
+            await stop_node(node)
             raise
-    brokers, controllers = ((here,), ()) if node.is_broker else ((), (here,))
+    brokers, controllers = ((local_node,), ()) if node.is_broker else ((), (local_node,))
     control = {} if node.control is None else {str(node_id): node.control}
-    pages = "" if console is None else console.url
+    console_url = "" if console is None else console.url
     metrics = {} if node.metrics is None else {str(node_id): node.metrics}
     ready = Ready(
         node.cluster_id,
@@ -148,29 +148,29 @@ async def _serve(
         controllers=controllers,
         clients=clients,
         control=control,
-        console=pages,
+        console=console_url,
         metrics=metrics,
     )
     if console is not None:
         console.start(ready)
-    _greet(
-        here, node, config, time.monotonic() - started, clients, pages, kept
+    _print_banner(
+        local_node, node, config, time.monotonic() - started, clients, console_url, kept
     )  # print before writing the ready file, so that the output is complete when the file appears
-    beside_data = os.path.join(config.log_dirs[0], IN_DATA) if config.keeps_data else None
+    data_ready_file = os.path.join(config.log_dirs[0], DATA_READY_FILE) if config.keeps_data else None
     ready_files = [ready_file] if ready_file else []
-    if beside_data is not None:
+    if data_ready_file is not None:
         with contextlib.suppress(OSError):  # the directory may be offline, which must not fail the start
-            Ready.withdraw(beside_data)
+            Ready.remove_stale(data_ready_file)
             if control:
-                ready.write(beside_data)
-                ready_files.append(beside_data)
+                ready.write(data_ready_file)
+                ready_files.append(data_ready_file)
     try:
         if ready_file:
             ready.write(ready_file)
     except OSError as error:
         for file in ready_files:
-            ready.take_back(file)
-        await take_down(node)
+            ready.remove_if_unchanged(file)
+        await stop_node(node)
         raise StartError(explain_os_error(error)) from error
 
     def on_listeners_changed() -> None:
@@ -183,8 +183,8 @@ async def _serve(
     interpreter.resume()
     await stopping.wait()
     for file in ready_files:
-        ready.take_back(file)
-    is_clean = await take_down(node)
+        ready.remove_if_unchanged(file)
+    is_clean = await stop_node(node)
     if faults:
         _log.critical("Stopped after a fatal error: %s", faults[0])
     return 0 if is_clean and not faults else EXIT_FAULT
@@ -201,11 +201,11 @@ def _with_current_listener(ready: Ready, node: Node, paths: list[str]) -> Ready:
     return ready
 
 
-async def bring_up(node: Node, stopping: asyncio.Event) -> bool:
+async def start_node(node: Node, stopping: asyncio.Event) -> bool:
     """Start the node. Return False if a shutdown request or a fatal error interrupted the start."""
-    starting, told = asyncio.ensure_future(node.start()), asyncio.ensure_future(stopping.wait())
-    await asyncio.wait({starting, told}, return_when=asyncio.FIRST_COMPLETED)
-    told.cancel()
+    starting, stop_requested = asyncio.ensure_future(node.start()), asyncio.ensure_future(stopping.wait())
+    await asyncio.wait({starting, stop_requested}, return_when=asyncio.FIRST_COMPLETED)
+    stop_requested.cancel()
     if starting.done():
         starting.result()
         return True
@@ -216,7 +216,7 @@ async def bring_up(node: Node, stopping: asyncio.Event) -> bool:
     return False
 
 
-async def take_down(node: Node) -> bool:
+async def stop_node(node: Node) -> bool:
     """Stop the node and return whether the shutdown was clean. After a disk error, the next start recovers."""
     try:
         await node.stop()
@@ -226,59 +226,59 @@ async def take_down(node: Node) -> bool:
     return True
 
 
-def _greet(
-    here: ReadyBroker,
+def _print_banner(
+    local_node: ReadyBroker,
     node: Node,
     config: Config,
     elapsed_s: float,
     clients: Mapping[str, str],
-    pages: str,
-    kept: Kept | None,
+    console_url: str,
+    kept: SavedSettings | None,
 ) -> None:
     import blumfeld
     from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
 
-    where = ", ".join(config.log_dirs) if config.keeps_data else "in memory (lost on exit)"
+    location = ", ".join(config.log_dirs) if config.keeps_data else "in memory (lost on exit)"
     topics = "auto-created" if config.bool("auto.create.topics.enable") else "not auto-created"
-    address = f"bootstrap  {here.address}" if node.is_broker else f"controller  {here.address}"
-    first = f"blumfeld {blumfeld.__version__}  node {here.id}{GREETING}{elapsed_s:.2f} s"
-    second = f"  {address}      data  {where}" + (f"      topics  {topics}" if node.is_broker else "")
-    second += "".join(f"\n{line}" for line in (kept.describe() if kept else ()))
+    address = f"bootstrap  {local_node.address}" if node.is_broker else f"controller  {local_node.address}"
+    title = f"blumfeld {blumfeld.__version__}  node {local_node.id}{BANNER_MARKER}{elapsed_s:.2f} s"
+    details = f"  {address}      data  {location}" + (f"      topics  {topics}" if node.is_broker else "")
+    details += "".join(f"\n{line}" for line in (kept.describe() if kept else ()))
     if node.is_broker and config.is_given("advertised.listeners"):
-        second += f"\n  advertised listeners  {', '.join(node.advertised)}"
+        details += f"\n  advertised listeners  {', '.join(node.advertised)}"
     if node.control is not None and node.control.count("/") == len("//"):  # never print a URL that contains the secret
-        second += f"\n  control port  {node.control}"
-    if pages:
-        second += f"\n  console  {pages}"
+        details += f"\n  control port  {node.control}"
+    if console_url:
+        details += f"\n  console  {console_url}"
     if node.metrics is not None:
-        second += f"\n  Prometheus metrics  {node.metrics}"
+        details += f"\n  Prometheus metrics  {node.metrics}"
     if clients:
-        second += f"\n  client config files  {os.path.dirname(next(iter(clients.values())))}"
-    for feature, effect in WHILE_OFF.items():
-        if node.may_raise(feature):
-            second += f"\n  {effect}, {HOW_TO_RAISE} {feature}={SUPPORTED_FEATURES[feature].high}"
-    if node.overruled_min_in_sync is not None:
-        second += (
-            f"\n  min.insync.replicas is {node.overruled_min_in_sync} in this cluster, not {config.text(MIN_IN_SYNC)}."
-            f" {HOW_TO_SET} {MIN_IN_SYNC}={config.text(MIN_IN_SYNC)}"
+        details += f"\n  client config files  {os.path.dirname(next(iter(clients.values())))}"
+    for feature, effect in DISABLED_FEATURE_EFFECTS.items():
+        if node.can_upgrade(feature):
+            details += f"\n  {effect}, {FEATURE_UPGRADE_HINT} {feature}={SUPPORTED_FEATURES[feature].high}"
+    if node.overriding_min_isr is not None:
+        details += (
+            f"\n  min.insync.replicas is {node.overriding_min_isr} in this cluster, not {config.text(MIN_IN_SYNC)}."
+            f" {MIN_ISR_HINT} {MIN_IN_SYNC}={config.text(MIN_IN_SYNC)}"
         )
-    if node.may_raise("metadata.version"):
-        second += f"\n  {ALL_AT_ONCE}"
+    if node.can_upgrade("metadata.version"):
+        details += f"\n  {RELEASE_UPGRADE_HINT}"
     if message := os.environ.get(READY_MESSAGE):
-        second += "\n" + message.replace("{node_id}", str(here.id))
+        details += "\n" + message.replace("{node_id}", str(local_node.id))
     try:
-        print(f"{first}\n{second}", flush=True)  # noqa: T201  print also works if sys.stdout is None
+        print(f"{title}\n{details}", flush=True)  # noqa: T201  print also works if sys.stdout is None
     except OSError:  # A closed stdout must not stop the broker or fail the flush at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def _set_up_logging() -> None:
     level = os.environ.get("BLUMFELD_LOG", "WARNING").upper()
-    logging.basicConfig(level=level, format=NICE_FORMAT, datefmt="%Y-%m-%d %H:%M:%S", stream=sys.stderr)
+    logging.basicConfig(level=level, format=LOG_FORMAT, datefmt="%Y-%m-%d %H:%M:%S", stream=sys.stderr)
     if "BLUMFELD_LOG" not in os.environ:  # elections and ISR changes are routine, but operators need to see them
         logging.getLogger("blumfeld.cluster.controller.events").setLevel(logging.INFO)
     for handler in logging.getLogger().handlers:
-        handler.addFilter(LogLimit())
+        handler.addFilter(LogRateLimiter())
 
 
 def _run(main: Coroutine[Any, Any, int]) -> int:

@@ -15,31 +15,37 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.context import Member
+from blumfeld.broker.context import NodeContext
 from blumfeld.broker.controller_apis import ControllerNode, controller_dispatcher
-from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.cluster.controller.quorum_controller import QuorumController
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES, ControllerSettings
 from blumfeld.cluster.membership.controller_channel import ControllerChannel, ControllerUnavailable
 from blumfeld.cluster.membership.controller_registration import ControllerRegistrar, controller_registration
 from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
 from blumfeld.cluster.metadata.loader import MetadataLoader
-from blumfeld.cluster.metadata.snapshot_generator import Snapshots
+from blumfeld.cluster.metadata.snapshot_generator import SnapshotGenerator
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.config.addresses import metrics_address
-from blumfeld.config.listeners import controllers_listener, is_every_address, parse_listeners, parse_voters
+from blumfeld.config.listeners import controllers_listener, is_wildcard_address, parse_listeners, parse_voters
 from blumfeld.env.clock import AdjustableClock
 from blumfeld.env.disk import DiskBusy, make_durable_directories
 from blumfeld.env.environment import Env
-from blumfeld.launch.broker_role import BrokerRole, Undo
-from blumfeld.launch.errors import StartError, busy_port
-from blumfeld.launch.formatting import first_records, format_directory, separate_metadata_root
+from blumfeld.launch.broker_role import BrokerRole, ShutdownActions
+from blumfeld.launch.errors import StartError, explain_bind_error
+from blumfeld.launch.formatting import bootstrap_records, format_directory, separate_metadata_root
 from blumfeld.launch.listening import add_request_metrics, check_encryption, listen, with_controller_ports
-from blumfeld.launch.own_addresses import LOOPBACK, check_controllers_are_found, is_own_quorum, own_host, told
-from blumfeld.launch.quorum import make_raft
-from blumfeld.launch.startup_progress import Awaited
+from blumfeld.launch.own_addresses import (
+    LOOPBACK,
+    check_controller_reachable,
+    is_own_quorum,
+    own_host,
+    with_advertised_host,
+)
+from blumfeld.launch.quorum import create_raft
+from blumfeld.launch.startup_progress import WaitLogger
 from blumfeld.rpc.connection_pool import AddressPool
-from blumfeld.security.access import OPEN
+from blumfeld.security.access import PLAINTEXT_SECURITY
 from blumfeld.storage.directories.checkpoint import LOCK
 from blumfeld.storage.log_manager import LogManager
 
@@ -55,10 +61,10 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node as ControlledNode
     from blumfeld.control.port import Port
     from blumfeld.launch.plan import Plan
-    from blumfeld.security.access import GivesAccess
+    from blumfeld.security.access import ClientSecurityProvider
     from blumfeld.security.authorizer import Authorizer
 
-TURN_S = 0.5
+TICK_INTERVAL_S = 0.5
 MIN_IN_SYNC = "min.insync.replicas"
 
 
@@ -92,11 +98,11 @@ class Node:
         self.broker: BrokerRole | None = None
         self._authorizer: Authorizer | None = None
         self._controller: QuorumController | None = None
-        self._controlling: list[Listener] = []
-        self._next_turn: asyncio.TimerHandle | None = None
+        self._controller_listeners: list[Listener] = []
+        self._next_tick: asyncio.TimerHandle | None = None
         self._is_up = False
-        self._awaited = Awaited(self._waits_for, self._env.clock.monotonic)
-        self._undo: Undo = []
+        self._wait_logger = WaitLogger(self._describe_wait, self._env.clock.monotonic)
+        self._shutdown_actions: ShutdownActions = []
         self.control: str | None = None
         """The URL of the control port, including its secret if it has one, or None if the port is disabled."""
         self.metrics: str | None = None
@@ -111,12 +117,12 @@ class Node:
     def host(self) -> str:
         """The host of the first broker listener, or of the first controller listener on a controller-only node."""
         host = (self._client_endpoints or self._listeners.controller)[0].host
-        return LOOPBACK if is_every_address(host) else host
+        return LOOPBACK if is_wildcard_address(host) else host
 
     @property
     def port(self) -> int:
         """The bound port of the first listener."""
-        return self._controlling[0].port if self.broker is None else self.broker.port
+        return self._controller_listeners[0].port if self.broker is None else self.broker.port
 
     @property
     def has_tls(self) -> bool:
@@ -141,21 +147,23 @@ class Node:
     def _is_controller(self) -> bool:
         return "controller" in self._config.list("process.roles")
 
-    def may_raise(self, feature: str) -> bool:
+    def can_upgrade(self, feature: str) -> bool:
         """Return whether `feature` can be upgraded. Only the active controller returns True."""
         is_lower = self._loader.image.features.level(feature) < SUPPORTED_FEATURES[feature].high
         return is_lower and bool(self._loader.image.features.levels) and self._channel.leader_id == self.node_id
 
     @property
-    def overruled_min_in_sync(self) -> str | None:
+    def overriding_min_isr(self) -> str | None:
         """The cluster-wide `min.insync.replicas` if it overrides a different static value of this broker, otherwise
         None.
         """
-        standing = self._loader.image.configs.cluster_defaults.get(MIN_IN_SYNC)
+        cluster_value = self._loader.image.configs.cluster_defaults.get(MIN_IN_SYNC)
         is_other = (
-            standing is not None and self._config.is_given(MIN_IN_SYNC) and self._config.text(MIN_IN_SYNC) != standing
+            cluster_value is not None
+            and self._config.is_given(MIN_IN_SYNC)
+            and self._config.text(MIN_IN_SYNC) != cluster_value
         )
-        return standing if is_other and self.is_broker else None
+        return cluster_value if is_other and self.is_broker else None
 
     async def start(self) -> None:
         """Start all components and return once the node is serving. Raises one of the errors in `start_failures`."""
@@ -165,15 +173,15 @@ class Node:
         if (metadata_root := separate_metadata_root(config)) is not None:
             self._lock_metadata_root(metadata_root)
         self._logs = LogManager(config, env.disk, env.clock, env.entropy, threads=env.threads)
-        self._undo.append(self._close_logs)
+        self._shutdown_actions.append(self._close_logs)
         self._logs.open(self.cluster_id, self.node_id)
         self._logs.on_directory_failure = self._on_directory_failure(asyncio.get_running_loop())
         self._loader = MetadataLoader(self._on_fault, SUPPORTED_FEATURES)
-        await check_controllers_are_found(config, self._listeners, self.node_id, env.network.names)
+        await check_controller_reachable(config, self._listeners, self.node_id, env.network.names)
         self._own_host = await own_host(config, self._listeners, env.network.names)
         to_brokers, to_controllers = await self._access()
         self._links = AddressPool(env, client_id=f"raft-{self.node_id}", access=to_controllers)
-        raft = await make_raft(
+        raft = await create_raft(
             self._plan,
             self.node_id,
             config,
@@ -184,12 +192,12 @@ class Node:
             self._links,
             self._on_fault,
         )
-        snapshots = Snapshots(raft, self._loader)
+        snapshots = SnapshotGenerator(raft, self._loader)
         controller = self._compose_controller(raft) if self._is_controller else None
-        guarded = self._guarded(controller)
-        self._channel = ControllerChannel(env, self.node_id, raft, guarded, to_controllers)
-        self._undo.append(self._close_links)
-        self._member = Member(env, config, self.node_id, self.cluster_id, self._loader.image, self._channel)
+        authorized_controller = self._with_authorization(controller)
+        self._channel = ControllerChannel(env, self.node_id, raft, authorized_controller, to_controllers)
+        self._shutdown_actions.append(self._close_links)
+        self._member = NodeContext(env, config, self.node_id, self.cluster_id, self._loader.image, self._channel)
         metrics = metrics_address(config)
         if metrics is not None:
             self._member.meter = self._make_meter()
@@ -198,22 +206,22 @@ class Node:
                 self._member, self._listeners, self._own_host, self._logs, to_brokers, self._authorizer
             )
             self.broker.on_fault = self._on_fault
-        self._loader.publish_to(self._apply if self.broker is None else self.broker.apply)
-        at_the_end: Undo = [snapshots.stop]
+        self._loader.add_publisher(self._apply if self.broker is None else self.broker.apply)
+        final_actions: ShutdownActions = [snapshots.stop]
         raft.register(self._loader)
         if controller is not None:
-            at_the_end += [controller.stop, *self._register_controller(controller)]
+            final_actions += [controller.stop, *self._register_controller(controller)]
             raft.register(controller)
         raft.register(snapshots)
         if controller is not None:
-            assert guarded is not None
-            await self._listen_for_controllers(controller, guarded)
-        self._undo.append(raft.stop)
+            assert authorized_controller is not None
+            await self._listen_for_controllers(controller, authorized_controller)
+        self._shutdown_actions.append(raft.stop)
         self._raft = raft
         self._controller = controller
-        self._turn()
+        self._tick()
         await raft.start()
-        self._undo += at_the_end
+        self._shutdown_actions += final_actions
         if self.broker is not None:
             await self._serve_clients(self.broker)
         if config.int("blumfeld.control.port") >= 0:
@@ -223,13 +231,13 @@ class Node:
         self._logs.wake = asyncio.get_running_loop().call_soon_threadsafe
         self._is_up = True
 
-    async def _access(self) -> tuple[GivesAccess, GivesAccess]:
+    async def _access(self) -> tuple[ClientSecurityProvider, ClientSecurityProvider]:
         """Return the security settings for connecting to other brokers and to controllers. Raises ConfigError."""
         config, listeners, env = self._config, self._listeners, self._env
         if all(end.security_protocol == "PLAINTEXT" for end in listeners.broker) and (
             controllers_listener(config)[1] == "PLAINTEXT"
         ):
-            return OPEN, OPEN
+            return PLAINTEXT_SECURITY, PLAINTEXT_SECURITY
         from blumfeld.launch.inter_broker_security import access_to_brokers, access_to_controllers
 
         is_alone = len(self._plan.nodes) == 1 and all(voter.id == self.node_id for voter in parse_voters(config))
@@ -241,19 +249,19 @@ class Node:
 
     async def _serve_clients(self, broker: BrokerRole) -> None:
         try:
-            await broker.start(self._undo)
+            await broker.start(self._shutdown_actions)
         except ControllerUnavailable as error:
-            what = self._waits_for() or str(error)
+            reason = self._describe_wait() or str(error)
             raise StartError(
-                f"The broker did not register within initial.broker.registration.timeout.ms. It was waiting for {what}"
+                f"The broker did not register within initial.broker.registration.timeout.ms. It was waiting for {reason}"
             ) from error
         if self._config.is_given("blumfeld.create.topics"):
-            from blumfeld.launch.initial_topics import make_first_topics
+            from blumfeld.launch.initial_topics import create_initial_topics
 
-            await make_first_topics(broker.broker)
-        await broker.loaded()
+            await create_initial_topics(broker.broker)
+        await broker.wait_until_loaded()
 
-    async def _open_control_port(self, number: int) -> None:
+    async def _open_control_port(self, port_number: int) -> None:
         """Bind the control port. Its modules are imported on the first connection."""
         port: Port | None = None
         ends = (*self._listeners.broker, *self._listeners.controller)
@@ -265,27 +273,27 @@ class Node:
             if port is None:
                 from blumfeld.control.port import Port
 
-                port = Port(self._controlled, secret)
-                self._undo.append(port.close)
+                port = Port(self._create_control_node, secret)
+                self._shutdown_actions.append(port.close)
             return port.connection()
 
         try:
-            socket = await self._env.network.listen(LOOPBACK, number, connection)
+            socket = await self._env.network.listen(LOOPBACK, port_number, connection)
         except OSError as error:
-            why = busy_port(LOOPBACK, number, error).replace("--port", "blumfeld.control.port")
-            raise StartError(why) from error
-        self._undo.append(socket.close)
+            message = explain_bind_error(LOOPBACK, port_number, error).replace("--port", "blumfeld.control.port")
+            raise StartError(message) from error
+        self._shutdown_actions.append(socket.close)
         self.control = f"http://{LOOPBACK}:{socket.port}" + (f"/{secret}" if secret else "")
 
     def _make_meter(self) -> Meter:
         """Create the topic and request counters for the metrics endpoint."""
-        from blumfeld.broker.middleware.request_metrics import Requests
+        from blumfeld.broker.middleware.request_metrics import RequestStats
         from blumfeld.broker.middleware.topic_metrics import Meter
 
-        return Meter(lambda: self._loader.image.topics, Requests(self._env.clock.monotonic))
+        return Meter(lambda: self._loader.image.topics, RequestStats(self._env.clock.monotonic))
 
-    async def _open_metrics_port(self, host: str, number: int) -> None:
-        from blumfeld.env.process import own_processor_s
+    async def _open_metrics_port(self, host: str, port_number: int) -> None:
+        from blumfeld.env.process import thread_cpu_s
         from blumfeld.metrics.node import Node as MeteredNode
         from blumfeld.metrics.node import UncleanElections
         from blumfeld.metrics.port import PATH, Port
@@ -293,30 +301,30 @@ class Node:
         controller, member = self._controller, self._member if self.broker is None else self.broker.broker
         assert member.meter is not None
         unclean = UncleanElections(lambda: controller is not None and controller.is_active)
-        self._loader.publish_to(unclean)
+        self._loader.add_publisher(unclean)
         node = MeteredNode(
             member=member,
             meter=member.meter,
             logs=self._logs,
             raft=self._raft,
             controller=controller,
-            listeners=lambda: (*(() if self.broker is None else self.broker.serving), *self._controlling),
+            listeners=lambda: (*(() if self.broker is None else self.broker.serving), *self._controller_listeners),
             inter_broker=self._listeners.inter_broker,
             unclean_elections=unclean,
-            began=(self._env.clock.monotonic(), (own_processor_s(),)),
+            startup_sample=(self._env.clock.monotonic(), (thread_cpu_s(),)),
         )
         port = Port(node)
-        self._undo.append(port.close)
+        self._shutdown_actions.append(port.close)
         try:
-            socket = await self._env.network.listen(host, number, port.connection)
+            socket = await self._env.network.listen(host, port_number, port.connection)
         except OSError as error:
-            why = busy_port(host, number, error).replace("--port", "--metrics-port")
-            raise StartError(why.replace("`listeners`", "blumfeld.metrics.port")) from error
-        self._undo.append(socket.close)
-        where = LOOPBACK if is_every_address(host) else host
-        self.metrics = f"http://{f'[{where}]' if ':' in where else where}:{socket.port}{PATH}"
+            message = explain_bind_error(host, port_number, error).replace("--port", "--metrics-port")
+            raise StartError(message.replace("`listeners`", "blumfeld.metrics.port")) from error
+        self._shutdown_actions.append(socket.close)
+        url_host = LOOPBACK if is_wildcard_address(host) else host
+        self.metrics = f"http://{f'[{url_host}]' if ':' in url_host else url_host}:{socket.port}{PATH}"
 
-    def _controlled(self) -> ControlledNode:
+    def _create_control_node(self) -> ControlledNode:
         from blumfeld.control.node import Node as ControlledNode
 
         return ControlledNode(
@@ -327,18 +335,18 @@ class Node:
             controller=self._controller,
             listeners=() if self.broker is None else self.broker.serving,
             set_middleware=None if self.broker is None else self.broker.set_middleware,
-            publish_to=self._loader.publish_to,
+            add_publisher=self._loader.add_publisher,
             clock_moved=None if self.broker is None else self.broker.clock_moved,
-            inside=None if self.broker is None else self.broker.inside,
+            inter_broker=None if self.broker is None else self.broker.inside,
         )
 
     def _on_directory_failure(self, loop: asyncio.AbstractEventLoop) -> Callable[[bytes], None]:
         """Return a thread-safe callback that reports a log directory failure to the event loop."""
 
-        def told(directory_id: bytes) -> None:
+        def notify(directory_id: bytes) -> None:
             loop.call_soon_threadsafe(self._directory_failed)
 
-        return told
+        return notify
 
     def _directory_failed(self) -> None:
         """Handle a log directory failure. It is fatal if no directory remains online."""
@@ -348,7 +356,7 @@ class Node:
             self.broker.directory_failed()
 
     def _compose_controller(self, raft: RaftDriver) -> QuorumController:
-        endpoints = told(self._listeners.controller_advertised, self._own_host)
+        endpoints = with_advertised_host(self._listeners.controller_advertised, self._own_host)
         self._registration = None
         if endpoints:
             self._registration = controller_registration(
@@ -358,24 +366,24 @@ class Node:
                 SUPPORTED_FEATURES,
             )
         settings = ControllerSettings.from_config(self._config, node_id=self.node_id, cluster_id=self.cluster_id)
-        settings = settings._replace(first_records=first_records(self._config, self._env))
+        settings = settings._replace(first_records=bootstrap_records(self._config, self._env))
         return QuorumController(
             self._env, settings, raft, self._loader, registration=self._registration, on_fault=self._on_fault
         )
 
-    def _register_controller(self, controller: QuorumController) -> Undo:
+    def _register_controller(self, controller: QuorumController) -> ShutdownActions:
         """Keep this controller registered in the metadata, and return the shutdown actions."""
         if self._registration is None:
             return []
         registrar = ControllerRegistrar(self._channel, self._registration, is_active=lambda: controller.is_active)
-        self._loader.publish_to(registrar)
+        self._loader.add_publisher(registrar)
         return [registrar.stop]
 
     def _apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Apply a metadata update on a controller-only node."""
         self._member.image = image
 
-    def _guarded(self, controller: QuorumController | None) -> LocalController | None:
+    def _with_authorization(self, controller: QuorumController | None) -> LocalController | None:
         """Create the authorizer if one is configured, and return the controller with authorization applied."""
         config = self._config
         if not config.str("authorizer.class.name"):
@@ -383,64 +391,66 @@ class Node:
         from blumfeld.broker.middleware.authorization.authorizer_factory import make_authorizer
 
         self._authorizer = authorizer = make_authorizer(config, self._env.clock)
-        self._loader.publish_to(lambda _, image: authorizer.follow(image.security.acls))
+        self._loader.add_publisher(lambda _, image: authorizer.update_acls(image.security.acls))
         if controller is None:
             return None
         from blumfeld.broker.middleware.authorization.controller import GuardedController
 
         return GuardedController(controller, authorizer)
 
-    async def _listen_for_controllers(self, controller: QuorumController, guarded: LocalController) -> None:
+    async def _listen_for_controllers(
+        self, controller: QuorumController, authorized_controller: LocalController
+    ) -> None:
         config = self._config
         member = self._member if self.broker is None else self.broker.broker
-        node = ControllerNode(guarded, member)
-        admission = Admission(config)
-        await admission.look_up(config, self._env.network)
+        node = ControllerNode(authorized_controller, member)
+        admission = ConnectionLimits(config)
+        await admission.resolve_overrides(config, self._env.network)
         # a combined node records only the broker's requests
         meter = self._member.meter if self.broker is None else None
         for endpoint in self._listeners.controller:
             dispatcher = controller_dispatcher(node, self._authorizer)
             add_request_metrics(dispatcher, meter)
-            self._controlling.append(
+            self._controller_listeners.append(
                 await listen(
                     endpoint,
                     self._env,
                     config,
                     dispatcher,
                     admission,
-                    self._undo,
+                    self._shutdown_actions,
                     lambda: member.image.security,
                     controller.connection_lost,
                 )
             )
 
-    def _turn(self) -> None:
-        self._next_turn = asyncio.get_running_loop().call_later(TURN_S, self._turn)
-        self._awaited.look()
+    def _tick(self) -> None:
+        self._next_tick = asyncio.get_running_loop().call_later(TICK_INTERVAL_S, self._tick)
+        self._wait_logger.poll()
         if self._is_up:
-            self._logs.turn(self._env.clock.time_ms())
+            self._logs.poll(self._env.clock.time_ms())
 
-    def _waits_for(self) -> str | None:
+    def _describe_wait(self) -> str | None:
         """Describe the quorum leader or registration that this node is waiting for, or return None if it is not
         waiting.
         """
         raft = self._raft
-        if raft.hears_leader:
-            return None if self.broker is None else self.broker.waits_for
+        if raft.has_leader_contact:
+            return None if self.broker is None else self.broker.wait_reason
         voters = sorted(raft.voters.ids)
         if voters:
-            who = (
+            subject = (
                 f"a leader of the metadata quorum (an election needs {raft.voters.majority} of the controllers "
                 f"{voters})"
             )
         else:
-            who = "a controller of the metadata quorum to respond"
+            subject = "a controller of the metadata quorum to respond"
             if self._listeners.controller:
-                who += " (to create a new quorum, use `blumfeld format --initial-controllers`)"
+                subject += " (to create a new quorum, use `blumfeld format --initial-controllers`)"
         hint = raft.vote_restriction()
         if hint is None and raft.log_end_offset and self._is_controller:
             hint = "if most controllers have lost their disks, stop all nodes and run `blumfeld recover quorum`"
-        return "; ".join([who, *raft.unanswered(), *([hint] if hint else [])])
+        return "; ".join([subject, *raft.unreachable_controllers(), *([hint] if hint else [])])
 
     async def stop(self) -> None:
         """Stop all started components in reverse order. This is safe at any point during startup.
@@ -448,9 +458,9 @@ class Node:
         A failing step does not skip the remaining steps. The first error is raised at the end.
         """
         failed: Exception | None = None
-        while self._undo:
+        while self._shutdown_actions:
             try:
-                await self._undo.pop()()
+                await self._shutdown_actions.pop()()
             except Exception as error:  # noqa: BLE001  raised below
                 failed = failed or error
         if failed is not None:
@@ -469,15 +479,15 @@ class Node:
         async def release() -> None:
             lock.release()
 
-        self._undo.append(release)
+        self._shutdown_actions.append(release)
 
     async def _close_links(self) -> None:
         self._links.close()
         self._channel.close()
 
     async def _close_logs(self) -> None:
-        if self._next_turn is not None:
-            self._next_turn.cancel()
+        if self._next_tick is not None:
+            self._next_tick.cancel()
         self._logs.wake = None
         epoch = self._logs.clean_shutdown_broker_epoch if self.broker is None else self.broker.last_epoch
         await run_in_thread(self._logs.close, epoch)

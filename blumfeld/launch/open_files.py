@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 _OPTION = "blumfeld.max.open.files"
-_FEWEST = 64
-_ENOUGH = 1 << 20
-_DEFAULT_OF_MACOS = 10_240
+_MIN_SEGMENT_FILES = 64
+_TARGET_LIMIT = 1 << 20
+_MACOS_LIMIT = 10_240
 """The highest soft limit that macOS accepts when the hard limit is "unlimited"."""
 
 
@@ -29,11 +29,11 @@ def raise_open_files() -> int | None:
         return None
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     unlimited = hard == resource.RLIM_INFINITY
-    for wanted in (_ENOUGH, _DEFAULT_OF_MACOS) if unlimited else (hard,):
-        if soft != resource.RLIM_INFINITY and soft < wanted:
+    for target in (_TARGET_LIMIT, _MACOS_LIMIT) if unlimited else (hard,):
+        if soft != resource.RLIM_INFINITY and soft < target:
             with contextlib.suppress(ValueError, OSError):
-                resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-                return wanted
+                resource.setrlimit(resource.RLIMIT_NOFILE, (target, hard))
+                return target
     return soft if soft != resource.RLIM_INFINITY else None
 
 
@@ -41,5 +41,5 @@ def bound_open_files(config: Config, limit: int | None) -> Config:
     """Return `config` with open segment files capped at half of `limit`, which leaves the rest for connections."""
     if limit is None or config.int(_OPTION) <= limit // 2:
         return config
-    fewer = str(max(limit // 2, _FEWEST))
-    return config.with_layer(Layer(f"the open file limit of {limit}", {_OPTION: fewer}))
+    capped = str(max(limit // 2, _MIN_SEGMENT_FILES))
+    return config.with_layer(Layer(f"the open file limit of {limit}", {_OPTION: capped}))

@@ -15,8 +15,8 @@ import socket
 from collections.abc import Awaitable, Iterable
 from typing import TYPE_CHECKING, TypeVar
 
-from blumfeld.config.listeners import Endpoint, is_every_address, is_loopback, parse_bootstrap, parse_voters
-from blumfeld.env.names import is_address
+from blumfeld.config.listeners import Endpoint, is_loopback, is_wildcard_address, parse_bootstrap, parse_voters
+from blumfeld.env.names import is_ip_address
 from blumfeld.launch.errors import StartError
 
 if TYPE_CHECKING:
@@ -24,26 +24,26 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
     from blumfeld.config.listeners import Listeners
     from blumfeld.config.sources import Config
-    from blumfeld.env.names import Names
+    from blumfeld.env.names import Resolver
 
 _log = logging.getLogger("blumfeld")
-_Found = TypeVar("_Found")
+_T = TypeVar("_T")
 
 LOOPBACK = "127.0.0.1"
 _LOCALHOST = ("localhost", LOOPBACK, "::1")
-PATIENCE_S = 2.0
+LOOKUP_TIMEOUT_S = 2.0
 """The timeout of each DNS lookup during startup."""
 
 
-def told(endpoints: Iterable[Endpoint], host: str) -> tuple[Endpoint, ...]:
+def with_advertised_host(endpoints: Iterable[Endpoint], host: str) -> tuple[Endpoint, ...]:
     """Return the endpoints with each wildcard address replaced by `host`."""
-    return tuple(end._replace(host=host) if is_every_address(end.host) else end for end in endpoints)
+    return tuple(end._replace(host=host) if is_wildcard_address(end.host) else end for end in endpoints)
 
 
-async def own_host(config: Config, listeners: Listeners, names: Names) -> str:
+async def own_host(config: Config, listeners: Listeners, names: Resolver) -> str:
     """Return the host name to register for listeners that are bound to all interfaces."""
     advertised = (listeners.advertised.get(bound.name, bound) for bound in listeners.broker)
-    if not any(is_every_address(end.host) for end in (*advertised, *listeners.controller_advertised)):
+    if not any(is_wildcard_address(end.host) for end in (*advertised, *listeners.controller_advertised)):
         return LOOPBACK  # the value is not used
     servers = _servers(config)
     if all(map(is_loopback, servers)) and (servers or not listeners.controller):
@@ -53,9 +53,9 @@ async def own_host(config: Config, listeners: Listeners, names: Names) -> str:
         return own
     found = await asyncio.gather(*(_addresses(names, server) for server in servers))
     for address in (address for addresses in found for address in addresses):
-        here = names.own_address_towards(address)
-        if here is not None and not is_loopback(here):
-            return here
+        local_address = names.source_address_for(address)
+        if local_address is not None and not is_loopback(local_address):
+            return local_address
     if not servers:
         return LOOPBACK
     host = socket.gethostname()
@@ -67,7 +67,7 @@ async def own_host(config: Config, listeners: Listeners, names: Names) -> str:
     return host
 
 
-async def is_own_quorum(config: Config, listeners: Listeners, names: Names) -> bool:
+async def is_own_quorum(config: Config, listeners: Listeners, names: Resolver) -> bool:
     """Return whether `controller.quorum.bootstrap.servers` is empty or lists only this node's own addresses."""
     own = {(end.host, end.port) for end in (*listeners.controller, *listeners.controller_advertised)}
     for host, port in parse_bootstrap(config):
@@ -79,27 +79,27 @@ async def is_own_quorum(config: Config, listeners: Listeners, names: Names) -> b
     return True
 
 
-async def _accepts(names: Names, bound: str, host: str) -> bool:
+async def _accepts(names: Resolver, bound: str, host: str) -> bool:
     """Return whether a listener bound to the host `bound` receives the connections made to `host`.
 
     Other processes on this machine can use the same port on other addresses, such as 127.0.0.2.
     """
-    if is_every_address(bound):
-        return await _is_here(names, host)
+    if is_wildcard_address(bound):
+        return await _is_local(names, host)
     if bound in _LOCALHOST and host in (*_LOCALHOST, socket.gethostname()):
         return True
     return not set(await _addresses(names, bound)).isdisjoint(await _addresses(names, host))
 
 
-async def check_controllers_are_found(config: Config, listeners: Listeners, node_id: int, names: Names) -> None:
+async def check_controller_reachable(config: Config, listeners: Listeners, node_id: int, names: Resolver) -> None:
     """Raise StartError if this controller advertises a loopback address although another one is on a different host."""
     others = [voter.host for voter in parse_voters(config) if voter.id != node_id]
     others += [host for host, _ in parse_bootstrap(config)]
     for end in listeners.controller_advertised:
-        if is_every_address(end.host) or not is_loopback(end.host):
+        if is_wildcard_address(end.host) or not is_loopback(end.host):
             continue
         for other in others:
-            if not is_loopback(other) and await _is_elsewhere(names, other):
+            if not is_loopback(other) and await _is_remote(names, other):
                 raise StartError(
                     f"This controller advertises the loopback address {end}, which the controller on the "
                     f"host {other} cannot reach. Set `listeners` or advertised.listeners to a non-loopback "
@@ -107,7 +107,7 @@ async def check_controllers_are_found(config: Config, listeners: Listeners, node
                 )
 
 
-async def check_brokers_meet(cluster: ClusterImage, own_id: int, own: RegisteredEndpoint, names: Names) -> None:
+async def check_broker_reachable(cluster: ClusterImage, own_id: int, own: RegisteredEndpoint, names: Resolver) -> None:
     """Raise StartError if this broker registered a loopback address although another broker is on a different host.
 
     A broker is on a different host if its inter-broker or controller listener is, or if it registered the same loopback
@@ -122,7 +122,7 @@ async def check_brokers_meet(cluster: ClusterImage, own_id: int, own: Registered
         controller = cluster.controllers.get(broker.id)
         hosts = [end.host, *(() if controller is None else (e.host for e in controller.listeners.values()))]
         is_clash = is_loopback(end.host) and end.port == own.port
-        if is_clash or any([not is_loopback(host) and await _is_elsewhere(names, host) for host in hosts]):
+        if is_clash or any([not is_loopback(host) and await _is_remote(names, host) for host in hosts]):
             raise StartError(
                 f"The inter-broker listener {own.name} is registered as {own.host}:{own.port}, which broker "
                 f"{broker.id} cannot reach from another host. Set advertised.listeners to a non-loopback "
@@ -138,35 +138,35 @@ def _servers(config: Config) -> list[str]:
     )
 
 
-async def _own_name(names: Names) -> str | None:
+async def _own_name(names: Resolver) -> str | None:
     """Return this host's canonical name if it resolves to a local non-loopback address, otherwise None."""
-    name = await _in_time(names.own_name())
+    name = await _with_timeout(names.canonical_host_name())
     if name is None or is_loopback(name):
         return None
     addresses = await _addresses(names, name)
-    return name if any(names.is_own(address) and not is_loopback(address) for address in addresses) else None
+    return name if any(names.is_local_address(address) and not is_loopback(address) for address in addresses) else None
 
 
-async def _is_here(names: Names, host: str) -> bool:
+async def _is_local(names: Resolver, host: str) -> bool:
     if is_loopback(host) or host == socket.gethostname():
         return True
-    return any(is_loopback(address) or names.is_own(address) for address in await _addresses(names, host))
+    return any(is_loopback(address) or names.is_local_address(address) for address in await _addresses(names, host))
 
 
-async def _is_elsewhere(names: Names, host: str) -> bool:
+async def _is_remote(names: Resolver, host: str) -> bool:
     """Return whether `host` resolves, and only to addresses of other machines."""
     addresses = await _addresses(names, host)
-    return bool(addresses) and not any(is_loopback(address) or names.is_own(address) for address in addresses)
+    return bool(addresses) and not any(is_loopback(address) or names.is_local_address(address) for address in addresses)
 
 
-async def _addresses(names: Names, host: str) -> list[str]:
+async def _addresses(names: Resolver, host: str) -> list[str]:
     """Resolve `host`, or return an empty list if the lookup fails or times out."""
-    return [host] if is_address(host) else await _in_time(names.addresses(host)) or []
+    return [host] if is_ip_address(host) else await _with_timeout(names.addresses(host)) or []
 
 
-async def _in_time(looking_up: Awaitable[_Found]) -> _Found | None:
+async def _with_timeout(lookup: Awaitable[_T]) -> _T | None:
     try:
-        async with asyncio.timeout(PATIENCE_S):
-            return await looking_up
+        async with asyncio.timeout(LOOKUP_TIMEOUT_S):
+            return await lookup
     except (OSError, ValueError):  # TimeoutError is an OSError
         return None

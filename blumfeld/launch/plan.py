@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 PLAN_FILE = "cluster.json"
-BEGUN = ".begun"
+FORMATTED_MARKER_SUFFIX = ".begun"
 """The suffix of a marker file, such as `DIR/3.begun`, that records that a node's directory was once formatted.
 
 If that directory is lost, the node's earlier votes are lost too, so it must not return as the same voter.
@@ -35,7 +35,7 @@ LOOPBACK = "127.0.0.1"
 HIGHEST_PORT = 65_535
 
 
-CLUSTER_IDS = "printable ASCII characters without spaces or backslashes"
+CLUSTER_ID_RULE = "printable ASCII characters without spaces or backslashes"
 
 
 def is_cluster_id(text: str) -> bool:
@@ -86,7 +86,7 @@ class Plan:
     """False if the latest start did not request a control port, so that a saved profile or file cannot open one."""
 
     @classmethod
-    def make(
+    def create(
         cls,
         *,
         brokers: int | None = None,
@@ -108,21 +108,23 @@ class Plan:
         Raises PlanError if `data` holds a cluster of another size or ID, and OSError if no port is free.
         """
         if data is not None and os.path.exists(os.path.join(data, PLAN_FILE)):
-            kept = cls.load(os.path.join(data, PLAN_FILE))
-            is_larger = brokers is not None and brokers > len(kept.nodes)
-            if brokers is not None and brokers != len(kept.nodes) and not (grow and is_larger):
+            saved = cls.load(os.path.join(data, PLAN_FILE))
+            is_larger = brokers is not None and brokers > len(saved.nodes)
+            if brokers is not None and brokers != len(saved.nodes) and not (grow and is_larger):
                 hint = "add --grow to add brokers, " if is_larger else ""
                 raise PlanError(
-                    f"{data} holds a cluster of {len(kept.nodes)} broker(s), not {brokers}: omit --brokers, "
+                    f"{data} holds a cluster of {len(saved.nodes)} broker(s), not {brokers}: omit --brokers, "
                     f"{hint}or choose another --data"
                 )
-            if cluster_id not in (None, kept.cluster_id):
-                raise PlanError(f"{data} holds the cluster {kept.cluster_id}, not {cluster_id}: choose another --data")
-            nodes = tuple(replace(n, port=port + i if port else n.port, addresses={}) for i, n in enumerate(kept.nodes))
+            if cluster_id not in (None, saved.cluster_id):
+                raise PlanError(f"{data} holds the cluster {saved.cluster_id}, not {cluster_id}: choose another --data")
+            nodes = tuple(
+                replace(n, port=port + i if port else n.port, addresses={}) for i, n in enumerate(saved.nodes)
+            )
             while len(nodes) < (brokers or 0):
                 nodes += (_added_node(nodes, data, pick),)
             return replace(
-                kept, profile=profile, settings=settings, nodes=nodes, address_settings=(), allows_control=True
+                saved, profile=profile, settings=settings, nodes=nodes, address_settings=(), allows_control=True
             )
         entropy = SystemEntropy()
         count = brokers or 1
@@ -191,7 +193,7 @@ class Plan:
         """
         for given in (cluster_id, new_id):
             if given is not None and not is_cluster_id(given):
-                raise ConfigError("cluster ID", given, "CLUSTER_ID", CLUSTER_IDS)
+                raise ConfigError("cluster ID", given, "CLUSTER_ID", CLUSTER_ID_RULE)
         entropy = SystemEntropy()
         listeners = parse_listeners(config)
         client = listeners.broker[0] if listeners.broker else None
@@ -204,8 +206,8 @@ class Plan:
             directory_id=entropy.uuid(),
             directory=directory,
         )
-        kept = None if directory is None else kept_cluster_id(directory)
-        return cls(cluster_id or kept or new_id or uuid_to_text(entropy.uuid()), profile, (), (node,))
+        stored_id = None if directory is None else stored_cluster_id(directory)
+        return cls(cluster_id or stored_id or new_id or uuid_to_text(entropy.uuid()), profile, (), (node,))
 
     def save(self, path: str) -> None:
         """Write the plan file atomically. It is durable on return, unless the plan is temporary."""
@@ -214,7 +216,7 @@ class Plan:
             "profile": self.profile,
             "settings": list(self.settings),
             **({"config_file": self.config_file} if self.config_file else {}),
-            **({"guard": self._guard_beside(path)} if self.guard else {}),
+            **({"guard": self._relative_security_path(path)} if self.guard else {}),
             **({"temporary": True} if self.is_temporary else {}),
             **({"address_settings": list(self.address_settings)} if self.address_settings else {}),
             **({} if self.allows_control else {"control": False}),
@@ -240,7 +242,7 @@ class Plan:
         if not any(node.directory is not None and is_log_directory(node.directory) for node in self.nodes):
             for node in self.nodes:  # no node has data, so the cluster starts afresh
                 with suppress(FileNotFoundError):
-                    os.remove(os.path.join(os.path.dirname(path), f"{node.id}{BEGUN}"))
+                    os.remove(os.path.join(os.path.dirname(path), f"{node.id}{FORMATTED_MARKER_SUFFIX}"))
         disk.sync_directory(os.path.dirname(path))
 
     @property
@@ -248,17 +250,17 @@ class Plan:
         """The disk for the cluster's files. It skips fsync if the plan is temporary."""
         if not self.is_temporary:
             return RealDisk()
-        from blumfeld.env.hasty_disk import HastyDisk
+        from blumfeld.env.hasty_disk import NoSyncDisk
 
-        return HastyDisk()
+        return NoSyncDisk()
 
-    def _guard_beside(self, path: str) -> str:
+    def _relative_security_path(self, path: str) -> str:
         """Return the security directory, as a relative path if it is inside the data directory, which can be moved."""
         assert self.guard is not None
         home = os.path.dirname(os.path.abspath(path))
         return os.path.relpath(self.guard, home) if self.guard.startswith(home + os.sep) else self.guard
 
-    def keep(self, data: str) -> None:
+    def save_in(self, data: str) -> None:
         """Save the plan in `data`. Raises PlanError if one of its nodes is running, and OSError."""
         for node in self.nodes:
             lock = None if node.directory is None else os.path.join(node.directory, LOCK)
@@ -296,9 +298,9 @@ class Plan:
             "default.replication.factor": factor,
         }
         if self.guard is not None:
-            from blumfeld.launch.security.cluster_security import guarded_listeners
+            from blumfeld.launch.security.cluster_security import secured_listeners
 
-            properties |= guarded_listeners(host, node.port, controller, alone=len(self.nodes) == 1)
+            properties |= secured_listeners(host, node.port, controller, alone=len(self.nodes) == 1)
         if controller:
             properties["controller.listener.names"] = "CONTROLLER"
         if node.directory is not None:
@@ -316,7 +318,7 @@ def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set
     return NodePlan(node_id, host, port, pick(LOOPBACK, {*taken, port}), SystemEntropy().uuid(), directory, joins=True)
 
 
-def kept_cluster_id(directory: str) -> str | None:
+def stored_cluster_id(directory: str) -> str | None:
     """Return the cluster ID in a log directory's `meta.properties`, or None if the directory is not formatted."""
     try:
         with open(os.path.join(directory, META_PROPERTIES), "rb") as file:
@@ -325,7 +327,7 @@ def kept_cluster_id(directory: str) -> str | None:
         return None
 
 
-def is_home(data: str) -> bool:
+def is_cluster_directory(data: str) -> bool:
     """Return whether `data` is a cluster directory, which has a plan file and a subdirectory for each node."""
     return os.path.exists(os.path.join(data, PLAN_FILE))
 
@@ -335,11 +337,11 @@ def is_log_directory(path: str) -> bool:
     return os.path.exists(os.path.join(path, META_PROPERTIES))
 
 
-def is_guarded(data: str | None) -> bool:
+def has_security_files(data: str | None) -> bool:
     """Return whether the cluster in `data` was started with authentication or TLS, which then stays enabled."""
     return data is not None and os.path.exists(os.path.join(data, "guard", "nodes.json"))
 
 
 def holds_data(path: str) -> bool:
     """Return whether `path` is a cluster directory or a formatted log directory."""
-    return is_home(path) or is_log_directory(path)
+    return is_cluster_directory(path) or is_log_directory(path)

@@ -17,7 +17,7 @@ from collections import deque
 
 FIRST_PORT = 12_000
 LAST_PORT = 31_999
-TRIES = 200
+MAX_ATTEMPTS = 200
 MAX_CLAIMS = 64
 
 _claims: deque[int] = deque()
@@ -29,9 +29,9 @@ def free_port(host: str, taken: set[int] | None = None) -> int:
 
     Raises OSError if none is found.
     """
-    chance = random.SystemRandom()
-    for _ in range(TRIES):
-        port = chance.randint(FIRST_PORT, LAST_PORT)
+    rng = random.SystemRandom()
+    for _ in range(MAX_ATTEMPTS):
+        port = rng.randint(FIRST_PORT, LAST_PORT)
         if (taken is None or port not in taken) and is_free(host, port) and _claim(port):
             return port
     raise OSError(f"No free port found on {host} between {FIRST_PORT} and {LAST_PORT}")

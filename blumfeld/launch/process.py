@@ -17,13 +17,13 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.launch.ready import GREETING, Ready
+from blumfeld.launch.ready import BANNER_MARKER, Ready
 
 if TYPE_CHECKING:
-    from blumfeld.launch.forkserver import Child
+    from blumfeld.launch.forkserver import ForkedProcess
 
 POLL_S = 0.005
-LAST_WORDS_S = 1.0
+OUTPUT_DRAIN_TIMEOUT_S = 1.0
 """The maximum wait for a child's remaining output after it has exited or become ready."""
 LOG_TAIL_LINES = 30
 KILL_TIMEOUT_S = 30.0
@@ -35,24 +35,24 @@ class StartFailed(RuntimeError):
     """A broker process exited or did not become ready in time. The message includes the end of its log."""
 
 
-def able_to_import_us(environment: Mapping[str, str]) -> dict[str, str]:
+def with_package_path(environment: Mapping[str, str]) -> dict[str, str]:
     """Return `environment` with this package added to PYTHONPATH if it is not installed in site-packages.
 
     The child runs with `-P`, because a file such as `queue.py` in the working directory would shadow a module.
     """
-    home = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-    if home in site.getsitepackages():
+    package_root = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+    if package_root in site.getsitepackages():
         return dict(environment)
     known = environment.get("PYTHONPATH")
-    return {**environment, "PYTHONPATH": f"{known}{os.pathsep}{home}" if known else home}
+    return {**environment, "PYTHONPATH": f"{known}{os.pathsep}{package_root}" if known else package_root}
 
 
 def warm_up() -> None:
     """Start the fork server in the background, so that the first broker starts faster."""
     if CAN_FORK:
-        from blumfeld.launch.forkserver import nursery
+        from blumfeld.launch.forkserver import get_fork_server
 
-        nursery(able_to_import_us(os.environ))
+        get_fork_server(with_package_path(os.environ))
 
 
 class BrokerProcess:
@@ -79,9 +79,9 @@ class BrokerProcess:
         self._ready_file = ready_file
         self.log_file = log_file
         self._scratch = scratch
-        self._child: subprocess.Popen[bytes] | Child | None = None
+        self._child: subprocess.Popen[bytes] | ForkedProcess | None = None
         self._copier: threading.Thread | None = None
-        self._has_greeted = threading.Event()
+        self._banner_printed = threading.Event()
 
     @property
     def pid(self) -> int:
@@ -109,8 +109,8 @@ class BrokerProcess:
         """Start the child with its output appended to the log file. `environment` defaults to that of this process."""
         assert not self.is_running
         self.wait(0.0)  # release the resources of the previous child
-        Ready.withdraw(self._ready_file)
-        environment = able_to_import_us(os.environ if environment is None else environment)
+        Ready.remove_stale(self._ready_file)
+        environment = with_package_path(os.environ if environment is None else environment)
         with open(self.log_file, "ab") as log:
             # runs Blumfeld itself
             self._child = self._forked(environment, log.fileno()) or subprocess.Popen(  # noqa: S603
@@ -123,38 +123,38 @@ class BrokerProcess:
             )
         if self._on_line is not None:
             assert isinstance(self._child, subprocess.Popen)
-            self._has_greeted.clear()
+            self._banner_printed.clear()
             self._copier = threading.Thread(target=self._copy_output, args=(self._child, self._on_line), daemon=True)
             self._copier.start()
 
-    def _forked(self, environment: Mapping[str, str], log: int) -> Child | None:
+    def _forked(self, environment: Mapping[str, str], log: int) -> ForkedProcess | None:
         """Create the child through the fork server, or return None if that is not possible."""
         if self._scratch is None or not CAN_FORK:
             return None
-        from blumfeld.launch.forkserver import nursery
+        from blumfeld.launch.forkserver import get_fork_server
 
         try:
-            found = nursery(environment)
-            return None if found is None else found.fork(self._own_arguments(), environment, log, self._scratch)
+            server = get_fork_server(environment)
+            return None if server is None else server.fork(self._own_arguments(), environment, log, self._scratch)
         except OSError:  # the fork server was killed, or the working directory was removed
             return None
 
     def _copy_output(self, child: subprocess.Popen[bytes], on_line: Callable[[str], None]) -> None:
         assert isinstance(child.stdout, io.BufferedReader)
-        begun, greets = b"", False
+        partial_line, saw_banner = b"", False
         with open(self.log_file, "ab") as log, child.stdout as output:
-            while found := output.read1():
-                log.write(found)
+            while chunk := output.read1():
+                log.write(chunk)
                 log.flush()
-                *lines, begun = (begun + found).split(b"\n")
+                *lines, partial_line = (partial_line + chunk).split(b"\n")
                 for line in lines:
                     on_line(line.decode("utf-8", "replace"))
-                greets = greets or GREETING.encode() in found
-                if greets and not begun:  # the startup banner is written in a single call
-                    self._has_greeted.set()
-        if begun:
-            on_line(begun.decode("utf-8", "replace"))
-        self._has_greeted.set()
+                saw_banner = saw_banner or BANNER_MARKER.encode() in chunk
+                if saw_banner and not partial_line:  # the startup banner is written in a single call
+                    self._banner_printed.set()
+        if partial_line:
+            on_line(partial_line.decode("utf-8", "replace"))
+        self._banner_printed.set()
 
     def poll_ready(self) -> Ready | None:
         """Return the ready file's content, or None if the child is not ready yet.
@@ -164,19 +164,19 @@ class BrokerProcess:
         """
         ready = Ready.read(self._ready_file)
         if ready is not None and self._copier is not None:
-            self._has_greeted.wait(LAST_WORDS_S)
+            self._banner_printed.wait(OUTPUT_DRAIN_TIMEOUT_S)
         if ready is None and not self.is_running:
             if self._copier is not None:
-                self._copier.join(LAST_WORDS_S)
+                self._copier.join(OUTPUT_DRAIN_TIMEOUT_S)
             raise StartFailed(f"{self._name} exited with code {self.exit_code}:\n{self.tail()}")
         return ready
 
     @property
     def _name(self) -> str:
         """A short name of the child for error messages, such as `node 2` or `blumfeld up`."""
-        words = iter(self._arguments)
+        arguments = iter(self._arguments)
         # the other arguments may contain passwords
-        return f"node {next(words)}" if "--node" in words else f"blumfeld {self._arguments[0]}"
+        return f"node {next(arguments)}" if "--node" in arguments else f"blumfeld {self._arguments[0]}"
 
     def wait_ready(self, timeout_s: float) -> Ready:
         """Wait until the child is ready and return the ready file's content. Raises StartFailed."""

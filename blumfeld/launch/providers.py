@@ -15,7 +15,7 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.config.java_patterns import compile_java_pattern
-from blumfeld.config.options import option_behind, shown
+from blumfeld.config.options import find_option, redact_value
 from blumfeld.config.placeholders import DIRECTORY, ENV, FILE, PROVIDERS, USUAL_NAMES, find_placeholders, is_intended
 from blumfeld.config.properties import parse_properties
 from blumfeld.config.sources import Layer
@@ -76,19 +76,19 @@ def _resolve(name: str, text: str, origin: str, providers: Mapping[str, _Lookup]
     for placeholder in find_placeholders(text):
         lookup = providers.get(placeholder.provider)
         if lookup is None:
-            option = option_behind(name)
+            option = find_option(name)
             if option is not None and (
                 providers
                 or placeholder.provider in USUAL_NAMES
                 or (option.sensitive and is_intended(placeholder, text))
             ):
-                raise ConfigError(name, shown(name, text), origin, _undeclared(placeholder))
+                raise ConfigError(name, redact_value(name, text), origin, _undeclared(placeholder))
             continue
         try:
             value = lookup(placeholder.path, placeholder.key)
         except LookupError as error:
             allowed = f"resolvable, but {text[placeholder.start : placeholder.end]} is not: {error}"
-            raise ConfigError(name, shown(name, text), origin, allowed) from None
+            raise ConfigError(name, redact_value(name, text), origin, allowed) from None
         parts += [text[position : placeholder.start], value]
         position = placeholder.end
     if not parts:
@@ -107,19 +107,19 @@ def _undeclared(placeholder: Placeholder) -> str:
 
 def _check_resolved(name: str, text: str, resolved: str, origin: str) -> None:
     """Validate the value now, because a later error would quote it or a part of it."""
-    option = option_behind(name)
+    option = find_option(name)
     if option is None:
         return
     try:
         parse(option, resolved, origin)
     except ConfigError:
-        raise ConfigError(name, shown(name, text), origin, f"resolved to {option.allowed}") from None
+        raise ConfigError(name, redact_value(name, text), origin, f"resolved to {option.allowed}") from None
     if option.name == "sasl.jaas.config":
         from blumfeld.security.sasl.jaas import is_jaas
 
         if not is_jaas(resolved):
             allowed = "a valid JAAS configuration once resolved: check the quotes, also in the provided values"
-            raise ConfigError(name, shown(name, text), origin, allowed)
+            raise ConfigError(name, redact_value(name, text), origin, allowed)
 
 
 class _Declarations:
@@ -151,7 +151,9 @@ class _Declarations:
         limit = prefix + _PARAMETERS[kind]
         for given, layer in self._layers.items():
             if given.startswith(prefix) and given not in (limit, f"{prefix}class"):  # may be a misspelled allow-list
-                raise ConfigError(given, shown(given, ""), layer.origin, f"removed: the only parameter is {limit}")
+                raise ConfigError(
+                    given, redact_value(given, ""), layer.origin, f"removed: the only parameter is {limit}"
+                )
         if kind == ENV:
             return self._variables(limit)
         roots = self._allowed_paths(limit)

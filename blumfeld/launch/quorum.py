@@ -9,17 +9,23 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.driver import PeerLinks, RaftDriver
-from blumfeld.config.listeners import Listeners, controllers_listener, is_every_address, parse_bootstrap, parse_voters
+from blumfeld.config.listeners import (
+    Listeners,
+    controllers_listener,
+    is_wildcard_address,
+    parse_bootstrap,
+    parse_voters,
+)
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.formatting import (
-    first_voters,
     format_quorum,
-    former_id,
+    former_directory_id,
     initial_controllers,
+    initial_voters,
     is_blank,
     metadata_directory,
 )
-from blumfeld.launch.own_addresses import is_own_quorum, told
+from blumfeld.launch.own_addresses import is_own_quorum, with_advertised_host
 
 if TYPE_CHECKING:
     from blumfeld.config.listeners import Endpoint as ListenerEndpoint
@@ -32,7 +38,7 @@ BLANK_VOTER_WAIT_MS = 5_000
 """How long a majority of empty voters waits for the remaining ones before it starts a new cluster."""
 
 
-async def make_raft(
+async def create_raft(
     plan: Plan,
     node_id: int,
     config: Config,
@@ -51,9 +57,9 @@ async def make_raft(
     metadata log is elsewhere. With another directory's ID, the quorum would not recognize the voter.
     """
     directory = metadata_directory(config)
-    given, dials = parse_voters(config), controllers_listener(config)[0]
-    static = VoterSet(Voter(ReplicaKey(v.id), (Endpoint(dials, v.host, v.port),)) for v in given)
-    directory_id = former_id(env.disk, config.log_dirs[0]) or logs.first_directory_id
+    given, listener_name = parse_voters(config), controllers_listener(config)[0]
+    static = VoterSet(Voter(ReplicaKey(v.id), (Endpoint(listener_name, v.host, v.port),)) for v in given)
+    directory_id = former_directory_id(env.disk, config.log_dirs[0]) or logs.first_directory_id
     if not directory_id:
         if "controller" in config.list("process.roles"):
             raise StartError(
@@ -64,12 +70,12 @@ async def make_raft(
     is_lost = bool(others) and directory_id != plan.node(node_id).directory_id  # if so, join the other nodes' quorum
     if not is_lost and is_blank(env.disk, directory):
         is_alone = await is_own_quorum(config, listeners, env.network.names)
-        format_quorum(env, directory, first_voters(plan, node_id, config, directory_id, is_alone=is_alone))
+        format_quorum(env, directory, initial_voters(plan, node_id, config, directory_id, is_alone=is_alone))
     known = listeners.controller_advertised
     initial = initial_controllers(plan, config)
     options = _options(config)._replace(
         joins_once=plan.node(node_id).joins,
-        replaces_itself=bool(others),
+        replaces_lost_voter=bool(others),
         joins_rebuilt_quorum=bool(others) or node_id in static.ids | initial.ids,
         blank_voter_wait_ms=_blank_voter_wait_ms(config, logs),
         loses_log_on_stop=not config.keeps_data,
@@ -84,8 +90,8 @@ async def make_raft(
         cluster_id=plan.cluster_id,
         links=links,
         listeners=_endpoints(known),
-        derived=_endpoints(told((end for end in known if is_every_address(end.host)), host)),
-        dials=dials,
+        derived=_endpoints(with_advertised_host((end for end in known if is_wildcard_address(end.host)), host)),
+        peer_listener=listener_name,
         bootstrap=parse_bootstrap(config) or others or initial_servers,
         static_voters=static if given else None,
         options=options,

@@ -23,9 +23,9 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-IN_DATA = "ready.json"
+DATA_READY_FILE = "ready.json"
 """The name of the ready file that a node with a control port writes in its log directory, for `--data` lookups."""
-GREETING = "  ready in "
+BANNER_MARKER = "  ready in "
 """A substring of the startup banner, which a node prints before it writes the ready file."""
 
 
@@ -73,7 +73,7 @@ class Ready:
 
     def write(self, path: str) -> None:
         """Write the ready file to `path` atomically."""
-        said = {
+        content = {
             "bootstrap_servers": self.bootstrap_servers,
             "cluster_id": self.cluster_id,
             "brokers": [broker.as_dict() for broker in self.brokers],
@@ -85,7 +85,7 @@ class Ready:
             **({"console": self.console} if self.console else {}),
             **({"metrics": dict(self.metrics)} if self.metrics else {}),
         }
-        text = json.dumps(said)
+        text = json.dumps(content)
         if self.control:  # control URLs may contain a secret
             from blumfeld.launch.private_files import write_privately
 
@@ -99,14 +99,14 @@ class Ready:
             raise OSError(error.errno, error.strerror, error.filename or path) from error
         os.replace(partial, path)
 
-    def take_back(self, path: str) -> None:
+    def remove_if_unchanged(self, path: str) -> None:
         """Remove the ready file at `path`, unless another process has overwritten it."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             if Ready.read(path) == self:
                 os.remove(path)
 
     @staticmethod
-    def withdraw(path: str) -> None:
+    def remove_stale(path: str) -> None:
         """Remove a ready file that an earlier run left at `path`."""
         with suppress(FileNotFoundError):
             os.remove(path)

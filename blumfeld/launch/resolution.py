@@ -15,39 +15,39 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.config.addresses import metrics_address, settle, shift_metrics, spread
+from blumfeld.config.addresses import derive_addresses, metrics_address, per_broker_listeners, shift_metrics
 from blumfeld.config.listeners import check_roles, parse_bootstrap, parse_listeners, parse_voters
 from blumfeld.config.rules import check_rules
 from blumfeld.config.sources import IMAGE, Config, Layer, load, parse_settings
-from blumfeld.config.unserved import check_served
+from blumfeld.config.unserved import check_supported
 from blumfeld.config.values import ConfigError, split_list
 from blumfeld.config.variables import CLUSTER_ID, CLUSTER_ID_SYNONYMS, default_properties
 from blumfeld.launch import kept_settings
 from blumfeld.launch.container.mounted import mounted_data
-from blumfeld.launch.data_directory_check import check_new, check_place
+from blumfeld.launch.data_directory_check import check_data_directory, check_new_plan
 from blumfeld.launch.inputs import Inputs, read_inputs
-from blumfeld.launch.kept_settings import CONTROL_PORT, NOTHING, Kept, Settings, without_names
+from blumfeld.launch.kept_settings import CONTROL_PORT, NO_SETTINGS, SavedSettings, Settings, without_names
 from blumfeld.launch.plan import (
     LOOPBACK,
     PLAN_FILE,
     Plan,
     PlanError,
     holds_data,
+    is_cluster_directory,
     is_cluster_id,
-    is_home,
     is_log_directory,
-    kept_cluster_id,
+    stored_cluster_id,
 )
 from blumfeld.launch.ports import free_port
 
 if TYPE_CHECKING:
-    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
 
 DEFAULT_PORT = 9092
 SHARED_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 """The cluster ID of nodes that configure a quorum but no ID. It is fixed, as in Apache Kafka's image, so they agree.
 """
-_DESCRIBES = ("node.id", "process.roles", "listeners", "controller.quorum.voters")
+_NODE_PROPERTIES = ("node.id", "process.roles", "listeners", "controller.quorum.voters")
 _FACTORS = (
     "offsets.topic.replication.factor",
     "transaction.state.log.replication.factor",
@@ -58,7 +58,7 @@ _KEPT = "--set of an earlier start"
 _QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
 
 
-class Request(NamedTuple):
+class StartOptions(NamedTuple):
     """The command-line options of a start. None means that the option was not given."""
 
     brokers: int | None = None
@@ -68,7 +68,7 @@ class Request(NamedTuple):
     config_file: str | None = None
     settings: tuple[str, ...] = ()
     cluster_id: str | None = None
-    guard: Guard | None = None
+    guard: ClusterSecurity | None = None
     unset: tuple[str, ...] = ()
     """The names of saved settings to remove. A `config_file` of `NO_FILE` removes the saved properties file path."""
     grow: bool = False
@@ -90,14 +90,14 @@ class Resolved(NamedTuple):
     config: Config
     home: str | None
     """The directory in which the plan is saved, or None."""
-    kept: Kept | None = None
+    kept: SavedSettings | None = None
     """The settings to save for the next start, or None if there is no data directory."""
 
 
 class _Sources(NamedTuple):
     """All configuration sources of a start, before options such as `--port` are expanded into properties."""
 
-    request: Request
+    request: StartOptions
     environment: Mapping[str, str]
     inputs: Inputs
     image: list[Layer]
@@ -106,7 +106,12 @@ class _Sources(NamedTuple):
 
     @classmethod
     def read(
-        cls, request: Request, environment: Mapping[str, str], inherited: Settings = NOTHING, *, mounted: bool = True
+        cls,
+        request: StartOptions,
+        environment: Mapping[str, str],
+        inherited: Settings = NO_SETTINGS,
+        *,
+        mounted: bool = True,
     ) -> _Sources:
         """Read all sources. If `mounted` is true, a mounted volume is the default data directory."""
         path = inherited.config_file or request.config_file
@@ -159,7 +164,7 @@ class _Sources(NamedTuple):
         )
 
 
-def _inherited(kept: Settings, request: Request, directory: str) -> Settings:
+def _inherited(kept: Settings, request: StartOptions, directory: str) -> Settings:
     """Return the saved settings that a start inherits. Raises PlanError if the saved properties file is missing."""
     inherited = kept.without(request.changes)
     inherited.check_config_file(directory)
@@ -169,7 +174,7 @@ def _inherited(kept: Settings, request: Request, directory: str) -> Settings:
 
 
 def resolve(
-    request: Request, environment: Mapping[str, str], *, node_id: int | None = None, dry: bool = False
+    request: StartOptions, environment: Mapping[str, str], *, node_id: int | None = None, dry: bool = False
 ) -> Resolved:
     """Return the plan that `up` would start for a request, and the configuration of one of its nodes.
 
@@ -181,19 +186,19 @@ def resolve(
 
     Raises ConfigError, PlanError, StartError and OSError.
     """
-    if node_id is not None and request.data is not None and is_home(request.data):
+    if node_id is not None and request.data is not None and is_cluster_directory(request.data):
         plan = Plan.load(os.path.join(request.data, PLAN_FILE))
         return resolve_planned(plan, node_id, request, environment, is_new_start=True)
     inherited = _inherited(kept_settings.of_data(request.data), request, request.data or "")
     sources = _Sources.read(request, environment, inherited)
     given = sources.config()
-    home = _home(request, given)
-    existing = Plan.load(os.path.join(home, PLAN_FILE)) if home and is_home(home) else None
+    home = _cluster_directory(request, given)
+    existing = Plan.load(os.path.join(home, PLAN_FILE)) if home and is_cluster_directory(home) else None
     count = request.brokers or (len(existing.nodes) if existing else 1)
     if home is None and count == 1:
-        resolved = _alone_with_kept(sources, given, dry=dry)
+        resolved = _resolve_single_with_saved(sources, given, dry=dry)
     else:
-        resolved = _cluster(sources, given, home, existing, count, node_id, dry=dry)
+        resolved = _resolve_cluster(sources, given, home, existing, count, node_id, dry=dry)
     if resolved.kept is not None:
         config = _without_inherited_control(resolved.config, request, resolved.kept.settings)
         plan = replace(resolved.plan, allows_control=config.int(CONTROL_PORT) >= 0)
@@ -203,7 +208,7 @@ def resolve(
     return resolved
 
 
-def _cluster(
+def _resolve_cluster(
     sources: _Sources,
     given: Config,
     home: str | None,
@@ -215,53 +220,53 @@ def _cluster(
 ) -> Resolved:
     """Resolve the nodes of a plan. `existing` is the plan that `home` already has."""
     request = sources.request
-    before = NOTHING if existing is None else kept_settings.of_cluster(existing)
+    before = NO_SETTINGS if existing is None else kept_settings.of_cluster(existing)
     if home is not None and existing is not None:
         sources = sources.inheriting(before, home)
         given = sources.config()
     plan = _plan(sources, given, home, count, dry=dry)
     wanted = plan.nodes[0].id if node is None else node
     if count > 1:
-        sources = sources._replace(request=request._replace(settings=plan.settings), inherited=NOTHING)
-    config = _planned(sources, plan, wanted)
+        sources = sources._replace(request=request._replace(settings=plan.settings), inherited=NO_SETTINGS)
+    config = _planned_config(sources, plan, wanted)
     kept = None
     if home is not None:
         overrides = kept_settings.remaining_overrides(plan, request.changes)
         settings = Settings(plan.profile, plan.config_file, (*plan.settings, *plan.address_settings))
-        own = (value for each in plan.nodes for value in kept_settings.of_node(each).values)
-        warnings = [*_not_kept(request, (*before.values, *own)), *_overridden(given)]
-        kept = Kept(settings, overrides, warnings, lists_nodes=count > 1)
+        own = (value for planned_node in plan.nodes for value in kept_settings.of_node(planned_node).values)
+        warnings = [*_unset_warnings(request, (*before.values, *own)), *_override_warnings(given)]
+        kept = SavedSettings(settings, overrides, warnings, lists_nodes=count > 1)
     return Resolved(_with_port(plan, config) if count == 1 else plan, wanted, config, home, kept)
 
 
-def _alone_with_kept(sources: _Sources, given: Config, *, dry: bool) -> Resolved:
+def _resolve_single_with_saved(sources: _Sources, given: Config, *, dry: bool) -> Resolved:
     """Resolve a node that is not part of a plan, applying the settings saved in its log directories."""
     request = sources.request
     directories = [request.data] if request.data is not None else list(given.log_dirs) if given.keeps_data else []
     if not directories:
-        return _alone(sources, given, dry=dry)
+        return _resolve_single(sources, given, dry=dry)
     before = kept_settings.of_log_directories(directories)
     if any(before):
         sources = sources.inheriting(before, directories[0])
         given = sources.config()
     is_redirected = request.data is None and list(given.log_dirs) != directories  # by the saved properties file
-    resolved = _alone(sources, given, directories if is_redirected else None, dry=dry)
-    after = before.then(request.changes)
+    resolved = _resolve_single(sources, given, directories if is_redirected else None, dry=dry)
+    after = before.updated_with(request.changes)
     profile = after.profile or (None if resolved.plan.profile == "dev" else resolved.plan.profile)
     settings = Settings(profile, after.config_file or None, without_names(_DIRECTORIES, after.values))
     changes = request.changes._replace(values=without_names(_DIRECTORIES, request.settings))
     files = kept_settings.files_of_log_directories(resolved.config.log_dirs, settings, changes)
-    warnings = [*_not_kept(request, before.values), *_overridden(given)]
-    return resolved._replace(kept=Kept(settings, files, warnings, are_copies=True))
+    warnings = [*_unset_warnings(request, before.values), *_override_warnings(given)]
+    return resolved._replace(kept=SavedSettings(settings, files, warnings, are_copies=True))
 
 
-def _not_kept(request: Request, values: tuple[str, ...]) -> list[str]:
+def _unset_warnings(request: StartOptions, values: tuple[str, ...]) -> list[str]:
     """Return a warning for each `--unset` name that is not among the saved `values`."""
     names = parse_settings(values)
     return [f"--unset {name} has no effect: no such setting is kept" for name in request.unset if name not in names]
 
 
-def _overridden(given: Config) -> list[str]:
+def _override_warnings(given: Config) -> list[str]:
     """Return a warning for each value from a variable or the properties file that a saved setting overrides."""
     kept = next((layer.properties for layer in given.layers if layer.origin == _KEPT), {})
     return [
@@ -272,7 +277,7 @@ def _overridden(given: Config) -> list[str]:
     ]
 
 
-def _without_inherited_control(config: Config, request: Request, settings: Settings) -> Config:
+def _without_inherited_control(config: Config, request: StartOptions, settings: Settings) -> Config:
     """Disable a control port that only the saved profile or properties file enables. `settings` includes `request`."""
     origin = config.origin(CONTROL_PORT)
     is_inherited = origin == f"profile {settings.profile}" or (
@@ -284,7 +289,7 @@ def _without_inherited_control(config: Config, request: Request, settings: Setti
 
 
 def resolve_planned(
-    plan: Plan, node_id: int, request: Request, environment: Mapping[str, str], *, is_new_start: bool = False
+    plan: Plan, node_id: int, request: StartOptions, environment: Mapping[str, str], *, is_new_start: bool = False
 ) -> Resolved:
     """Resolve one node of an existing plan, with its own saved settings and those of `request`.
 
@@ -295,31 +300,37 @@ def resolve_planned(
         raise PlanError(f"The cluster has {len(plan.nodes)} broker(s), not {request.brokers}: omit --brokers")
     node = plan.node(node_id)
     own = kept_settings.of_node(node)
-    before = Settings(plan.profile, plan.config_file, plan.settings).then(own)
+    before = Settings(plan.profile, plan.config_file, plan.settings).updated_with(own)
     before.without(request.changes).check_config_file(os.path.dirname(node.directory or "") or "the cluster")
-    settings = before.then(request.changes)
+    settings = before.updated_with(request.changes)
     # The plan's control port belongs to the start that saved the plan.
     control = () if is_new_start else tuple(text for text in plan.settings if not without_names([CONTROL_PORT], [text]))
     plan = replace(plan, profile=settings.profile or plan.profile)
     merged = request._replace(config_file=settings.config_file, settings=(*control, *settings.values))
     sources = _Sources.read(merged, environment, mounted=False)
-    config = _planned(sources, plan, node_id)
+    config = _planned_config(sources, plan, node_id)
     if is_new_start or not plan.allows_control:
         config = _without_inherited_control(config, request, settings)
     _check(config, node_id, alone=len(plan.nodes) == 1)
     sources.inputs.check(config)
     if not is_new_start or node.directory is None:
         return Resolved(plan, node_id, config, None)
-    files = [(node.directory + kept_settings.NODE_SUFFIX, own.then(request.changes))]
-    return Resolved(plan, node_id, config, None, Kept(settings, files, _not_kept(request, before.values)))
+    files = [(node.directory + kept_settings.NODE_SUFFIX, own.updated_with(request.changes))]
+    return Resolved(
+        plan, node_id, config, None, SavedSettings(settings, files, _unset_warnings(request, before.values))
+    )
 
 
-def _home(request: Request, given: Config) -> str | None:
+def _cluster_directory(request: StartOptions, given: Config) -> str | None:
     """Return the cluster directory that holds or will hold the plan and the nodes' logs, or None if there is none."""
     directories = given.log_dirs if given.keeps_data else []
-    several = (request.brokers or 1) > 1
+    is_multi_broker = (request.brokers or 1) > 1
     data = request.data
-    if data is None and directories and (several or (is_home(directories[0]) and not is_log_directory(directories[0]))):
+    if (
+        data is None
+        and directories
+        and (is_multi_broker or (is_cluster_directory(directories[0]) and not is_log_directory(directories[0])))
+    ):
         if len(directories) > 1:
             raise ConfigError(
                 "log.dirs",
@@ -329,10 +340,10 @@ def _home(request: Request, given: Config) -> str | None:
             )
         data = directories[0]
     if data is not None:
-        check_place(data)
-    if data is None or is_home(data) or not is_log_directory(data):
+        check_data_directory(data)
+    if data is None or is_cluster_directory(data) or not is_log_directory(data):
         return data
-    if several:
+    if is_multi_broker:
         raise PlanError(
             f"{data} holds the logs of one broker, not a cluster of {request.brokers}: choose another directory"
         )
@@ -341,28 +352,28 @@ def _home(request: Request, given: Config) -> str | None:
 
 def _is_described(given: Config) -> bool:
     """Return whether the properties set the node's ID, roles, listeners or voters."""
-    return any(given.is_given(name) for name in _DESCRIBES)
+    return any(given.is_given(name) for name in _NODE_PROPERTIES)
 
 
-def _alone(sources: _Sources, given: Config, directories: list[str] | None = None, *, dry: bool) -> Resolved:
+def _resolve_single(sources: _Sources, given: Config, directories: list[str] | None = None, *, dry: bool) -> Resolved:
     """Resolve a single node from its properties. `directories`, if given, overrides `log.dirs`."""
     request = sources.request
     described = _is_described(given)
     is_bare = described and (request.brokers, request.port, request.data) == (None, None, None)
     profile = sources.profile or ("durable" if sources.image or is_bare else "dev")
-    planned = None if described else _proposal(given.node_id, profile)
+    planned = None if described else _default_properties(given.node_id, profile)
     if planned is not None and request.guard is not None:
-        from blumfeld.launch.security.cluster_security import guarded_listeners
+        from blumfeld.launch.security.cluster_security import secured_listeners
 
-        planned |= {**guarded_listeners(LOOPBACK, DEFAULT_PORT, "", alone=True), **request.guard.node_properties}
+        planned |= {**secured_listeners(LOOPBACK, DEFAULT_PORT, "", alone=True), **request.guard.node_properties}
     command = [] if request.data is None else [Layer("--data", {"log.dirs": [os.path.abspath(request.data)]})]
     if directories is not None:
         command.append(Layer("data directory", {"log.dirs": directories}))
     port = free_port(LOOPBACK) if request.port == 0 and not dry else request.port
-    config = settle(sources.config(profile, planned=planned, command=command), port)
+    config = derive_addresses(sources.config(profile, planned=planned, command=command), port)
     environment = sources.environment
     if request.guard is not None:
-        _check_guarded(config)
+        _check_secured_listeners(config)
     new_id = _first(environment, CLUSTER_ID_SYNONYMS)
     if new_id is None and (parse_voters(config) or parse_bootstrap(config)):
         new_id = SHARED_CLUSTER_ID
@@ -374,7 +385,7 @@ def _first(environment: Mapping[str, str], names: Iterable[str]) -> str | None:
     return next((environment[name] for name in names if environment.get(name)), None)
 
 
-def _proposal(node_id: int | None, profile: str) -> dict[str, str | list[str]]:
+def _default_properties(node_id: int | None, profile: str) -> dict[str, str | list[str]]:
     """Return the default ID and listener of a broker that configures neither, apart from a legacy `broker.id`."""
     proposed: dict[str, str | list[str]] = {
         "node.id": "1" if node_id is None else str(node_id),
@@ -388,13 +399,13 @@ def _proposal(node_id: int | None, profile: str) -> dict[str, str | list[str]]:
 def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry: bool) -> Plan:
     """Return the plan of a multi-broker cluster, or of a single broker with a cluster directory."""
     request = sources.request
-    kept = home is not None and is_home(home)
+    kept = home is not None and is_cluster_directory(home)
     first = 1 if count > 1 or given.node_id is None else given.node_id
     new_id = None if kept else _first(sources.environment, (CLUSTER_ID, *CLUSTER_ID_SYNONYMS))
     if new_id is not None and not is_cluster_id(new_id):
         new_id = None  # the variable is probably meant for another program
-    settings = sources.inherited.then(request.changes)
-    plan = Plan.make(
+    settings = sources.inherited.updated_with(request.changes)
+    plan = Plan.create(
         brokers=request.brokers,
         port=DEFAULT_PORT if request.port is None and not kept else request.port or 0,
         data=home,
@@ -406,7 +417,7 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
         pick=(lambda host, taken: 0) if dry else free_port,
     )
     if home is not None and not kept:
-        check_new(plan, home)
+        check_new_plan(plan, home)
     guard = plan.guard if request.guard is None else request.guard.directory
     plan = replace(plan, config_file=settings.config_file or None, guard=guard)
     if count == 1:
@@ -416,24 +427,24 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
                 " choose another --data"
             )
         return plan
-    _check_several(request, given, count)
+    _check_multi_broker(request, given, count)
     if not any(given.is_given(name) for name in ("listeners", "advertised.listeners")):
         return replace(plan, settings=without_names(_DIRECTORIES, plan.settings))
     one = {"process.roles": "broker,controller", "node.id": "1"}
     keeps_ports = request.port is None or (request.port == 0 and given.origin("listeners") == _KEPT)
     port = None if keeps_ports else plan.nodes[0].port
     planned = {"listeners": f"PLAINTEXT://{LOOPBACK}:{DEFAULT_PORT}"}
-    described = settle(sources.config(planned=planned, command=[Layer("--brokers", one)]), port)
-    addresses = spread(described, [node.controller_port for node in plan.nodes], LOOPBACK)
+    described = derive_addresses(sources.config(planned=planned, command=[Layer("--brokers", one)]), port)
+    addresses = per_broker_listeners(described, [node.controller_port for node in plan.nodes], LOOPBACK)
     nodes = tuple(replace(node, addresses=found) for node, found in zip(plan.nodes, addresses, strict=True))
     given_addresses = tuple(text for text in plan.settings if not without_names(addresses[0], [text]))
     for_all = without_names((*_DIRECTORIES, *addresses[0]), plan.settings)
     return replace(plan, nodes=nodes, settings=for_all, address_settings=given_addresses)
 
 
-def _planned(sources: _Sources, plan: Plan, node_id: int) -> Config:
+def _planned_config(sources: _Sources, plan: Plan, node_id: int) -> Config:
     """Return the configuration of a node whose ID, directory and quorum come from the plan."""
-    node, several = plan.node(node_id), len(plan.nodes) > 1
+    node, is_multi_broker = plan.node(node_id), len(plan.nodes) > 1
     given = sources.config()
     port = sources.request.port
     if port == 0 and node.addresses:
@@ -441,16 +452,18 @@ def _planned(sources: _Sources, plan: Plan, node_id: int) -> Config:
     if port is not None:  # --port is the first broker's port; 0 means the planned port
         port = port + plan.nodes.index(node) if port else node.port
     decided = {"node.id": str(node.id), "broker.id": str(node.id)}
-    if several:
+    if is_multi_broker:
         quorum = {"process.roles": "broker,controller", **dict.fromkeys(_QUORUM, "")}
         decided |= {name: text for name, text in quorum.items() if given.is_given(name)}
     command = [
-        Layer("--brokers" if several else "--data", {n: text for n, text in decided.items() if given.is_given(n)}),
-        Layer("--brokers" if several else "--port", node.addresses),
+        Layer(
+            "--brokers" if is_multi_broker else "--data", {n: text for n, text in decided.items() if given.is_given(n)}
+        ),
+        Layer("--brokers" if is_multi_broker else "--port", node.addresses),
     ]
     if node.directory is not None:
-        directories: dict[str, str | list[str]] = {"log.dirs": _left_elsewhere(plan, given) or [node.directory]}
-        if several and given.is_given("metadata.log.dir"):
+        directories: dict[str, str | list[str]] = {"log.dirs": _legacy_log_dirs(plan, given) or [node.directory]}
+        if is_multi_broker and given.is_given("metadata.log.dir"):
             directories["metadata.log.dir"] = node.directory
         command.append(Layer("--brokers" if sources.request.data is None else "--data", directories))
     planned = plan.properties(node_id)
@@ -460,32 +473,32 @@ def _planned(sources: _Sources, plan: Plan, node_id: int) -> Config:
         guard = sources.request.guard
         planned |= read_node_properties(plan.guard) if guard is None else guard.node_properties
     config = sources.config(plan.profile, brokers=len(plan.nodes), planned=planned, command=command)
-    config = shift_metrics(settle(config, port), plan.nodes.index(node))
+    config = shift_metrics(derive_addresses(config, port), plan.nodes.index(node))
     if plan.guard is not None:
-        _check_guarded(config)
+        _check_secured_listeners(config)
     return config
 
 
-def _check_guarded(config: Config) -> None:
+def _check_secured_listeners(config: Config) -> None:
     """Raise ConfigError if a secured cluster has a custom listener, which would bypass the security settings."""
-    from blumfeld.launch.security.cluster_security import GUARDED
+    from blumfeld.launch.security.cluster_security import SECURED_LISTENERS
 
     names = {endpoint.name for endpoint in parse_listeners(config).broker}
-    if not names <= GUARDED:
+    if not names <= SECURED_LISTENERS:
         allowed = "omitted with --user, --oauth or --tls, which set up their own listeners"
         raise ConfigError("listeners", config.text("listeners"), config.origin("listeners"), allowed)
 
 
-def _left_elsewhere(plan: Plan, given: Config) -> list[str]:
+def _legacy_log_dirs(plan: Plan, given: Config) -> list[str]:
     """Return the log directories that version 0.1.0 used for a plan's only broker, if they are not the planned one.
 
     In that version, `log.dirs` took precedence over `--data`, and a comma in the path split it into two directories.
     """
     own = plan.nodes[0].directory
-    if own is None or len(plan.nodes) > 1 or is_log_directory(own) or not is_home(os.path.dirname(own)):
+    if own is None or len(plan.nodes) > 1 or is_log_directory(own) or not is_cluster_directory(os.path.dirname(own)):
         return []
     directories = list(given.log_dirs) if given.keeps_data else split_list(own)
-    return directories if any(kept_cluster_id(path) == plan.cluster_id for path in directories) else []
+    return directories if any(stored_cluster_id(path) == plan.cluster_id for path in directories) else []
 
 
 def _with_port(plan: Plan, config: Config) -> Plan:
@@ -495,16 +508,16 @@ def _with_port(plan: Plan, config: Config) -> Plan:
     return replace(plan, nodes=(replace(plan.nodes[0], port=port or plan.nodes[0].port),))
 
 
-def _check_several(request: Request, given: Config, count: int) -> None:
+def _check_multi_broker(request: StartOptions, given: Config, count: int) -> None:
     """Raise ConfigError for quorum, role and directory properties that conflict with a local multi-broker cluster."""
     allowed = f"omitted with --brokers {count}, because these nodes form their own quorum"
-    elsewhere = {
+    conflicts = {
         "controller.quorum.voters": len(parse_voters(given)) > 1,
         "controller.quorum.bootstrap.servers": len(parse_bootstrap(given)) > 1,
         "process.roles": set(given.list("process.roles")) != {"broker", "controller"},
     }
-    for name, is_meant in elsewhere.items():
-        if is_meant:
+    for name, is_conflict in conflicts.items():
+        if is_conflict:
             raise ConfigError(name, given.text(name), given.origin(name), allowed)
     for name in _DIRECTORIES:
         if request.data is not None and given.origin(name) == "--set":
@@ -519,7 +532,7 @@ def _check(config: Config, node_id: int, *, alone: bool) -> None:
         if config.origin(name) == "--set" and config.int(name) != node_id:
             allowed = f"omitted, because the cluster assigns the node IDs and this is node {node_id}"
             raise ConfigError(name, config.text(name), config.origin(name), allowed)
-    check_served(config, alone=alone)
+    check_supported(config, alone=alone)
     check_roles(config, node_id)
     metrics_address(config)
     check_rules(config)

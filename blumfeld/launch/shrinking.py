@@ -8,13 +8,13 @@ from dataclasses import replace
 from itertools import count
 
 from blumfeld.env.disk import DiskBusy, RealDisk
-from blumfeld.launch.plan import BEGUN, PLAN_FILE, Plan, PlanError, is_home
+from blumfeld.launch.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE, Plan, PlanError, is_cluster_directory
 from blumfeld.storage.directories.checkpoint import LOCK
 
 
 def check_node(data: str, node_id: int, cluster_id: str | None) -> None:
     """Raise PlanError unless `data` holds this cluster and the node is one of several in it."""
-    if not is_home(data):
+    if not is_cluster_directory(data):
         raise PlanError(f"{data} has no {PLAN_FILE}: name the directory that was given to `blumfeld up --data`")
     plan = Plan.load(os.path.join(data, PLAN_FILE))
     if plan.cluster_id != cluster_id:
@@ -45,7 +45,7 @@ def remove_node(data: str, node_id: int) -> str | None:
             raise PlanError(f"node {node_id} is still running ({lock} is held): stop it and try again") from None
     replace(plan, nodes=tuple(node for node in plan.nodes if node.id != node_id)).save(path)
     with suppress(FileNotFoundError):
-        os.remove(directory + BEGUN)
+        os.remove(directory + FORMATTED_MARKER_SUFFIX)
     if not os.path.exists(directory):
         return None
     names = (f"{directory}-decommissioned{f'-{number}' if number > 1 else ''}" for number in count(1))

@@ -9,7 +9,7 @@ import signal
 import sys
 
 
-def listen_for_the_end(stopping: asyncio.Event, stop_with_stdin: bool) -> None:
+def install_shutdown_handlers(stopping: asyncio.Event, stop_with_stdin: bool) -> None:
     """Set `stopping` on SIGTERM or SIGINT and, with `stop_with_stdin`, when the parent closes standard input."""
     loop = asyncio.get_running_loop()
     with contextlib.suppress(NotImplementedError):  # Windows event loops do not support signal handlers

@@ -11,11 +11,11 @@ from typing import Final
 
 _log = logging.getLogger("blumfeld")
 
-PAUSES_S: Final = (1.0, 5.0, 20.0, 60.0)
+LOG_DELAYS_S: Final = (1.0, 5.0, 20.0, 60.0)
 """The delays before the first, second and later messages. The last delay repeats."""
 
 
-class Awaited:
+class WaitLogger:
     """A logger of one node's waits.
 
     Args:
@@ -23,24 +23,24 @@ class Awaited:
         monotonic: Returns monotonic time in seconds.
     """
 
-    def __init__(self, what: Callable[[], str | None], monotonic: Callable[[], float]) -> None:
-        self._what = what
+    def __init__(self, describe_wait: Callable[[], str | None], monotonic: Callable[[], float]) -> None:
+        self._describe_wait = describe_wait
         self._monotonic = monotonic
         self._since: float | None = None
-        self._said = 0
+        self._message_count = 0
         self._next = 0.0
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Log the current wait if a message is due. Call this periodically."""
-        what = self._what()
+        description = self._describe_wait()
         now = self._monotonic()
-        if what is None:
-            if self._since is not None and self._said:
+        if description is None:
+            if self._since is not None and self._message_count:
                 _log.warning("Finished waiting after %.0f s", now - self._since)
             self._since = None
         elif self._since is None:
-            self._since, self._said, self._next = now, 0, now + PAUSES_S[0]
+            self._since, self._message_count, self._next = now, 0, now + LOG_DELAYS_S[0]
         elif now >= self._next:
-            self._said += 1
-            self._next = now + PAUSES_S[min(self._said, len(PAUSES_S) - 1)]
-            _log.warning("Waiting for %s", what)
+            self._message_count += 1
+            self._next = now + LOG_DELAYS_S[min(self._message_count, len(LOG_DELAYS_S) - 1)]
+            _log.warning("Waiting for %s", description)

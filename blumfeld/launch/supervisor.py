@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from blumfeld.launch.plan import Plan
 
 START_TIMEOUT_S = 60.0
-WATCH_S = 0.2
-RESTART_PAUSE_S = 1.0
+WATCH_INTERVAL_S = 0.2
+RESTART_BACKOFF_S = 1.0
 STOP_TIMEOUT_S = 30.0
 
 
@@ -40,28 +40,28 @@ class Supervisor:
     """
 
     def __init__(
-        self, plan: Plan, plan_file: str, scratch: str, *, restart: bool = False, by_hand: str | None = None
+        self, plan: Plan, plan_file: str, temp_dir: str, *, restart: bool = False, restart_command: str | None = None
     ) -> None:
         self._plan = plan
         self._plan_file = plan_file
         self._restart = restart
-        self._by_hand = by_hand
+        self._restart_command = restart_command
         self._stopping = threading.Event()
         self._children = {
             node.id: BrokerProcess(
                 ["up", "--plan", plan_file, "--node", str(node.id)],
-                ready_file=os.path.join(scratch, f"{node.id}.ready"),
-                log_file=os.path.join(scratch, f"{node.id}.log"),
+                ready_file=os.path.join(temp_dir, f"{node.id}.ready"),
+                log_file=os.path.join(temp_dir, f"{node.id}.log"),
                 on_line=self._printer(node.id),
             )
             for node in plan.nodes
         }
         self._dead: set[int] = set()
-        self.ready_files = [os.path.join(scratch, f"{node.id}.ready") for node in plan.nodes]
+        self.ready_files = [os.path.join(temp_dir, f"{node.id}.ready") for node in plan.nodes]
         """The path of each child's ready file."""
 
     def _printer(self, node_id: int) -> Callable[[str], None]:
-        return lambda line: _say(node_id, line)
+        return lambda line: _print_line(node_id, line)
 
     def start(self, on_ready: Callable[[], object] = lambda: None) -> Ready | None:
         """Start all brokers and wait until they are ready. `on_ready` is called once for each broker.
@@ -107,27 +107,27 @@ class Supervisor:
 
     def watch(self) -> None:
         """Monitor the children until a shutdown is requested or all of them have exited."""
-        while not self._stopping.wait(WATCH_S):
+        while not self._stopping.wait(WATCH_INTERVAL_S):
             for node_id, child in self._children.items():
                 if child.is_running or node_id in self._dead:
                     continue
-                again = f"; restart it with `{self._by_hand} --node {node_id}`" if self._by_hand else ""
-                _say(node_id, f"Exited with code {child.exit_code}{again}")
-                if self._restart and not self._stopping.wait(RESTART_PAUSE_S):
-                    self._forget(node_id)
+                hint = f"; restart it with `{self._restart_command} --node {node_id}`" if self._restart_command else ""
+                _print_line(node_id, f"Exited with code {child.exit_code}{hint}")
+                if self._restart and not self._stopping.wait(RESTART_BACKOFF_S):
+                    self._replace_directory_id(node_id)
                     child.start()
                 else:
                     self._dead.add(node_id)
             if len(self._dead) == len(self._children):
                 return
 
-    def _forget(self, node_id: int) -> None:
+    def _replace_directory_id(self, node_id: int) -> None:
         """Give a restarting in-memory node a new directory ID, because it has lost its log and its votes.
 
         If the remaining nodes are too few to elect a leader, the node keeps its ID, so that it can vote for the most
         up-to-date replica.
         """
-        if self._plan.node(node_id).directory is None and 2 * self._serving > len(self._children):
+        if self._plan.node(node_id).directory is None and 2 * self._ready_count > len(self._children):
             from blumfeld.env.entropy import SystemEntropy
 
             new_id = SystemEntropy().uuid()
@@ -136,7 +136,7 @@ class Supervisor:
             self._plan.save(self._plan_file)
 
     @property
-    def _serving(self) -> int:
+    def _ready_count(self) -> int:
         """The number of children that are running and ready. A ready file alone could be left by a killed child."""
         children = zip(self._children.values(), self.ready_files, strict=True)
         return sum(child.is_running and Ready.read(file) is not None for child, file in children)
@@ -153,7 +153,7 @@ class Supervisor:
         return next((code for code in watched or codes.values() if code), 0)
 
 
-def _say(node_id: int, line: str) -> None:
+def _print_line(node_id: int, line: str) -> None:
     with suppress(OSError):  # a closed stderr must not stop the cluster
         sys.stderr.write(f"node {node_id} | {line}\n")
         sys.stderr.flush()

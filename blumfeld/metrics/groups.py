@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import yield_to_loop
-from blumfeld.coordinator.broker_pool import OtherBrokers
+from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import response_class
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Handler
     from blumfeld.protocol.schema import Request
 
-PATIENCE_S: Final = 2.0
+TIMEOUT_S: Final = 2.0
 """How long to wait for a broker before omitting its data. Prometheus' default scrape timeout is 10 seconds."""
 SHARE: Final = "share"
 _THIS_HOST: Final = "127.0.0.1"
@@ -66,12 +66,12 @@ _DESCRIBE: Final[dict[str, tuple[Callable[[list[str]], Request], int]]] = {
 """The describe request factory and the request version for each group type."""
 
 
-class Groups:
+class GroupCollector:
     """The collector of group metrics. `listener` is the name of the inter-broker listener."""
 
     def __init__(self, broker: Broker, listener: str) -> None:
         self._broker = broker
-        self._others = OtherBrokers(broker.env, broker.replicas.membership, listener, "metrics")
+        self._others = BrokerPool(broker.env, broker.replicas.membership, listener, "metrics")
         self._handlers: dict[int, Handler] = {}
 
     def close(self) -> None:
@@ -87,30 +87,34 @@ class Groups:
 
     async def _coordinated_by(self, broker_id: int, found: dict[str, Group]) -> None:
         try:
-            async with asyncio.timeout(PATIENCE_S):
-                listed = await self._ask(broker_id, ListGroupsRequest(), 5)
+            async with asyncio.timeout(TIMEOUT_S):
+                listed = await self._request(broker_id, ListGroupsRequest(), 5)
                 by_kind: dict[str, list[str]] = {}
                 for group in listed.groups:
                     by_kind.setdefault(group.group_type.lower(), []).append(group.group_id)
                 for kind, group_ids in by_kind.items():
-                    for some in _in_parts(group_ids):
-                        await self._look_at(broker_id, kind, some, found)
+                    for batch in _batches(group_ids):
+                        await self._collect_batch(broker_id, kind, batch, found)
         except (LinkError, ProtocolError, TimeoutError):
             return
 
-    async def _look_at(self, broker_id: int, kind: str, group_ids: list[str], found: dict[str, Group]) -> None:
+    async def _collect_batch(self, broker_id: int, kind: str, group_ids: list[str], found: dict[str, Group]) -> None:
         if kind not in _DESCRIBE:
             return
         describe, version = _DESCRIBE[kind]
-        described = await self._ask(broker_id, describe(group_ids), version)
+        described = await self._request(broker_id, describe(group_ids), version)
         members = {group.group_id: len(group.members) for group in described.groups if not group.error_code}
-        positions = await (self._shared(broker_id, group_ids) if kind == SHARE else self._read(broker_id, group_ids))
+        positions = await (
+            self._share_offsets(broker_id, group_ids)
+            if kind == SHARE
+            else self._committed_offsets(broker_id, group_ids)
+        )
         for group_id, number in members.items():
             found[group_id] = Group(number, positions.get(group_id, ()))
 
-    async def _read(self, broker_id: int, group_ids: list[str]) -> dict[str, list[Position]]:
-        wanted = [OffsetFetchRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
-        answer = await self._ask(broker_id, OffsetFetchRequest(groups=wanted), 9)
+    async def _committed_offsets(self, broker_id: int, group_ids: list[str]) -> dict[str, list[Position]]:
+        requested = [OffsetFetchRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
+        response = await self._request(broker_id, OffsetFetchRequest(groups=requested), 9)
         return {
             group.group_id: [
                 Position(topic.name, partition.partition_index, partition.committed_offset)
@@ -118,12 +122,12 @@ class Groups:
                 for partition in topic.partitions
                 if partition.committed_offset >= 0
             ]
-            for group in answer.groups
+            for group in response.groups
         }
 
-    async def _shared(self, broker_id: int, group_ids: list[str]) -> dict[str, list[Position]]:
-        wanted = [DescribeShareGroupOffsetsRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
-        answer = await self._ask(broker_id, DescribeShareGroupOffsetsRequest(groups=wanted), 1)
+    async def _share_offsets(self, broker_id: int, group_ids: list[str]) -> dict[str, list[Position]]:
+        requested = [DescribeShareGroupOffsetsRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
+        response = await self._request(broker_id, DescribeShareGroupOffsetsRequest(groups=requested), 1)
         return {
             group.group_id: [
                 Position(
@@ -136,29 +140,29 @@ class Groups:
                 for partition in topic.partitions
                 if partition.start_offset >= 0
             ]
-            for group in answer.groups
+            for group in response.groups
         }
 
     # --- Sending requests ---
 
-    async def _ask(self, broker_id: int, request: Request, version: int) -> Any:
+    async def _request(self, broker_id: int, request: Request, version: int) -> Any:
         broker = self._broker
         if broker_id != broker.node_id:
-            return await self._others.ask(broker_id, request, PATIENCE_S * 1000, version)
+            return await self._others.ask(broker_id, request, TIMEOUT_S * 1000, version)
         key = type(request).KEY
         handler = self._handlers.get(key)
         if handler is None:  # import on the worker thread, so clients are not delayed
             handler = self._handlers[key] = await broker.computing.do(SERVED[key].load)
         header = RequestHeader(request_api_key=key, request_api_version=version, correlation_id=0, client_id="metrics")
         context = Context(header, Peer(0, "", _THIS_HOST, _THIS_HOST, 0))
-        answer = await awaited(handler(broker, context, request))
+        response = await maybe_await(handler(broker, context, request))
         await yield_to_loop()
-        if isinstance(answer, EncodedResponse):
-            return response_class(answer.KEY).decode(b"".join(answer.encode_parts(version)), version)
-        return answer
+        if isinstance(response, EncodedResponse):
+            return response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
+        return response
 
 
-def _in_parts(group_ids: list[str]) -> Iterator[list[str]]:
+def _batches(group_ids: list[str]) -> Iterator[list[str]]:
     return (
         group_ids[first : first + budgets.METRICS_GROUPS] for first in range(0, len(group_ids), budgets.METRICS_GROUPS)
     )

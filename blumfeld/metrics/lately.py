@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.middleware.request_metrics import KINDS
+from blumfeld.broker.middleware.request_metrics import PHASES
 
 if TYPE_CHECKING:
-    from blumfeld.broker.middleware.request_metrics import Timed
+    from blumfeld.broker.middleware.request_metrics import LatencySample
 
 QUANTILES: Final = ("0.50", "0.75", "0.95", "0.98", "0.99", "0.999")
 """The quantile labels that the JMX exporter gives to Apache Kafka's percentiles."""
-_OF_A_THOUSAND: Final = (500, 750, 950, 980, 990, 999)
-NOTHING: Final = [[0.0] * len(QUANTILES)] * (len(KINDS) + 1)
-LATELY_S: Final = 300.0
+_PER_MILLE: Final = (500, 750, 950, 980, 990, 999)
+NO_SAMPLES: Final = [[0.0] * len(QUANTILES)] * (len(PHASES) + 1)
+WINDOW_S: Final = 300.0
 
 
-class Lately:
+class CounterWindow:
     """Two samples of a set of counters, at least `apart_s` seconds apart, from which recent growth is computed."""
 
     __slots__ = ("_apart_s", "_newer", "_older")
@@ -34,17 +34,17 @@ class Lately:
         return now - since, [value - old for value, old in zip(values, before, strict=True)]
 
 
-def quantiles_ms(timed: Sequence[Timed], now: float) -> list[list[float]]:
-    """Return the latency in milliseconds at each of `QUANTILES`, for each of `KINDS` and for their total.
+def quantiles_ms(timed: Sequence[LatencySample], now: float) -> list[list[float]]:
+    """Return the latency in milliseconds at each of `QUANTILES`, for each of `PHASES` and for their total.
 
     Only requests from the last `WINDOW_S` seconds count. If there are none, all stored requests are used.
     """
-    recent = [times[1:] for times in timed if now - times[0] <= LATELY_S] or [times[1:] for times in timed]
+    recent = [times[1:] for times in timed if now - times[0] <= WINDOW_S] or [times[1:] for times in timed]
     if not recent:
-        return NOTHING
-    places = [-(-number * len(recent) // 1000) - 1 for number in _OF_A_THOUSAND]
+        return NO_SAMPLES
+    ranks = [-(-number * len(recent) // 1000) - 1 for number in _PER_MILLE]
     found = []
     for seconds in (*zip(*recent, strict=True), map(sum, recent)):
         ordered = sorted(seconds)
-        found.append([round(ordered[place] * 1000, 3) for place in places])
+        found.append([round(ordered[rank] * 1000, 3) for rank in ranks])
     return found

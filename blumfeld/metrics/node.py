@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.metadata.topics import RECOVERING
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Member
+    from blumfeld.broker.context import NodeContext
     from blumfeld.broker.middleware.topic_metrics import Meter
     from blumfeld.broker.network.listener import Listener
     from blumfeld.cluster.controller.quorum_controller import QuorumController
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class Node:
     """A node's components, as seen by the metrics. `member` is a `Broker` if the node has the broker role."""
 
-    member: Member
+    member: NodeContext
     meter: Meter
     logs: LogManager
     raft: RaftDriver
@@ -33,7 +33,7 @@ class Node:
     inter_broker: str | None
     """The name of the inter-broker listener, or None on a controller-only node."""
     unclean_elections: UncleanElections
-    began: tuple[float, tuple[float]]
+    startup_sample: tuple[float, tuple[float]]
     """The time at which the node started serving, and the CPU time that its event loop had used by then."""
 
 
@@ -42,7 +42,7 @@ class UncleanElections:
 
     def __init__(self, is_active: Callable[[], bool]) -> None:
         self._is_active = is_active
-        self.number = 0
+        self.count = 0
 
     def __call__(self, delta: MetadataDelta, image: MetadataImage) -> None:
         if delta.topics is None or not self._is_active():
@@ -51,4 +51,4 @@ class UncleanElections:
             before = topic.previous_partition(index)
             # an already recovering partition may be elected cleanly
             if before is not None and before.leader_recovery_state != RECOVERING:
-                self.number += partition.leader_recovery_state == RECOVERING
+                self.count += partition.leader_recovery_state == RECOVERING

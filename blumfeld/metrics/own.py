@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.broker.context import Broker
-from blumfeld.broker.middleware.request_metrics import KINDS
+from blumfeld.broker.middleware.request_metrics import PHASES
 from blumfeld.env import process
-from blumfeld.metrics.lately import QUANTILES, Lately, quantiles_ms
-from blumfeld.metrics.text import COUNTER, GAUGE, UNTYPED, family, labelled, single
+from blumfeld.metrics.lately import QUANTILES, CounterWindow, quantiles_ms
+from blumfeld.metrics.text import COUNTER, GAUGE, UNTYPED, family, format_labels, single
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import BrokerRegistration
@@ -55,19 +55,19 @@ BY_PARTITION: Final = (
 Row: TypeAlias = tuple[str, int, int, int, int, int, int, int, int]
 """A partition's labels and one value for each entry of `BY_PARTITION`."""
 
-ALWAYS_THERE: Final = ("Produce", "Fetch", "FetchConsumer", "FetchFollower")
+ALWAYS_EXPORTED: Final = ("Produce", "Fetch", "FetchConsumer", "FetchFollower")
 """The request types that are exported even before their first request, because dashboards query them."""
-RATES_APART_S: Final = 30.0
+RATE_WINDOW_S: Final = 30.0
 
 
-class OwnMetrics:
+class NodeMetrics:
     """The exporter of one node's own metrics."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._monotonic = node.member.env.clock.monotonic
-        self._idle = Lately(RATES_APART_S, *node.began)
-        self._quorum = Lately(RATES_APART_S, self._monotonic(), self._quorum_counters())
+        self._idle = CounterWindow(RATE_WINDOW_S, *node.startup_sample)
+        self._quorum = CounterWindow(RATE_WINDOW_S, self._monotonic(), self._quorum_counters())
 
     def texts(self) -> Iterator[str]:
         """Yield the text of all metric families. An empty string marks a point at which the caller may yield."""
@@ -82,8 +82,8 @@ class OwnMetrics:
 
     def _topics(self) -> Iterator[str]:
         topics, others = self._node.meter.by_topic()
-        for short, attribute, text in BY_TOPIC:
-            name = f"kafka_server_brokertopicmetrics_{short}_total"
+        for name_part, attribute, text in BY_TOPIC:
+            name = f"kafka_server_brokertopicmetrics_{name_part}_total"
             yield family(name, COUNTER, text)
             total = getattr(others, attribute)
             for topic, counts in topics:
@@ -120,10 +120,10 @@ class OwnMetrics:
         offline = len(self._node.logs.offline_directory_ids())
         text = "Number of log directories that are offline after a disk error."
         yield single("kafka_log_logmanager_offlinelogdirectorycount", GAUGE, text, offline)
-        for place, (name, text) in enumerate(BY_PARTITION, 1):
+        for column, (name, text) in enumerate(BY_PARTITION, 1):
             yield family(name, GAUGE, text)
             for row in rows:
-                yield f"{name}{row[0]} {row[place]}\n"
+                yield f"{name}{row[0]} {row[column]}\n"
 
     # --- Requests ---
 
@@ -132,25 +132,25 @@ class OwnMetrics:
         by_version = requests.numbers()
         name = "kafka_network_requestmetrics_requests_total"
         yield family(name, COUNTER, "Number of requests.")
-        totals = dict.fromkeys(ALWAYS_THERE, 0)
+        totals = dict.fromkeys(ALWAYS_EXPORTED, 0)
         for request, version, number in by_version:
             totals[request] = totals.get(request, 0) + number
-            yield f"{name}{labelled(request=request, version=version)} {number}\n"
+            yield f"{name}{format_labels(request=request, version=version)} {number}\n"
         now = self._monotonic()
         times = {}
         for request in totals:
             times[request] = quantiles_ms(requests.timed.get(request, ()), now)
             yield ""
-        for place, kind in enumerate((*KINDS, "total")):
+        for column, kind in enumerate((*PHASES, "total")):
             name = f"kafka_network_requestmetrics_{kind}timems"
             yield family(name, GAUGE, f"Percentiles of the {kind} time of recent requests, in milliseconds.")
             for request, found in times.items():
-                for quantile, value in zip(QUANTILES, found[place], strict=True):
+                for quantile, value in zip(QUANTILES, found[column], strict=True):
                     yield f'{name}{{request="{request}",quantile="{quantile}"}} {value}\n'
             yield family(f"{name}_count", UNTYPED, "Number of requests.")
             for request, number in totals.items():
                 yield f'{name}_count{{request="{request}"}} {number}\n'
-        elapsed, (busy,) = self._idle.growth(now, (process.own_processor_s(),))
+        elapsed, (busy,) = self._idle.growth(now, (process.thread_cpu_s(),))
         idle = min(max(1 - busy / elapsed, 0.0), 1.0) if elapsed > 0 else 1.0
         text = "Fraction of time that the event loop was idle, from 0 to 1."
         yield single("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", GAUGE, text, round(idle, 4))
@@ -158,7 +158,7 @@ class OwnMetrics:
         name = "kafka_server_socket_server_metrics_connection_count"
         yield family(name, GAUGE, "Number of open connections.")
         for listener in self._node.listeners():
-            yield f"{name}{labelled(listener=listener.name, networkProcessor=0)} {listener.connections}\n"
+            yield f"{name}{format_labels(listener=listener.name, networkProcessor=0)} {listener.connections}\n"
 
     # --- Controller and Raft ---
 
@@ -193,7 +193,7 @@ class OwnMetrics:
             )
         text = "Number of unclean leader elections performed by this controller."
         name = "kafka_controller_controllerstats_uncleanleaderelections_total"
-        yield single(name, COUNTER, text, node.unclean_elections.number)
+        yield single(name, COUNTER, text, node.unclean_elections.count)
         if isinstance(node.member, Broker):
             state = _broker_state(image.cluster.brokers.get(node.member.node_id))
             text = "Broker state: 1 = starting, 2 = fenced, 3 = running, 6 = in controlled shutdown."
@@ -207,15 +207,15 @@ class OwnMetrics:
         raft = self._node.raft
         elapsed, (records, commits, seconds) = self._quorum.growth(self._monotonic(), self._quorum_counters())
         rate = round(records / elapsed, 3) if elapsed > 0 else 0.0
-        leads = raft.state == "leader"
+        is_leader = raft.state == "leader"
         known = (
             ("current_leader", "Node ID of the metadata quorum's leader, or -1 if unknown.", _or_none(raft.leader_id)),
             ("current_epoch", "Current epoch of the metadata quorum.", raft.leader_and_epoch.epoch),
             ("current_vote", "Node ID that this node voted for in the current epoch, or -1.", _or_none(raft.vote)),
             ("high_watermark", "High watermark of the metadata log on this node.", raft.high_watermark),
             ("log_end_offset", "Log end offset of the metadata log on this node.", raft.log_end_offset),
-            ("append_records_rate", "Metadata records appended per second as the leader.", rate if leads else 0.0),
-            ("fetch_records_rate", "Metadata records fetched per second from the leader.", 0.0 if leads else rate),
+            ("append_records_rate", "Metadata records appended per second as the leader.", rate if is_leader else 0.0),
+            ("fetch_records_rate", "Metadata records fetched per second from the leader.", 0.0 if is_leader else rate),
             (
                 "commit_latency_avg",
                 "Average time in milliseconds to commit recent metadata appends on the leader.",
@@ -226,17 +226,17 @@ class OwnMetrics:
             for name, text, value in known:
                 yield single(f"{prefix}_{name}", GAUGE, text, value)
             yield family(f"{prefix}_current_state", GAUGE, "Role of this node in the metadata quorum.")
-            yield f"{prefix}_current_state{labelled(current_state=raft.state, state=raft.state)} 1\n"
+            yield f"{prefix}_current_state{format_labels(current_state=raft.state, state=raft.state)} 1\n"
 
     # --- The process ---
 
     def _process(self) -> Iterator[str]:
-        seconds = round(process.processor_s(), 3)
+        seconds = round(process.process_cpu_s(), 3)
         yield single("process_cpu_seconds_total", COUNTER, "Total CPU time of the process, in seconds.", seconds)
         values: Iterable[tuple[str, str, int | None]] = (
             ("resident_memory_bytes", "Resident memory size in bytes.", process.resident_bytes()),
             ("open_fds", "Number of open file descriptors.", process.open_files()),
-            ("max_fds", "Maximum number of open file descriptors.", process.most_open_files()),
+            ("max_fds", "Maximum number of open file descriptors.", process.max_open_files()),
         )
         for name, text, value in values:
             if value is not None:
@@ -249,11 +249,11 @@ def _row(partition: Partition, topics: TopicsImage) -> Row:
     registration = topics.partition(partition.topic_id, partition.index)
     if not partition.is_leader or registration is None:
         return labels, 0, 0, 0, 0, 0, *offsets
-    leadership = partition.leadership
+    leadership = partition.leader_state
     in_sync = len(leadership.isr.committed)
     replicas = len(registration.replicas) - len(registration.adding_replicas)
-    least = min(leadership.min_in_sync, len(leadership.followers) + 1)
-    return labels, int(in_sync < least), int(in_sync == least), int(in_sync < replicas), in_sync, replicas, *offsets
+    min_isr = min(leadership.min_in_sync, len(leadership.followers) + 1)
+    return labels, int(in_sync < min_isr), int(in_sync == min_isr), int(in_sync < replicas), in_sync, replicas, *offsets
 
 
 def _broker_state(registration: BrokerRegistration | None) -> int:

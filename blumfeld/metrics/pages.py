@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from blumfeld.broker.context import Broker
 from blumfeld.metrics.cluster import ClusterMetrics
-from blumfeld.metrics.own import OwnMetrics
-from blumfeld.metrics.text import CONTENT_TYPE, in_turns
+from blumfeld.metrics.own import NodeMetrics
+from blumfeld.metrics.text import CONTENT_TYPE, in_chunks
 
 if TYPE_CHECKING:
     from blumfeld.metrics.node import Node
@@ -21,7 +21,7 @@ class Pages:
 
     def __init__(self, node: Node) -> None:
         self._monotonic = node.member.env.clock.monotonic
-        self._own = OwnMetrics(node)
+        self._node_metrics = NodeMetrics(node)
         self._cluster: ClusterMetrics | None = None
         if isinstance(node.member, Broker):
             assert node.inter_broker is not None
@@ -29,13 +29,13 @@ class Pages:
 
     async def metrics(self) -> AsyncGenerator[bytes, None]:
         """Yield the response body in chunks."""
-        cluster = self._cluster if self._cluster is not None and self._cluster.are_told_here else None
-        gathered = None if cluster is None else await cluster.gather()
-        async for piece in in_turns(self._own.texts(), self._monotonic):
-            yield piece
-        if cluster is not None and gathered is not None:
-            async for piece in in_turns(cluster.texts(gathered), self._monotonic):
-                yield piece
+        cluster = self._cluster if self._cluster is not None and self._cluster.is_exporter else None
+        sample = None if cluster is None else await cluster.gather()
+        async for chunk in in_chunks(self._node_metrics.texts(), self._monotonic):
+            yield chunk
+        if cluster is not None and sample is not None:
+            async for chunk in in_chunks(cluster.texts(sample), self._monotonic):
+                yield chunk
 
     def close(self) -> None:
         """Close the connections to the other brokers."""

@@ -30,19 +30,19 @@ def single(name: str, kind: str, text: str, value: float) -> str:
     return f"{family(name, kind, text)}{name} {value}\n"
 
 
-def labelled(**labels: object) -> str:
+def format_labels(**labels: object) -> str:
     """Format labels as `{name="value",...}`, with the values escaped."""
     return "{" + ",".join(f'{name}="{str(value).translate(_ESCAPES)}"' for name, value in labels.items()) + "}"
 
 
-async def in_turns(texts: Iterable[str], monotonic: Callable[[], float]) -> AsyncIterator[bytes]:
+async def in_chunks(texts: Iterable[str], monotonic: Callable[[], float]) -> AsyncIterator[bytes]:
     """Join and encode the strings in chunks of one time slice each, and yield to the event loop between chunks."""
-    together: list[str] = []
+    pending: list[str] = []
     time_slice = TimeSlice(monotonic)
     for number, text in enumerate(texts):
-        together.append(text)
+        pending.append(text)
         if (not text or number % budgets.METRICS_LINES == 0) and time_slice.is_over:
-            yield "".join(together).encode(errors="replace")
-            together = []
+            yield "".join(pending).encode(errors="replace")
+            pending = []
             await time_slice.yield_to_loop()
-    yield "".join(together).encode(errors="replace")
+    yield "".join(pending).encode(errors="replace")

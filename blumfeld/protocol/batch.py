@@ -128,7 +128,7 @@ class RecordBatch:
                 self.record_count,
             ) = HEADER.unpack_from(buffer, position)
         except struct_error:
-            raise _why_not_a_header(buffer, position) from None
+            raise _header_error(buffer, position) from None
         self.length = length = length + PREFIX_SIZE
         if self.magic != MAGIC:
             raise UnsupportedMagic(f"record format {self.magic} is not supported; only format {MAGIC} is")
@@ -251,7 +251,7 @@ def _set_times(buffer: bytearray | memoryview, attributes: int, timestamp_ms: in
     pack_into(">I", buffer, position + CRC_AT, crc32c(batch.view[ATTRIBUTES_AT:]))
 
 
-def _why_not_a_header(buffer: Buffer, position: int) -> CorruptBatch:
+def _header_error(buffer: Buffer, position: int) -> CorruptBatch:
     available = len(buffer) - position
     if available > _MAGIC_AT and buffer[position + _MAGIC_AT] != MAGIC:
         return UnsupportedMagic(

@@ -136,8 +136,8 @@ class Source:
         """Compile the source and return the function called `name`."""
         code = compile("\n".join(self._lines) + "\n", f"<{file}>", "exec")
         exec(code, self.globals)  # noqa: S102  the source is generated from the schema, never from input
-        made: Callable[..., Any] = self.globals[name]
-        return made
+        function: Callable[..., Any] = self.globals[name]
+        return function
 
     def __str__(self) -> str:
         return "\n".join(self._lines)
@@ -162,7 +162,7 @@ def shared_default(struct: StructMeta) -> Struct:
             type(struct),
             struct.__name__,
             (struct,),
-            {"__slots__": (), "__setattr__": _refuse, "__qualname__": struct.__qualname__},
+            {"__slots__": (), "__setattr__": _reject_assignment, "__qualname__": struct.__qualname__},
         )
         instance.__class__ = frozen
         struct._shared_default = found = instance
@@ -170,7 +170,7 @@ def shared_default(struct: StructMeta) -> Struct:
     return default
 
 
-def _refuse(self: object, name: str, value: object) -> None:
+def _reject_assignment(self: object, name: str, value: object) -> None:
     raise AttributeError(
         f"cannot set {name} on the shared default {type(self).__qualname__}; assign a new instance to the field instead"
     )

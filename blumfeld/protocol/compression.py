@@ -39,12 +39,12 @@ _SNAPPY_BLOCK: Final = 32 * 1024
 _SIZE: Final = Struct(">i")
 _LITTLE_SIZE: Final = Struct("<I")
 
-_GREATEST_RATIO: Final = {Codec.GZIP: 1040, Codec.LZ4: 256, Codec.ZSTD: 65536}
+_MAX_RATIO: Final = {Codec.GZIP: 1040, Codec.LZ4: 256, Codec.ZSTD: 65536}
 """The maximum compression ratio of each codec. For zstd, this is the ratio that a normal encoder reaches on zeros."""
 _SLACK: Final = 64 * 1024
-_FIRST_GUESS: Final = 4
+_INITIAL_RATIO_GUESS: Final = 4
 _GROWTH: Final = 4
-_LARGE: Final = 2 << 20
+_MAX_INCREMENTAL_BYTES: Final = 2 << 20
 """The buffer size beyond which the next attempt allocates the full limit at once.
 
 Intermediate buffers of tens of megabytes would stay allocated, because glibc retains twice the largest block under 32
@@ -56,7 +56,7 @@ _DEFAULT_LEVELS: Final = {Codec.GZIP: -1, Codec.LZ4: 9, Codec.ZSTD: 3}
 """Apache Kafka's default compression levels."""
 _GZIP_DEFAULT: Final = 6
 _LZ4_FAST: Final = 1
-_LZ4_THOROUGH: Final = 3
+_LZ4_HIGH_COMPRESSION: Final = 3
 """The lowest lz4 level at which the library uses its high-compression mode."""
 
 
@@ -84,7 +84,7 @@ def _library_level(codec: Codec, level: int | None) -> int:
     if codec is Codec.GZIP:
         return _GZIP_DEFAULT if level == -1 else level
     if codec is Codec.LZ4:  # the default level selects the fast mode, and all others select high compression
-        return _LZ4_FAST if level == _DEFAULT_LEVELS[codec] else max(level, _LZ4_THOROUGH)
+        return _LZ4_FAST if level == _DEFAULT_LEVELS[codec] else max(level, _LZ4_HIGH_COMPRESSION)
     return level
 
 
@@ -96,11 +96,11 @@ def decompress(codec: int, data: Buffer, max_bytes: int) -> Buffer:
         raise CorruptCompression(f"unknown compression codec {codec}") from None
     if codec is Codec.NONE:
         if len(data) > max_bytes:
-            raise _too_much(max_bytes)
+            raise _size_limit_error(max_bytes)
         return data
     if codec is Codec.SNAPPY:
-        return _unpack_snappy(memoryview(data), max_bytes)
-    return _unpack(codec, data, max_bytes)
+        return _decompress_snappy(memoryview(data), max_bytes)
+    return _decompress_framed(codec, data, max_bytes)
 
 
 def _library(codec: Codec) -> Any:
@@ -109,17 +109,17 @@ def _library(codec: Codec) -> Any:
     return getattr(cramjam, codec.name.lower())
 
 
-def _too_much(max_bytes: int) -> CorruptCompression:
+def _size_limit_error(max_bytes: int) -> CorruptCompression:
     return CorruptCompression(f"the records decompress to more than {max_bytes} bytes")
 
 
-def _unpack(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
+def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
     """Decompress into a buffer of the estimated size, and retry with larger buffers up to the size limit."""
     from cramjam import DecompressionError
 
     library = _library(codec)
-    ceiling = min(max_bytes, len(data) * _GREATEST_RATIO[codec] + _SLACK)
-    size = min(ceiling, _likely_size(codec, data))
+    ceiling = min(max_bytes, len(data) * _MAX_RATIO[codec] + _SLACK)
+    size = min(ceiling, _estimated_size(codec, data))
     while True:
         target = bytearray(size)
         try:
@@ -130,17 +130,17 @@ def _unpack(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
                 raise CorruptCompression(
                     f"{codec.name.lower()}: {error} (the decompressed size is limited to {max_bytes} bytes)"
                 ) from None
-            size = ceiling if size >= _LARGE else min(ceiling, max(size, _SLACK) * _GROWTH)
+            size = ceiling if size >= _MAX_INCREMENTAL_BYTES else min(ceiling, max(size, _SLACK) * _GROWTH)
             continue
         return memoryview(target)[:written]
 
 
-def _likely_size(codec: Codec, data: Buffer) -> int:
+def _estimated_size(codec: Codec, data: Buffer) -> int:
     """Estimate the decompressed size from the gzip trailer or the input size. This is only the first buffer size."""
     if codec is Codec.GZIP and len(data) >= 18:
         size: int = _LITTLE_SIZE.unpack_from(data, len(data) - 4)[0]
         return size
-    return max(_SLACK, len(data) * _FIRST_GUESS)
+    return max(_SLACK, len(data) * _INITIAL_RATIO_GUESS)
 
 
 def _snappy_pieces(data: Buffer) -> Iterator[bytes]:
@@ -154,11 +154,11 @@ def _snappy_pieces(data: Buffer) -> Iterator[bytes]:
         yield block
 
 
-def _unpack_snappy(data: memoryview, max_bytes: int) -> Buffer:
+def _decompress_snappy(data: memoryview, max_bytes: int) -> Buffer:
     if bytes(data[: len(_SNAPPY_MAGIC)]) != _SNAPPY_MAGIC:
-        return _unpack_snappy_block(data, max_bytes, max_bytes)
+        return _decompress_snappy_block(data, max_bytes, max_bytes)
     blocks: list[Buffer] = []
-    position, room = len(_SNAPPY_HEADER), max_bytes
+    position, remaining = len(_SNAPPY_HEADER), max_bytes
     if len(data) < position:
         raise CorruptCompression("snappy: the header is truncated")
     while position < len(data):
@@ -168,20 +168,20 @@ def _unpack_snappy(data: memoryview, max_bytes: int) -> Buffer:
         position += _SIZE.size
         if not 0 < size <= len(data) - position:
             raise CorruptCompression(f"snappy: invalid block size {size} with {len(data) - position} bytes remaining")
-        block = _unpack_snappy_block(data[position : position + size], room, max_bytes)
+        block = _decompress_snappy_block(data[position : position + size], remaining, max_bytes)
         blocks.append(block)
-        room -= len(block)
+        remaining -= len(block)
         position += size
     return blocks[0] if len(blocks) == 1 else b"".join(blocks)
 
 
-def _unpack_snappy_block(block: memoryview, room: int, max_bytes: int) -> Buffer:
+def _decompress_snappy_block(block: memoryview, remaining: int, max_bytes: int) -> Buffer:
     from cramjam import DecompressionError, snappy
 
     try:
         size: int = snappy.decompress_raw_len(block)
-        if size > room:
-            raise _too_much(max_bytes)
+        if size > remaining:
+            raise _size_limit_error(max_bytes)
         target = bytearray(size)
         snappy.decompress_raw_into(block, target)
     except DecompressionError as error:

@@ -68,12 +68,12 @@ class _DecoderSource:
             new=object.__new__,
             varint=decode_unsigned_varint,
             read_tagged_fields=read_tagged_fields,
-            bad=self._bad,
+            bad=self._error,
             MAX_ELEMENTS=MAX_ELEMENTS,
             errors=(IndexError, struct_error, UnicodeDecodeError),
         )
 
-    def _bad(self, reason: str) -> ProtocolError:
+    def _error(self, reason: str) -> ProtocolError:
         return ProtocolError(f"{self._title}: {reason}")
 
     def compile(self) -> Decoder:
@@ -137,7 +137,7 @@ class _DecoderSource:
         self._flush()
         with source.block(f"if {count}:"):
             self._long_varint(count)
-            self._take_room(count, "tagged fields")
+            self._check_element_budget(count, "tagged fields")
             if not known:
                 source.add(f"{x}.unknown_tagged_fields, p = read_tagged_fields(b, p, {count})")
                 return
@@ -173,7 +173,7 @@ class _DecoderSource:
                 with self._source.block(f"if {name} > {at_most}:"):
                     self._source.add('raise bad("a string is longer than 32767 bytes")')
 
-    def _take_room(self, count: str, name: str) -> None:
+    def _check_element_budget(self, count: str, name: str) -> None:
         """Emit a check of `count` against the element budget, which is one per input byte and at most MAX_ELEMENTS."""
         self._source.add(f"room -= {count}")
         with self._source.block("if room < 0:"):
@@ -254,7 +254,7 @@ class _DecoderSource:
                 with source.block(f"if {count} * {calcsize(FIXED[field.type])} > end - p:"):
                     source.add(f'raise bad(f"{field.name} has {{{count}}} elements, but {{end - p}} bytes remain")')
             else:
-                self._take_room(count, field.name)
+                self._check_element_budget(count, field.name)
             self._elements(field, compact, count, target)
         self._null(count, compact, self._dialect.nullable(field), target, field.name)
 

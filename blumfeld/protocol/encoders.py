@@ -23,9 +23,9 @@ from blumfeld.protocol.primitives import encode_unsigned_varint
 if TYPE_CHECKING:
     from blumfeld.protocol.schema import Encoder, Message, StructMeta
 
-LARGE_RECORDS: Final = 4096
+MAX_COPIED_RECORDS_BYTES: Final = 4096
 """The size above which records are returned as a separate part instead of being copied."""
-MANY_PIECES: Final = 4096
+MAX_UNJOINED_PIECES: Final = 4096
 """The number of pieces after which an outermost array's output is joined early, because one long join would block."""
 _MAX_STRING: Final = 32767
 
@@ -90,7 +90,7 @@ class _EncoderSource:
         self._title = f"{message.__qualname__} v{version}"
         self._source = Source()
         self._pending: list[tuple[str, str]] = []
-        self._arrays = 0  # the current array nesting depth
+        self._array_depth = 0  # the current array nesting depth
         self._out = "out"
         self._is_one_piece = False  # whether `_out` is assigned a single piece instead of being a list
         self._source.globals.update(
@@ -268,7 +268,7 @@ class _EncoderSource:
                 source.add(f"raise too_long({name!r}, len({raw}))")
         self._flush_with_length(size, compact, "h" if primitive == "String" else "i")
         if primitive == "Records" and self._out == "out":
-            with source.block(f"if {size} > {LARGE_RECORDS}:"):
+            with source.block(f"if {size} > {MAX_COPIED_RECORDS_BYTES}:"):
                 source.add('parts.append(b"".join(out))')
                 source.add(f"parts.append({raw})")
                 source.add("out.clear()")
@@ -292,18 +292,18 @@ class _EncoderSource:
             source.add(f"{count} = len({items}){' + 1' * compact}")
         self._flush_with_length(count, compact, "i")
         item = source.name("y")
-        self._arrays += 1
+        self._array_depth += 1
         with source.block(f"for {item} in {items}{' or ()' * nullable}:"):
             if isinstance(field.type, type):
                 self._struct(field.type, item)
             else:
                 self._sized(field.type, compact, False, item, f"an element of {field.name}")
             self._flush()
-            if self._arrays == 1 and self._out == "out" and isinstance(field.type, type):
-                with source.block(f"if len(out) > {MANY_PIECES}:"):
+            if self._array_depth == 1 and self._out == "out" and isinstance(field.type, type):
+                with source.block(f"if len(out) > {MAX_UNJOINED_PIECES}:"):
                     source.add('parts.append(b"".join(out))')
                     source.add("out.clear()")
-        self._arrays -= 1
+        self._array_depth -= 1
 
     def _numbers(self, primitive: str, compact: bool, nullable: bool, items: str) -> None:
         """Emit the code that encodes an array of numbers or UUIDs, including its length, in one call."""

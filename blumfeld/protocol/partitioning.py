@@ -8,8 +8,8 @@ from __future__ import annotations
 from functools import lru_cache
 
 _INT32_MIN = -(1 << 31)
-_KNOWN = 4096
-_LONGEST_KNOWN = 249
+_CACHE_SIZE = 4096
+_MAX_CACHED_KEY_LENGTH = 249
 
 
 def java_hash(text: str) -> int:
@@ -25,11 +25,11 @@ def java_hash(text: str) -> int:
     return value - (1 << 32) if value >= 1 << 31 else value
 
 
-_hash_of_known = lru_cache(_KNOWN)(java_hash)
+_cached_hash = lru_cache(_CACHE_SIZE)(java_hash)
 """A cached `java_hash`, because members send the same group id every few seconds."""
 
 
 def partition_for(key: str, partitions: int) -> int:
     """Return the partition for `key`. As in Kafka's `Utils.abs`, the absolute value of Integer.MIN_VALUE is 0."""
-    value = _hash_of_known(key) if len(key) <= _LONGEST_KNOWN else java_hash(key)
+    value = _cached_hash(key) if len(key) <= _MAX_CACHED_KEY_LENGTH else java_hash(key)
     return 0 if value == _INT32_MIN else abs(value) % partitions

@@ -91,7 +91,7 @@ def read_records(
     Raises CorruptBatch during iteration if the batch is corrupt, decompresses to more than `max_bytes`, or has more
     than `max_records` records.
     """
-    data = _unpacked(batch, max_bytes, max_records)
+    data = _decompressed_payload(batch, max_bytes, max_records)
     base_offset, base_timestamp = batch.base_offset, batch.base_timestamp
     append_time = batch.max_timestamp if batch.timestamp_type else None
     position, limit = 0, len(data)
@@ -147,7 +147,7 @@ def read_times(
     batch: RecordBatch, max_bytes: int = DEFAULT_MAX_BYTES, max_records: int | None = None
 ) -> Iterator[tuple[int, int]]:
     """Yield only the offset and timestamp of each record, which is at least three times faster than `read_records`."""
-    data = _unpacked(batch, max_bytes, max_records)
+    data = _decompressed_payload(batch, max_bytes, max_records)
     base_offset, base_timestamp = batch.base_offset, batch.base_timestamp
     append_time = batch.max_timestamp if batch.timestamp_type else None
     end = 0
@@ -173,7 +173,7 @@ def read_times(
         raise CorruptBatch(f"{batch!r}: {error}") from error
 
 
-def _unpacked(batch: RecordBatch, max_bytes: int, max_records: int | None) -> bytes:
+def _decompressed_payload(batch: RecordBatch, max_bytes: int, max_records: int | None) -> bytes:
     """Return the decompressed record bytes of a batch, after checking its record count."""
     if max_records is not None and batch.record_count > max_records:
         raise CorruptBatch(f"the batch has {batch.record_count} records, but at most {max_records} may be decoded")
@@ -272,7 +272,9 @@ def build_batch(
     return b"".join((header[:CRC_AT], _CRC.pack(crc), header[ATTRIBUTES_AT:], payload))
 
 
-def repack(batch: RecordBatch, codec: int, max_bytes: int = DEFAULT_MAX_BYTES, *, level: int | None = None) -> bytes:
+def recompress(
+    batch: RecordBatch, codec: int, max_bytes: int = DEFAULT_MAX_BYTES, *, level: int | None = None
+) -> bytes:
     """Recompress a batch with another codec without decoding its records.
 
     Raises CorruptBatch if the records cannot be decompressed or exceed `max_bytes`.
@@ -290,8 +292,8 @@ def repack(batch: RecordBatch, codec: int, max_bytes: int = DEFAULT_MAX_BYTES, *
     return b"".join((header[:CRC_AT], _CRC.pack(crc), header[ATTRIBUTES_AT:], payload))
 
 
-def _first_timestamp(records: Sequence[Record], otherwise: int) -> int:
-    return records[0].timestamp if records else otherwise
+def _first_timestamp(records: Sequence[Record], default: int) -> int:
+    return records[0].timestamp if records else default
 
 
 class _Varints(dict[int, bytes]):

@@ -85,15 +85,15 @@ class StructMeta(type):
             if not annotation.startswith("ClassVar")
         }
         namespace["__slots__"] = tuple(declared)
-        made = super().__new__(mcs, name, bases, namespace)
-        made._declared = declared
-        made._outer = made._fields = None
+        cls = super().__new__(mcs, name, bases, namespace)
+        cls._declared = declared
+        cls._outer = cls._fields = None
         for value in namespace.values():
             if isinstance(value, StructMeta):
-                value._outer = made
+                value._outer = cls
         if versions is not None:
-            _describe_message(cast("type[Message]", made), key, versions, flexible)
-        return made
+            _describe_message(cast("type[Message]", cls), key, versions, flexible)
+        return cls
 
     def __init__(cls, name: str, bases: tuple[type, ...], namespace: dict[str, Any], **keywords: Any) -> None:
         super().__init__(name, bases, namespace)
@@ -103,7 +103,7 @@ class StructMeta(type):
         """The fields of the struct, in wire order."""
         if cls._fields is None:
             find = partial(_find_struct, cls)
-            cls._fields = tuple(Field(name, *noted, find) for name, noted in cls._declared.items())
+            cls._fields = tuple(Field(name, *declaration, find) for name, declaration in cls._declared.items())
         return cls._fields
 
 

@@ -30,16 +30,16 @@ if TYPE_CHECKING:
 SIZE_BYTES: Final = 4
 SMALL_BYTES: Final = 16 << 10
 FIRST_ALLOCATION_BYTES: Final = 1 << 20
-LARGEST_FRAME_BYTES: Final = 1 << 30
+MAX_FRAME_BYTES: Final = 1 << 30
 API_VERSIONS_VERSION: Final = 4
 """The first ApiVersions version that reports features with a minimum level of 0. Kafka 4.0 and later support it."""
 CORRELATION_IDS: Final = 1 << 31
 
 
-class Conversation(asyncio.BufferedProtocol):
+class ClientConnection(asyncio.BufferedProtocol):
     """The asyncio protocol of one outgoing connection."""
 
-    def __init__(self, name: str, client_id: str, on_end: Callable[[Conversation], None]) -> None:
+    def __init__(self, name: str, client_id: str, on_end: Callable[[ClientConnection], None]) -> None:
         self._name = name
         self._client_id = client_id
         self._on_end = on_end
@@ -56,7 +56,7 @@ class Conversation(asyncio.BufferedProtocol):
     # Sending requests.
 
     @property
-    def is_over(self) -> bool:
+    def is_closed(self) -> bool:
         """True if the connection has closed."""
         return self._transport is None
 
@@ -65,30 +65,30 @@ class Conversation(asyncio.BufferedProtocol):
         request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=__version__)
         response: ApiVersionsResponse = await self.ask(request, API_VERSIONS_VERSION, timeout_s)
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
-            own = next((a.max_version for a in response.api_keys if a.api_key == ApiKey.API_VERSIONS), 0)
-            response = await self.ask(request, min(own, API_VERSIONS_VERSION - 1), timeout_s)
+            max_version = next((a.max_version for a in response.api_keys if a.api_key == ApiKey.API_VERSIONS), 0)
+            response = await self.ask(request, min(max_version, API_VERSIONS_VERSION - 1), timeout_s)
         if response.error_code != ErrorCode.NONE:
             raise ProtocolError(f"{self._name} responded to ApiVersions with error {response.error_code}")
         self._versions = {a.api_key: (a.min_version, a.max_version) for a in response.api_keys}
 
-    async def log_in(self, login: ClientLogin, timeout_s: float) -> int:
+    async def authenticate(self, login: ClientLogin, timeout_s: float) -> int:
         """Authenticate with SASL (KIP-43, KIP-152) and return the session lifetime in ms, or 0 if it is unlimited.
 
         Raise LoginFailed if authentication fails.
         """
-        from blumfeld.rpc.sasl_client import log_in
+        from blumfeld.rpc.sasl_client import authenticate
 
-        return await log_in(self, self._name, login, timeout_s)
+        return await authenticate(self, self._name, login, timeout_s)
 
     def version_of(self, request_class: type[Request], max_version: int | None = None) -> int:
         """Return the highest version of a request, up to `max_version`, that both sides support."""
-        ours = request_class.VERSIONS
+        supported = request_class.VERSIONS
         low, high = self._versions.get(request_class.KEY, (0, -1))
-        version = min(high, ours.high if max_version is None else min(ours.high, max_version))
-        if version < max(low, ours.low):
+        version = min(high, supported.high if max_version is None else min(supported.high, max_version))
+        if version < max(low, supported.low):
             raise UnsupportedByPeer(
                 f"{self._name} supports {request_class.KEY.title} versions {low} to {high}, but this client "
-                f"supports {ours} (at most {max_version})"
+                f"supports {supported} (at most {max_version})"
             )
         return version
 
@@ -97,14 +97,14 @@ class Conversation(asyncio.BufferedProtocol):
         loop = asyncio.get_running_loop()
         future: asyncio.Future[Any] = loop.create_future()
         key = type(request).KEY
-        self._waiting[self.tell(request, version)] = (future, key, version)
-        deadline = loop.call_later(timeout_s, self._give_up, key, timeout_s)
+        self._waiting[self.write_request(request, version)] = (future, key, version)
+        deadline = loop.call_later(timeout_s, self._on_timeout, key, timeout_s)
         try:
             return await future
         finally:
             deadline.cancel()
 
-    def tell(self, request: Request, version: int) -> int:
+    def write_request(self, request: Request, version: int) -> int:
         """Send one request without waiting and return its correlation ID. Raise Closed if the connection is closed."""
         transport = self._transport
         if transport is None or transport.is_closing():
@@ -115,7 +115,7 @@ class Conversation(asyncio.BufferedProtocol):
         transport.writelines(parts)
         return correlation_id
 
-    def _give_up(self, key: ApiKey, timeout_s: float) -> None:
+    def _on_timeout(self, key: ApiKey, timeout_s: float) -> None:
         self._fail(TimedOut(f"{self._name}: no response to {key.title} within {round(timeout_s, 2):g} s"))
 
     def close(self) -> None:
@@ -159,16 +159,16 @@ class Conversation(asyncio.BufferedProtocol):
             return
         try:
             if self._frame is None:
-                self._cut(self._small[:nbytes])
+                self._split_frames(self._small[:nbytes])
             else:
                 self._filled += nbytes
                 if self._filled == self._expected:
                     frame, self._frame = self._frame, None
-                    self._take(frame)
+                    self._handle_response(frame)
         except ProtocolError as error:
             self._fail(error)
 
-    def _cut(self, received: memoryview) -> None:
+    def _split_frames(self, received: memoryview) -> None:
         """Process the complete frames in received data, and allocate a buffer for a trailing incomplete frame."""
         if self._partial:
             received = memoryview(self._partial + bytes(received))
@@ -176,7 +176,7 @@ class Conversation(asyncio.BufferedProtocol):
         position, end = 0, len(received)
         while end - position >= SIZE_BYTES:
             size = int.from_bytes(received[position : position + SIZE_BYTES], "big", signed=True)
-            if not SIZE_BYTES <= size <= LARGEST_FRAME_BYTES:
+            if not SIZE_BYTES <= size <= MAX_FRAME_BYTES:
                 raise ProtocolError(f"{self._name} sent a response with an invalid size of {size} bytes")
             position += SIZE_BYTES
             if end - position < size:
@@ -185,19 +185,19 @@ class Conversation(asyncio.BufferedProtocol):
                 frame[: self._filled] = received[position:end]
                 self._frame, self._expected = frame, size
                 return
-            self._take(bytes(received[position : position + size]))
+            self._handle_response(bytes(received[position : position + size]))
             position += size
         self._partial = bytes(received[position:end])
 
-    def _take(self, frame: Buffer) -> None:
+    def _handle_response(self, frame: Buffer) -> None:
         """Decode one response and complete its request's future."""
         correlation_id = int.from_bytes(frame[:4], "big", signed=True)
-        asked = self._waiting.pop(correlation_id, None)
-        if asked is None:
+        pending = self._waiting.pop(correlation_id, None)
+        if pending is None:
             raise ProtocolError(
                 f"{self._name} sent a response with correlation ID {correlation_id}, which is not in flight"
             )
-        future, key, version = asked
+        future, key, version = pending
         if key is ApiKey.API_VERSIONS and version and frame[4:6] == b"\x00\x23":
             version = 0  # UNSUPPORTED_VERSION always has a version 0 body (KIP-511)
         try:

@@ -9,13 +9,13 @@ from collections.abc import Callable, Hashable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 
-from blumfeld.rpc.node_client import Link
-from blumfeld.security.access import OPEN
+from blumfeld.rpc.node_client import NodeClient
+from blumfeld.security.access import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.protocol.schema import Request
-    from blumfeld.security.access import GivesAccess
+    from blumfeld.security.access import ClientSecurityProvider
 
 Address: TypeAlias = tuple[str, int]
 Key = TypeVar("Key", bound=Hashable)
@@ -29,15 +29,15 @@ class ConnectionPool(Generic[Key]):
         create: Creates a connection to a host and port.
     """
 
-    def __init__(self, resolve: Callable[[Key], Address | None], create: Callable[[str, int], Link]) -> None:
+    def __init__(self, resolve: Callable[[Key], Address | None], create: Callable[[str, int], NodeClient]) -> None:
         self._resolve = resolve
         self._create = create
-        self._connections: dict[Key, Link] = {}
+        self._connections: dict[Key, NodeClient] = {}
 
-    def __iter__(self) -> Iterator[Link]:
+    def __iter__(self) -> Iterator[NodeClient]:
         return iter(self._connections.values())
 
-    def get(self, node: Key) -> Link | None:
+    def get(self, node: Key) -> NodeClient | None:
         """Return the connection to a node's current address, or None if the node is unavailable."""
         address = self._resolve(node)
         if address is None:
@@ -65,8 +65,8 @@ class ConnectionPool(Generic[Key]):
 class AddressPool(ConnectionPool[Address]):
     """A pool whose nodes are identified by host and port, as in the Raft quorum."""
 
-    def __init__(self, env: Env, *, client_id: str = "", access: GivesAccess = OPEN) -> None:
-        super().__init__(lambda address: address, partial(Link, env, client_id=client_id, access=access))
+    def __init__(self, env: Env, *, client_id: str = "", access: ClientSecurityProvider = PLAINTEXT_SECURITY) -> None:
+        super().__init__(lambda address: address, partial(NodeClient, env, client_id=client_id, access=access))
 
     async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
         """Send a request to an address and return the response. Raises LinkError or ProtocolError."""

@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ProtocolError
-from blumfeld.rpc.connection import Conversation
+from blumfeld.rpc.connection import ClientConnection
 from blumfeld.rpc.errors import (
     Closed,
     HandshakeFailed,
@@ -41,20 +41,20 @@ from blumfeld.rpc.errors import (
     Unreachable,
     UnsupportedByPeer,
 )
-from blumfeld.security.access import OPEN
+from blumfeld.security.access import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.protocol.schema import Request
-    from blumfeld.security.access import GivesAccess
+    from blumfeld.security.access import ClientSecurityProvider
     from blumfeld.security.sasl.exchange import ClientLogin
 
 __all__ = [
     "Closed",
     "HandshakeFailed",
-    "Link",
     "LinkError",
     "LoginFailed",
+    "NodeClient",
     "Refused",
     "TimedOut",
     "Unreachable",
@@ -65,15 +65,15 @@ __all__ = [
 REQUEST_TIMEOUT_MS = 30_000.0
 CONNECT_TIMEOUT_MS = 5_000.0
 PROBE_TIMEOUT_MS = 250.0
-FIRST_PAUSE_S, LAST_PAUSE_S = 0.1, 5.0
+INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 5.0
 """The backoff range after a failed TLS handshake or authentication."""
-PART_OF_LOGIN = 0.85
+REAUTHENTICATION_FRACTION = 0.85
 """The fraction of a SASL session's lifetime after which it is renewed, as in Apache Kafka's clients."""
-NOT_CONNECTED = (OSError, ValueError, OverflowError)
+CONNECT_ERRORS = (OSError, ValueError, OverflowError)
 """The exceptions of a failed connection attempt. ValueError and OverflowError mean an invalid host or port."""
 
 
-class Link:
+class NodeClient:
     """A client for one address that reconnects on demand.
 
     Args:
@@ -96,8 +96,8 @@ class Link:
         client_id: str = "",
         request_timeout_ms: float = REQUEST_TIMEOUT_MS,
         connect_timeout_ms: float = CONNECT_TIMEOUT_MS,
-        on_lost: Callable[[Link], None] | None = None,
-        access: GivesAccess = OPEN,
+        on_lost: Callable[[NodeClient], None] | None = None,
+        access: ClientSecurityProvider = PLAINTEXT_SECURITY,
     ) -> None:
         self.host = host
         self.port = port
@@ -107,12 +107,12 @@ class Link:
         self._connect_timeout_ms = connect_timeout_ms
         self._on_lost = on_lost
         self._access = access
-        self._refusal: HandshakeFailed | LoginFailed | None = None
-        self._backoff = Backoff(FIRST_PAUSE_S, LAST_PAUSE_S)
-        self._paused_until = 0.0
-        self._logs_in_at: float | None = None  # the time of the next re-authentication
-        self._conversation: Conversation | None = None
-        self._connecting: asyncio.Task[Conversation] | None = None
+        self._authentication_error: HandshakeFailed | LoginFailed | None = None
+        self._backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
+        self._retry_at = 0.0
+        self._reauthenticate_at: float | None = None  # the time of the next re-authentication
+        self._connection: ClientConnection | None = None
+        self._connecting: asyncio.Task[ClientConnection] | None = None
 
     def __repr__(self) -> str:
         return f"Link({self.host}:{self.port}, {'connected' if self.connected else 'not connected'})"
@@ -120,14 +120,14 @@ class Link:
     @property
     def connected(self) -> bool:
         """True if a connection is established and its API versions are negotiated."""
-        return self._conversation is not None
+        return self._connection is not None
 
     @property
-    def _ready(self) -> Conversation | None:
+    def _ready(self) -> ClientConnection | None:
         """The current connection, or None if there is none or it must re-authenticate first."""
-        if self._logs_in_at is not None and self._env.clock.monotonic() >= self._logs_in_at:
+        if self._reauthenticate_at is not None and self._env.clock.monotonic() >= self._reauthenticate_at:
             return None
-        return self._conversation
+        return self._connection
 
     async def send(self, request: Request, *, timeout_ms: float | None = None, max_version: int | None = None) -> Any:
         """Send `request` and return the decoded response, an instance of `type(request).RESPONSE`.
@@ -138,28 +138,28 @@ class Link:
             LinkError: No response was received.
             ProtocolError: The response could not be decoded. The connection is closed.
         """
-        conversation = self._ready or await self._connect()
+        connection = self._ready or await self._connect()
         timeout_s = (self._request_timeout_ms if timeout_ms is None else timeout_ms) / 1000
-        return await conversation.ask(request, conversation.version_of(type(request), max_version), timeout_s)
+        return await connection.ask(request, connection.version_of(type(request), max_version), timeout_s)
 
-    async def tell(self, request: Request) -> None:
+    async def send_without_response(self, request: Request) -> None:
         """Send a request that has no response (Produce with acks=0), and wait until the other node has handled it.
 
         An ApiVersions request sent after it confirms this. Raise LinkError on failure; `Closed` can mean that the node
         rejected the request.
         """
-        conversation = self._ready or await self._connect()
-        conversation.tell(request, conversation.version_of(type(request)))
-        await conversation.negotiate(self._request_timeout_ms / 1000)
+        connection = self._ready or await self._connect()
+        connection.write_request(request, connection.version_of(type(request)))
+        await connection.negotiate(self._request_timeout_ms / 1000)
 
     async def version_for(self, request_class: type[Request], max_version: int | None = None) -> int:
         """Return the version that would be used for a request class, connecting first if necessary."""
-        conversation = self._conversation or await self._connect()
-        return conversation.version_of(request_class, max_version)
+        connection = self._connection or await self._connect()
+        return connection.version_of(request_class, max_version)
 
     async def connect(self) -> None:
         """Connect and negotiate API versions unless already connected. Raise LinkError on failure."""
-        if self._conversation is None:
+        if self._connection is None:
             await self._connect()
 
     def close(self) -> None:
@@ -167,11 +167,11 @@ class Link:
         if self._connecting is not None:
             self._connecting.cancel()
             self._connecting = None
-        conversation, self._conversation = self._conversation, None
-        if conversation is not None:
-            conversation.close()
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.close()
 
-    async def _connect(self) -> Conversation:
+    async def _connect(self) -> ClientConnection:
         """Connect or re-authenticate. Concurrent callers share one attempt."""
         if self._connecting is None:
             self._connecting = asyncio.get_running_loop().create_task(self._open())
@@ -184,91 +184,91 @@ class Link:
                 raise
             raise Closed(f"the connection to {self.host}:{self.port} was closed locally while connecting") from None
 
-    def _connected(self, task: asyncio.Task[Conversation]) -> None:
+    def _connected(self, task: asyncio.Task[ClientConnection]) -> None:
         if self._connecting is task:
             self._connecting = None
         if not task.cancelled():
             task.exception()  # mark the exception as retrieved; all callers may have been cancelled
 
-    async def _open(self) -> Conversation:
+    async def _open(self) -> ClientConnection:
         """Open a connection, or repeat the last authentication error during its backoff."""
         now = self._env.clock.monotonic
-        if self._refusal is not None and now() < self._paused_until:
-            raise type(self._refusal)(str(self._refusal))
+        if self._authentication_error is not None and now() < self._retry_at:
+            raise type(self._authentication_error)(str(self._authentication_error))
         try:
-            conversation = await self._converse()
-        except (HandshakeFailed, LoginFailed) as refusal:
-            self._refusal = refusal.with_traceback(None)
-            self._paused_until = now() + self._backoff.next_delay_s()
-            self._access.refused(str(refusal))
+            connection = await self._establish()
+        except (HandshakeFailed, LoginFailed) as error:
+            self._authentication_error = error.with_traceback(None)
+            self._retry_at = now() + self._backoff.next_delay_s()
+            self._access.on_authentication_failure(str(error))
             raise
-        self._refusal = None
+        self._authentication_error = None
         self._backoff.reset()
-        return conversation
+        return connection
 
-    async def _converse(self) -> Conversation:
+    async def _establish(self) -> ClientConnection:
         timeout_s = self._connect_timeout_ms / 1000
         name = f"{self.host}:{self.port}"
         deadline = self._env.clock.monotonic() + timeout_s
         try:
-            access = self._access.now()
+            access = self._access.current()
         except ValueError as error:
             raise LoginFailed(f"{name}: {error}") from error
-        standing = self._conversation
-        if standing is not None:
+        existing = self._connection
+        if existing is not None:
             try:
-                await self._log_in(standing, access.login, deadline)
-                return standing
+                await self._authenticate(existing, access.login, deadline)
+                return existing
             except (LinkError, ProtocolError):  # fall back to a new connection
-                standing.close()
+                existing.close()
         try:
-            _, conversation = await self._env.network.connect(
+            _, connection = await self._env.network.connect(
                 self.host,
                 self.port,
-                lambda: Conversation(name, self._client_id, self._ended),
+                lambda: ClientConnection(name, self._client_id, self._on_closed),
                 timeout_s,
                 tls=access.tls,
             )
         except ConnectionRefusedError as error:
             raise Refused(f"{name}: connection refused") from error
-        except NOT_CONNECTED as error:
+        except CONNECT_ERRORS as error:
             if access.tls is not None:
-                self._look_for_mistrust(name, error)
+                self._raise_if_tls_error(name, error)
             raise Unreachable(f"{name}: {error}") from error
         try:
-            await conversation.negotiate(max(deadline - self._env.clock.monotonic(), 0.001))
-            await self._log_in(conversation, access.login, deadline)
+            await connection.negotiate(max(deadline - self._env.clock.monotonic(), 0.001))
+            await self._authenticate(connection, access.login, deadline)
         except BaseException as error:
-            conversation.close()
+            connection.close()
             if access.tls is not None:
                 # TLS 1.3 reports a rejected client certificate after the handshake
-                self._look_for_mistrust(name, error.__cause__)
+                self._raise_if_tls_error(name, error.__cause__)
             raise
-        if conversation.is_over:  # after a stall, the last response and the close can arrive together
+        if connection.is_closed:  # after a stall, the last response and the close can arrive together
             raise Closed(f"{name}: the connection was lost during setup")
-        self._conversation = conversation
-        return conversation
+        self._connection = connection
+        return connection
 
-    def _look_for_mistrust(self, name: str, error: BaseException | None) -> None:
+    def _raise_if_tls_error(self, name: str, error: BaseException | None) -> None:
         """Raise HandshakeFailed if `error` is a TLS error."""
         if error is not None:
             from blumfeld.security.tls.failures import server_failure
 
-            why = server_failure(error, self.host)
-            if why is not None:
-                raise HandshakeFailed(f"{name}: {why}") from error
+            reason = server_failure(error, self.host)
+            if reason is not None:
+                raise HandshakeFailed(f"{name}: {reason}") from error
 
-    async def _log_in(self, conversation: Conversation, login: ClientLogin | None, deadline: float) -> None:
-        self._logs_in_at = None
+    async def _authenticate(self, connection: ClientConnection, login: ClientLogin | None, deadline: float) -> None:
+        self._reauthenticate_at = None
         if login is not None:
             now = self._env.clock.monotonic
-            lifetime_ms = await conversation.log_in(login, max(deadline - now(), 0.001))
+            lifetime_ms = await connection.authenticate(login, max(deadline - now(), 0.001))
             if lifetime_ms > 0:
-                self._logs_in_at = now() + lifetime_ms / 1000 * PART_OF_LOGIN
+                self._reauthenticate_at = now() + lifetime_ms / 1000 * REAUTHENTICATION_FRACTION
 
-    def _ended(self, conversation: Conversation) -> None:
-        if self._conversation is conversation:
-            self._conversation = None
+    def _on_closed(self, connection: ClientConnection) -> None:
+        if self._connection is connection:
+            self._connection = None
             if self._on_lost is not None:
                 self._on_lost(self)
 
@@ -279,7 +279,7 @@ async def probe(env: Env, host: str, port: int, *, timeout_ms: float = PROBE_TIM
         transport, _ = await env.network.connect(host, port, asyncio.Protocol, timeout_ms / 1000)
     except ConnectionRefusedError:
         return Refused(f"{host}:{port}: connection refused")
-    except NOT_CONNECTED as error:
+    except CONNECT_ERRORS as error:
         return Unreachable(f"{host}:{port}: {error}")
     transport.abort()
     return None

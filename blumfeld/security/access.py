@@ -16,31 +16,31 @@ if TYPE_CHECKING:
     from blumfeld.security.sasl.exchange import ClientLogin
 
 
-class Access(NamedTuple):
+class ClientSecurity(NamedTuple):
     """The TLS context and SASL login for outgoing connections to a listener."""
 
     tls: SSLContext | None = None
     login: ClientLogin | None = None
 
-    def now(self) -> Access:
+    def current(self) -> ClientSecurity:
         """Return these settings, which never change. See `ClientSecurityProvider`."""
         return self
 
-    def refused(self, why: str) -> None:
+    def on_authentication_failure(self, reason: str) -> None:
         """Ignore an authentication failure, which is raised to the caller. See `ClientSecurityProvider`."""
 
     def configure(self, config: Config) -> None:
         """Ignore a configuration change. See `ClientSecurityProvider`."""
 
 
-class GivesAccess(Protocol):
+class ClientSecurityProvider(Protocol):
     """A source of client security settings that can change at run time, as they do between nodes."""
 
-    def now(self) -> Access:
+    def current(self) -> ClientSecurity:
         """Return the settings for the next connection. Raise ValueError if no credentials are available."""
         ...
 
-    def refused(self, why: str) -> None:
+    def on_authentication_failure(self, reason: str) -> None:
         """Handle a connection that failed to authenticate."""
         ...
 
@@ -49,11 +49,11 @@ class GivesAccess(Protocol):
         ...
 
 
-OPEN = Access()
+PLAINTEXT_SECURITY = ClientSecurity()
 """The settings for a PLAINTEXT listener."""
 
 
-def access_to(
+def build_client_security(
     protocol: str,
     mechanism: str,
     config: Config,
@@ -61,7 +61,7 @@ def access_to(
     *,
     mechanism_property: str = "sasl.mechanism",
     jaas_property: str = "sasl.jaas.config",
-) -> Access:
+) -> ClientSecurity:
     """Build the client security settings for a security protocol. Raise ConfigError if the configuration is invalid.
 
     Args:
@@ -71,19 +71,19 @@ def access_to(
     """
     login = None
     if protocol.startswith("SASL_"):
-        from blumfeld.security.sasl.exchange import ClientGround
+        from blumfeld.security.sasl.exchange import SaslClientContext
         from blumfeld.security.sasl.mechanisms import client_login
 
-        login = client_login(ClientGround(mechanism, config, env, jaas_property), mechanism_property)
+        login = client_login(SaslClientContext(mechanism, config, env, jaas_property), mechanism_property)
     tls = None
     if protocol.endswith("SSL"):
         from blumfeld.security.tls.contexts import client_context
 
         tls = client_context(config)
-    return Access(tls, login)
+    return ClientSecurity(tls, login)
 
 
-def client_access(properties: dict[str, str], origin: str, env: Env) -> Access:
+def client_security_from_properties(properties: dict[str, str], origin: str, env: Env) -> ClientSecurity:
     """Build client security settings from Kafka client properties. Raise ConfigError if they are invalid."""
     from blumfeld.config.listeners import SECURITY_PROTOCOLS
     from blumfeld.config.sources import Config, Layer
@@ -98,4 +98,4 @@ def client_access(properties: dict[str, str], origin: str, env: Env) -> Access:
         raise ConfigError(
             name, None, origin, "SASL_PLAINTEXT or SASL_SSL when sasl.mechanism or sasl.jaas.config is set"
         )
-    return access_to(protocol, properties.get("sasl.mechanism", "GSSAPI").strip(), config, env)
+    return build_client_security(protocol, properties.get("sasl.mechanism", "GSSAPI").strip(), config, env)

@@ -65,7 +65,7 @@ class Permission(IntEnum):
 
 CLUSTER_NAME: Final = "kafka-cluster"
 WILDCARD: Final = "*"
-EVERYBODY: Final = "User:*"
+WILDCARD_PRINCIPAL: Final = "User:*"
 
 
 class Acl(Protocol):
@@ -80,7 +80,7 @@ class Acl(Protocol):
     permission_type: int
 
 
-class Rule(NamedTuple):
+class AclBinding(NamedTuple):
     """An ACL without the ID under which the cluster stores it, like Kafka's `AclBinding`."""
 
     resource_type: int
@@ -92,7 +92,7 @@ class Rule(NamedTuple):
     permission_type: int
 
     @property
-    def words(self) -> tuple[str, ...]:
+    def display_fields(self) -> tuple[str, ...]:
         """The ACL's fields in display form, such as `User:alice allow read topic orders literal *`."""
         return (
             self.principal,
@@ -105,9 +105,9 @@ class Rule(NamedTuple):
         )
 
     @classmethod
-    def of_words(cls, words: Sequence[str]) -> Rule:
+    def from_display_fields(cls, display_fields: Sequence[str]) -> AclBinding:
         """Parse an ACL from its fields in display form. Raise ValueError or KeyError if they are invalid."""
-        principal, permission, operation, resource, name, pattern, host = words
+        principal, permission, operation, resource, name, pattern, host = display_fields
         rule = cls(
             ResourceType[resource.upper()],
             name,
@@ -127,7 +127,7 @@ def _bits(*operations: Operation) -> int:
 
 
 _O = Operation
-SUPPORTED: Final[Mapping[int, int]] = {
+SUPPORTED_OPERATIONS: Final[Mapping[int, int]] = {
     ResourceType.TOPIC: _bits(
         _O.READ, _O.WRITE, _O.CREATE, _O.DELETE, _O.ALTER, _O.DESCRIBE, _O.DESCRIBE_CONFIGS, _O.ALTER_CONFIGS
     ),
@@ -157,7 +157,7 @@ _IMPLIES: Final[Mapping[int, int]] = {
 """The operation that each allowed operation implies. Denying an operation does not deny the implied one."""
 
 
-def reach(acl: Acl) -> tuple[int, int]:
+def operation_masks(acl: Acl) -> tuple[int, int]:
     """Return the bit masks of the operations that an ACL allows and denies."""
     bits = -1 if acl.operation == Operation.ALL else 1 << acl.operation
     if acl.permission_type != Permission.ALLOW:
@@ -166,7 +166,7 @@ def reach(acl: Acl) -> tuple[int, int]:
     return bits if implied is None else bits | 1 << implied, 0
 
 
-class Filter(NamedTuple):
+class AclFilter(NamedTuple):
     """A filter that selects ACLs. None matches any name, principal or host.
 
     With the MATCH pattern type, `resource_name` also selects the prefixed and wildcard ACLs that apply to that
@@ -184,7 +184,7 @@ class Filter(NamedTuple):
     def matches(self, acl: Acl) -> bool:
         """Return whether an ACL matches this filter."""
         return (
-            self._names(acl)
+            self._matches_resource_name(acl)
             and self.principal in (None, acl.principal)
             and self.resource_type in (ResourceType.ANY, acl.resource_type)
             and self.host in (None, acl.host)
@@ -192,7 +192,7 @@ class Filter(NamedTuple):
             and self.permission_type in (Permission.ANY, acl.permission_type)
         )
 
-    def _names(self, acl: Acl) -> bool:
+    def _matches_resource_name(self, acl: Acl) -> bool:
         name, kind = self.resource_name, self.pattern_type
         if kind not in (PatternType.ANY, PatternType.MATCH, acl.pattern_type):
             return False

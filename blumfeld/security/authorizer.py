@@ -17,69 +17,69 @@ from typing import Final
 
 from blumfeld.security.acls import (
     CLUSTER_NAME,
-    EVERYBODY,
-    SUPPORTED,
+    SUPPORTED_OPERATIONS,
     WILDCARD,
+    WILDCARD_PRINCIPAL,
     Acl,
     Operation,
     PatternType,
     ResourceType,
-    reach,
+    operation_masks,
 )
-from blumfeld.security.principal import Principal, address
+from blumfeld.security.principal import Principal, canonical_address
 
-MOST_KEPT: Final = 10_000
+MAX_CACHE_ENTRIES: Final = 10_000
 """The maximum number of cached decisions, and of cached (principal, host) pairs."""
-LONGEST_KEPT: Final = 249
+MAX_CACHED_NAME_LENGTH: Final = 249
 """The longest resource name whose decisions are cached, so that clients cannot fill memory with long names."""
-NOT_NAMED: Final = "hardcode"
+PLACEHOLDER_RESOURCE: Final = "hardcode"
 """A placeholder for a resource that no ACL names. Apache Kafka uses the same name."""
 
-Reach = tuple[int, int]
+OperationMasks = tuple[int, int]
 """The bit masks of allowed and denied operations."""
-_NOTHING: Final = (0, 0)
+_EMPTY_MASKS: Final = (0, 0)
 
 
-class _OfOneType:
+class _ResourceTypeIndex:
     """An index of the ACLs for one resource type."""
 
     __slots__ = ("_lengths", "literal", "prefixed", "wildcard")
 
     def __init__(self) -> None:
-        self.literal: dict[str, Reach] = {}
-        self.prefixed: dict[str, Reach] = {}
-        self.wildcard: Reach = _NOTHING
+        self.literal: dict[str, OperationMasks] = {}
+        self.prefixed: dict[str, OperationMasks] = {}
+        self.wildcard: OperationMasks = _EMPTY_MASKS
         self._lengths: tuple[int, ...] = ()
 
     def add(self, acl: Acl) -> None:
-        allowed, denied = reach(acl)
+        allowed, denied = operation_masks(acl)
         table = self.prefixed if acl.pattern_type == PatternType.PREFIXED else self.literal
-        before = table.get(acl.resource_name, _NOTHING)
+        before = table.get(acl.resource_name, _EMPTY_MASKS)
         table[acl.resource_name] = (before[0] | allowed, before[1] | denied)
 
     def finish(self) -> None:
-        self.wildcard = self.literal.pop(WILDCARD, _NOTHING)
+        self.wildcard = self.literal.pop(WILDCARD, _EMPTY_MASKS)
         self._lengths = tuple(sorted(set(map(len, self.prefixed))))
 
-    def concerning(self, name: str) -> Reach:
+    def masks_for(self, name: str) -> OperationMasks:
         """Return the combined allow and deny masks of all ACLs that apply to a resource."""
         allowed, denied = self.wildcard
         literal = self.literal.get(name)
         if literal is not None:
             allowed, denied = allowed | literal[0], denied | literal[1]
-        for found in self._by_prefix(name):
-            allowed, denied = allowed | found[0], denied | found[1]
+        for masks in self._by_prefix(name):
+            allowed, denied = allowed | masks[0], denied | masks[1]
         return allowed, denied
 
-    def _by_prefix(self, name: str) -> Iterator[Reach]:
+    def _by_prefix(self, name: str) -> Iterator[OperationMasks]:
         for length in self._lengths:
             if length > len(name):
                 return
-            found = self.prefixed.get(name[:length])
-            if found is not None:
-                yield found
+            masks = self.prefixed.get(name[:length])
+            if masks is not None:
+                yield masks
 
-    def allow_somewhere(self, bit: int) -> bool:
+    def allows_any(self, bit: int) -> bool:
         """Return whether the ACL patterns allow the operation on at least one resource name."""
         if self.wildcard[1] & bit:
             return False
@@ -87,7 +87,7 @@ class _OfOneType:
             return True
         for table in (self.literal, self.prefixed):
             for name, (allowed, denied) in table.items():
-                if allowed & bit and not denied & bit and not any(found[1] & bit for found in self._by_prefix(name)):
+                if allowed & bit and not denied & bit and not any(masks[1] & bit for masks in self._by_prefix(name)):
                     return True
         return False
 
@@ -95,7 +95,7 @@ class _OfOneType:
         return not any(denied & bit for table in (self.literal, self.prefixed) for _, denied in table.values())
 
 
-class Rules:
+class AclIndex:
     """An index of ACLs with a decision cache, shared by all clients to which the same ACLs apply.
 
     Args:
@@ -103,55 +103,55 @@ class Rules:
         all_acls: An index of every ACL in the cluster, if resources without ACLs are open to everyone.
     """
 
-    __slots__ = ("_all", "_by_type", "_known")
+    __slots__ = ("_all", "_by_type", "_decisions")
 
-    def __init__(self, acls: Iterable[Acl], all_acls: Rules | None = None) -> None:
-        self._by_type: dict[int, _OfOneType] = {}
+    def __init__(self, acls: Iterable[Acl], all_acls: AclIndex | None = None) -> None:
+        self._by_type: dict[int, _ResourceTypeIndex] = {}
         for acl in acls:
-            self._by_type.setdefault(acl.resource_type, _OfOneType()).add(acl)
+            self._by_type.setdefault(acl.resource_type, _ResourceTypeIndex()).add(acl)
         for table in self._by_type.values():
             table.finish()
         self._all = all_acls
-        self._known: dict[tuple[int, str], int] = {}
+        self._decisions: dict[tuple[int, str], int] = {}
 
     def operations(self, resource_type: int, name: str) -> int:
         """Return the bit mask of the operations allowed on a resource."""
-        known = self._known.get((resource_type, name))
-        if known is None:
-            known = self._decide(resource_type, name)
-            if len(name) > LONGEST_KEPT:
-                return known
-            if len(self._known) >= MOST_KEPT:
-                self._known.clear()
-            self._known[resource_type, name] = known
-        return known
+        decision = self._decisions.get((resource_type, name))
+        if decision is None:
+            decision = self._decide(resource_type, name)
+            if len(name) > MAX_CACHED_NAME_LENGTH:
+                return decision
+            if len(self._decisions) >= MAX_CACHE_ENTRIES:
+                self._decisions.clear()
+            self._decisions[resource_type, name] = decision
+        return decision
 
     def _decide(self, resource_type: int, name: str) -> int:
-        if self._all is not None and self._all.say_nothing_about(resource_type, name):
-            return SUPPORTED[resource_type]
+        if self._all is not None and self._all.has_no_acl_for(resource_type, name):
+            return SUPPORTED_OPERATIONS[resource_type]
         table = self._by_type.get(resource_type)
         if table is None:
             return 0
-        allowed, denied = table.concerning(name)
-        return allowed & ~denied & SUPPORTED[resource_type]
+        allowed, denied = table.masks_for(name)
+        return allowed & ~denied & SUPPORTED_OPERATIONS[resource_type]
 
-    def say_nothing_about(self, resource_type: int, name: str) -> bool:
+    def has_no_acl_for(self, resource_type: int, name: str) -> bool:
         """Return whether no ACL in this index applies to a resource."""
         table = self._by_type.get(resource_type)
-        return table is None or table.concerning(name) == _NOTHING
+        return table is None or table.masks_for(name) == _EMPTY_MASKS
 
-    def allow(self, operation: int, resource_type: int, name: str) -> bool:
+    def allows(self, operation: int, resource_type: int, name: str) -> bool:
         """Return whether an operation is allowed on a resource."""
         return bool(self.operations(resource_type, name) >> operation & 1)
 
-    def allow_somewhere(self, operation: int, resource_type: int) -> bool:
+    def allows_any(self, operation: int, resource_type: int) -> bool:
         """Return whether an operation is allowed on at least one resource of a type."""
-        if self.allow(operation, resource_type, NOT_NAMED):
+        if self.allows(operation, resource_type, PLACEHOLDER_RESOURCE):
             return True
         table = self._by_type.get(resource_type)
-        return table is not None and table.allow_somewhere(1 << operation)
+        return table is not None and table.allows_any(1 << operation)
 
-    def allow_everywhere(self, operation: int, resource_type: int) -> bool:
+    def allows_all(self, operation: int, resource_type: int) -> bool:
         """Return True only if an operation is certain to be allowed on every resource of a type."""
         if self._all is not None and resource_type not in self._all._by_type:
             return True
@@ -160,24 +160,26 @@ class Rules:
         return table is not None and bool(table.wildcard[0] & ~table.wildcard[1] & bit) and table.is_denied_nowhere(bit)
 
 
-class Access:
+class Permissions:
     """The permissions of one principal connecting from one host."""
 
-    __slots__ = ("_host", "_principal", "_tell", "rules")
+    __slots__ = ("_host", "_log_denial", "_principal", "rules")
 
-    def __init__(self, rules: Rules, principal: Principal, host: str, tell: Callable[[str], None]) -> None:
+    def __init__(self, rules: AclIndex, principal: Principal, host: str, log_denial: Callable[[str], None]) -> None:
         self.rules = rules
         """The ACL index, for checks that must not log denials, such as filtering a list."""
         self._principal = principal
         self._host = host
-        self._tell = tell
+        self._log_denial = log_denial
 
     def may(self, operation: Operation, resource_type: ResourceType, name: str) -> bool:
         """Return whether an operation is allowed on a resource, and log a denial."""
-        if self.rules.allow(operation, resource_type, name):
+        if self.rules.allows(operation, resource_type, name):
             return True
-        what = resource_type.name.lower().replace("_", " ")
-        self._tell(f"Principal {self._principal} is denied {operation.name} on {what} {name!r} from host {self._host}")
+        type_name = resource_type.name.lower().replace("_", " ")
+        self._log_denial(
+            f"Principal {self._principal} is denied {operation.name} on {type_name} {name!r} from host {self._host}"
+        )
         return False
 
     def may_cluster(self, operation: Operation) -> bool:
@@ -194,31 +196,31 @@ class Access:
         """Return whether the principal may describe a topic that it named in a request, and log a denial."""
         return self.may(Operation.DESCRIBE, ResourceType.TOPIC, topic)
 
-    def sees_topic(self, name: str) -> bool:
+    def is_topic_visible(self, name: str) -> bool:
         """Return whether the principal may describe a topic, without logging a denial."""
-        return self.rules.allow(Operation.DESCRIBE, ResourceType.TOPIC, name)
+        return self.rules.allows(Operation.DESCRIBE, ResourceType.TOPIC, name)
 
     @property
-    def sees_all_topics(self) -> bool:
+    def all_topics_visible(self) -> bool:
         """True if the principal may describe every topic."""
-        return self.rules.allow_everywhere(Operation.DESCRIBE, ResourceType.TOPIC)
+        return self.rules.allows_all(Operation.DESCRIBE, ResourceType.TOPIC)
 
     def may_create_topic(self, name: str) -> bool:
         """Return whether the principal may both create and describe a topic."""
-        return self.sees_topic(name) and (
-            self.rules.allow(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
-            or self.rules.allow(Operation.CREATE, ResourceType.TOPIC, name)
+        return self.is_topic_visible(name) and (
+            self.rules.allows(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
+            or self.rules.allows(Operation.CREATE, ResourceType.TOPIC, name)
         )
 
     # The authorized operations fields of responses.
 
-    def on_topic(self, name: str) -> int:
+    def topic_operations(self, name: str) -> int:
         return self.rules.operations(ResourceType.TOPIC, name)
 
-    def on_group(self, group_id: str) -> int:
+    def group_operations(self, group_id: str) -> int:
         return self.rules.operations(ResourceType.GROUP, group_id)
 
-    def on_cluster(self) -> int:
+    def cluster_operations(self) -> int:
         """Return the operations allowed on the cluster, or 0 if the principal may not describe it."""
         operations = self.rules.operations(ResourceType.CLUSTER, CLUSTER_NAME)
         return operations if operations >> Operation.DESCRIBE & 1 else 0
@@ -233,61 +235,61 @@ class Authorizer:
         log_denial: A callback that receives one message per denied operation.
     """
 
-    def __init__(self, super_users: Iterable[str], *, everybody: bool, tell: Callable[[str], None]) -> None:
+    def __init__(self, super_users: Iterable[str], *, allow_if_no_acl: bool, log_denial: Callable[[str], None]) -> None:
         self._super_users = frozenset(super_users)
-        self._everybody = everybody
-        self._tell = tell
+        self._allow_if_no_acl = allow_if_no_acl
+        self._log_denial = log_denial
         self._acls: Mapping[bytes, Acl] = {}
         self._by_principal: dict[str, dict[bytes, Acl]] = {}
-        self._accesses: dict[tuple[Principal, str], Access | None] = {}
-        self._rules: dict[tuple[str, str], Rules] = {}
-        self._all: Rules | None = None
+        self._permissions: dict[tuple[Principal, str], Permissions | None] = {}
+        self._rules: dict[tuple[str, str], AclIndex] = {}
+        self._all: AclIndex | None = None
 
-    def follow(self, acls: Mapping[bytes, Acl]) -> None:
+    def update_acls(self, acls: Mapping[bytes, Acl]) -> None:
         """Replace the ACLs, which are keyed by ID. The ACL behind a given ID must never change."""
         if acls is self._acls:
             return
-        for gone in self._acls.keys() - acls.keys():
-            of_one = self._by_principal[self._acls[gone].principal]
-            del of_one[gone]
-            if not of_one:
-                del self._by_principal[self._acls[gone].principal]
+        for removed_id in self._acls.keys() - acls.keys():
+            principal_acls = self._by_principal[self._acls[removed_id].principal]
+            del principal_acls[removed_id]
+            if not principal_acls:
+                del self._by_principal[self._acls[removed_id].principal]
         for new in acls.keys() - self._acls.keys():
             self._by_principal.setdefault(acls[new].principal, {})[new] = acls[new]
         self._acls = acls
-        self._accesses, self._rules, self._all = {}, {}, None
+        self._permissions, self._rules, self._all = {}, {}, None
 
-    def access_of(self, principal: Principal, host: str) -> Access | None:
+    def permissions_for(self, principal: Principal, host: str) -> Permissions | None:
         """Return the current permissions of a principal on a host, or None for a super user."""
         try:
-            return self._accesses[principal, host]
+            return self._permissions[principal, host]
         except KeyError:
-            if len(self._accesses) >= MOST_KEPT:
-                self._accesses = {}
-            access = self._accesses[principal, host] = self._access_of(principal, host)
+            if len(self._permissions) >= MAX_CACHE_ENTRIES:
+                self._permissions = {}
+            access = self._permissions[principal, host] = self._build_permissions(principal, host)
             return access
 
-    def _access_of(self, principal: Principal, host: str) -> Access | None:
+    def _build_permissions(self, principal: Principal, host: str) -> Permissions | None:
         name = str(principal)
         if name in self._super_users:
             return None
-        here = _canonical(host)
-        acls = [*self._by_principal.get(name, {}).values(), *self._by_principal.get(EVERYBODY, {}).values()]
+        canonical_host = _canonical(host)
+        acls = [*self._by_principal.get(name, {}).values(), *self._by_principal.get(WILDCARD_PRINCIPAL, {}).values()]
         key = (
-            name if name in self._by_principal else EVERYBODY,
-            here if any(_canonical(acl.host) == here for acl in acls) else WILDCARD,
+            name if name in self._by_principal else WILDCARD_PRINCIPAL,
+            canonical_host if any(_canonical(acl.host) == canonical_host for acl in acls) else WILDCARD,
         )
         rules = self._rules.get(key)
         if rules is None:
-            concerning = (acl for acl in acls if acl.host == WILDCARD or _canonical(acl.host) == here)
-            rules = self._rules[key] = Rules(concerning, self._every_acl() if self._everybody else None)
-        return Access(rules, principal, host, self._tell)
+            applicable = (acl for acl in acls if acl.host == WILDCARD or _canonical(acl.host) == canonical_host)
+            rules = self._rules[key] = AclIndex(applicable, self._every_acl() if self._allow_if_no_acl else None)
+        return Permissions(rules, principal, host, self._log_denial)
 
-    def _every_acl(self) -> Rules:
+    def _every_acl(self) -> AclIndex:
         if self._all is None:
-            self._all = Rules(self._acls.values())
+            self._all = AclIndex(self._acls.values())
         return self._all
 
 
 def _canonical(host: str) -> str:
-    return (address(host) or host) if ":" in host else host
+    return (canonical_address(host) or host) if ":" in host else host

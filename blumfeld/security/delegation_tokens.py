@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 
-def hmac_of(secret: str, token_id: str) -> bytes:
+def token_hmac(secret: str, token_id: str) -> bytes:
     """Compute a token's HMAC, which serves as its password."""
     return hmac.digest(secret.encode(), token_id.encode(), "sha512")
 
@@ -26,7 +26,7 @@ def parse_principal(text: str) -> Principal:
     return Principal(kind, name)
 
 
-class TokenRules(NamedTuple):
+class TokenLifetimes(NamedTuple):
     """The lifetime settings of delegation tokens, in milliseconds."""
 
     max_lifetime_ms: int
@@ -39,7 +39,7 @@ class DelegationTokens:
 
     __slots__ = ("_by_hmac", "_hmacs", "_secret", "rules")
 
-    def __init__(self, secret: str, rules: TokenRules) -> None:
+    def __init__(self, secret: str, rules: TokenLifetimes) -> None:
         self._secret = secret
         self.rules = rules
         self._hmacs: dict[str, bytes] = {}
@@ -50,20 +50,20 @@ class DelegationTokens:
         """Create the index from a configuration that sets `delegation.token.secret.key`."""
         return cls(
             config.str("delegation.token.secret.key"),
-            TokenRules(
+            TokenLifetimes(
                 config.int("delegation.token.max.lifetime.ms"),
                 config.int("delegation.token.expiry.time.ms"),
                 config.int("delegation.token.expiry.check.interval.ms"),
             ),
         )
 
-    def hmac_of(self, token_id: str) -> bytes:
-        return hmac_of(self._secret, token_id)
+    def token_hmac(self, token_id: str) -> bytes:
+        return token_hmac(self._secret, token_id)
 
     def find(self, proof: bytes, token_ids: Collection[str]) -> str | None:
         """Return the ID among `token_ids` whose HMAC matches, or None."""
         if self._hmacs.keys() != set(token_ids):
             known = self._hmacs
-            self._hmacs = {token_id: known.get(token_id) or self.hmac_of(token_id) for token_id in token_ids}
-            self._by_hmac = {made: token_id for token_id, made in self._hmacs.items()}
+            self._hmacs = {token_id: known.get(token_id) or self.token_hmac(token_id) for token_id in token_ids}
+            self._by_hmac = {digest: token_id for token_id, digest in self._hmacs.items()}
         return self._by_hmac.get(proof)

@@ -20,7 +20,7 @@ ANONYMOUS = Principal("User", "ANONYMOUS")
 """The principal of unauthenticated clients, such as those on a PLAINTEXT listener."""
 
 
-def address(name: str) -> str | None:
+def canonical_address(name: str) -> str | None:
     """Return the canonical form of an IP address, or None if `name` is not one.
 
     IPv6 addresses have many spellings, and Java and Python use different ones.
@@ -30,8 +30,8 @@ def address(name: str) -> str | None:
     if name == "localhost":
         return "127.0.0.1"
     try:
-        found = ip_address(name.partition("%")[0])
+        parsed = ip_address(name.partition("%")[0])
     except ValueError:
         return None
-    mapped = getattr(found, "ipv4_mapped", None)
-    return str(mapped or found)
+    mapped = getattr(parsed, "ipv4_mapped", None)
+    return str(mapped or parsed)

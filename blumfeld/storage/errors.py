@@ -26,7 +26,7 @@ class IncompleteLog(CorruptLog):
     """The partition directory or its last segments were removed. The files that remain show no damage."""
 
 
-class WouldWait(Exception):
+class WouldBlock(Exception):
     """An operation would block the event loop, because its data is not cached or is too large. Retry it in a thread."""
 
 

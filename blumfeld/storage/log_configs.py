@@ -15,7 +15,7 @@ from blumfeld.storage.log.log_config import LogConfig
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
-KEPT = 256
+MAX_CACHED_CONFIGS = 256
 """The maximum number of cached log configurations."""
 BROKER_WIDE = (
     "producer.id.expiration.ms",
@@ -33,21 +33,21 @@ class LogConfigs:
 
     def __init__(self, config: Config, before: LogConfigs | None = None) -> None:
         self._config = config
-        self._known: dict[tuple[tuple[str, str], ...], LogConfig] = {}
-        self._before = {} if before is None else before._known
+        self._cache: dict[tuple[tuple[str, str], ...], LogConfig] = {}
+        self._before = {} if before is None else before._cache
         self.default = self.of({})
         """The configuration of a topic without overrides."""
 
     def of(self, overrides: Mapping[str, str] | None) -> LogConfig:
         """Return the log configuration for a topic's complete set of overrides."""
         key = tuple(sorted(overrides.items())) if overrides else ()
-        found = self._known.get(key)
+        found = self._cache.get(key)
         if found is None:
-            if len(self._known) >= KEPT:
-                self._known.clear()
+            if len(self._cache) >= MAX_CACHED_CONFIGS:
+                self._cache.clear()
             config = self._config
             values = {**topic_config(config, overrides), **{name: config[name] for name in BROKER_WIDE}}
             found = LogConfig.from_topic(values)
             before = self._before.get(key, found)
-            found = self._known[key] = before if before == found else found
+            found = self._cache[key] = before if before == found else found
         return found

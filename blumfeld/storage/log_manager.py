@@ -29,7 +29,7 @@ from blumfeld.storage.directories.loading import (
     METADATA_TOPIC,
     deleted_name,
     load_directory,
-    note_missing_logs,
+    mark_missing_logs,
     open_intact_part,
 )
 from blumfeld.storage.directories.log_directory import DISK_FULL, full_disk_advice
@@ -62,10 +62,10 @@ Checkpoints: TypeAlias = Iterable[tuple[str, dict[TopicPartition, int]]]
 _THREADS = 4
 _INDEX_BYTES = 64 << 20
 _RESERVED_IDS = 100  # Lower directory IDs have special meanings, such as unassigned or lost (KIP-858).
-_MOST_PREFERRED = 10_000
+_MAX_PREFERRED = 10_000
 _VERIFIED_BYTES = 32 << 20
 """The approximate number of bytes that `verify` reads from all logs together, which bounds its startup time."""
-EVERY_DIRECTORY = "*"
+ALL_DIRECTORIES = "*"
 
 
 class LogManager:
@@ -139,20 +139,20 @@ class LogManager:
         for path in paths:
             directory = self._directory(path, len(paths))
             try:
-                directory.take(cluster_id, node_id, self._entropy)
+                directory.open(cluster_id, node_id, self._entropy)
             except OSError as error:
                 if len(paths) == 1:
-                    self._step_back()
+                    self._abort_startup()
                     fix = _fix_for(path, error)
                     raise StorageError(f"log directory {path} cannot be used: {error}. {fix}") from error
-                directory.recall()
+                directory.try_read_id()
                 directory.fail(error, "opening it")
             except StorageError:
-                self._step_back()
+                self._abort_startup()
                 raise
             self.directories.append(directory)
             directory.before_truncation = self._before_truncation
-            directory.before_making = self._before_making
+            directory.before_create = self._before_create
         self._check_identities()
         epochs = {directory.clean_epoch for directory in self._online()}
         epoch = epochs.pop() if len(epochs) == 1 else None
@@ -163,13 +163,13 @@ class LogManager:
                 self._adopt(log)
             self._cleaner.checkpoints.update(directory.written[checkpoint.CLEANER_OFFSETS])
         self._check_online()
-        found = [*self._logs.values(), *self._second_logs()]
-        note_missing_logs(self._online(), found)
+        found = [*self._logs.values(), *self._extra_logs()]
+        mark_missing_logs(self._online(), found)
         self._unconfigured.update(found)
         self._found_bytes = sum(log.size for log in found)
         self._is_open = True
 
-    def _step_back(self) -> None:
+    def _abort_startup(self) -> None:
         """Restore the clean shutdown markers and release the directories when startup fails before loading logs."""
         for directory in self._online():
             if directory.clean_epoch is not None:
@@ -178,19 +178,19 @@ class LogManager:
         self.release()
 
     def _before_truncation(self, log: Log, offset: int) -> None:
-        assert isinstance(log.home, DataDirectory)
-        log.home.lower(log, offset)
+        assert isinstance(log.log_dir, DataDirectory)
+        log.log_dir.lower_checkpoints(log, offset)
         if not log.directory.endswith(FUTURE):
-            self._cleaner.truncated(log.topic, log.partition, offset)
+            self._cleaner.on_truncated(log.topic, log.partition, offset)
         if self._futures is not None and self._logs.get((log.topic, log.partition)) is log:
             self._futures.truncate(log.topic, log.partition, offset)
 
-    def _before_making(self, log: Log) -> None:
-        assert isinstance(log.home, DataDirectory)
-        self._forget((log.topic, log.partition), log.home)
+    def _before_create(self, log: Log) -> None:
+        assert isinstance(log.log_dir, DataDirectory)
+        self._remove_from_checkpoints((log.topic, log.partition), log.log_dir)
 
-    def _forget(self, key: TopicPartition, home: DataDirectory) -> None:
-        home.forget(key, lambda: self._keys(home))
+    def _remove_from_checkpoints(self, key: TopicPartition, log_dir: DataDirectory) -> None:
+        log_dir.remove_from_checkpoints(key, lambda: self._keys(log_dir))
 
     def _directory(self, path: str, count: int) -> DataDirectory:
         directory = DataDirectory(
@@ -202,14 +202,14 @@ class LogManager:
             jitter=self._entropy.randrange,
         )
         directory.memory = self._memory
-        directory.on_failure = self._failed
-        directory.on_roll = self._rolled
+        directory.on_failure = self._on_directory_failure
+        directory.on_roll = self._on_roll
         return directory
 
     def _check_identities(self) -> None:
         ids = [directory.id for directory in self._online()]
         if len(set(ids)) < len(ids):
-            self._step_back()
+            self._abort_startup()
             raise StorageError(
                 "two entries of log.dirs have the same directory.id in meta.properties. One is probably a copy "
                 "of the other; remove it from log.dirs"
@@ -225,7 +225,7 @@ class LogManager:
     def _adopt(self, log: Log) -> None:
         key = (log.topic, log.partition)
         if key in self._logs or log.directory.endswith(FUTURE):
-            self.futures.found(log)
+            self.futures.register_loaded(log)
         else:
             self._logs[key] = log
 
@@ -233,11 +233,11 @@ class LogManager:
     def get(self, topic: str, partition: int) -> Log | None:
         """Return the log of a partition, or None if there is none or its directory is offline."""
         log = self._logs.get((topic, partition))
-        return log if log is not None and log.home.error is None else None
+        return log if log is not None and log.log_dir.error is None else None
 
     def logs(self) -> Iterator[Log]:
         """Return an iterator over all current logs in online directories."""
-        return iter([log for log in self._logs.values() if log.home.error is None])
+        return iter([log for log in self._logs.values() if log.log_dir.error is None])
 
     def create(
         self,
@@ -264,13 +264,13 @@ class LogManager:
         if log is None:
             if (damage := self.damage_of(topic, partition)) is not None:
                 raise damage
-            log = self._take_future(key, holds_data)
+            log = self._promote_future(key, holds_data)
             if log is None:
-                return self._make(key, topic_id, config, self._choose(key, directory_id, holds_data))
+                return self._create_log(key, topic_id, config, self._choose_directory(key, directory_id, holds_data))
         elif holds_data:
             self._check_newest(log, directory_id)
-        if log.home.error is not None:
-            raise StorageError(f"{log.topic_partition} is in log directory {log.home.path}, which is offline")
+        if log.log_dir.error is not None:
+            raise StorageError(f"{log.topic_partition} is in log directory {log.log_dir.path}, which is offline")
         if log.topic_id is not None and log.topic_id != topic_id:
             raise StorageError(
                 f"{log.directory} belongs to an earlier topic with the same name: its topic id is "
@@ -304,13 +304,13 @@ class LogManager:
         key, log = (topic, partition), self.get(topic, partition)
         if log is None or log not in self._unconfigured:
             return
-        home = log.home
-        assert isinstance(home, DataDirectory)
+        log_dir = log.log_dir
+        assert isinstance(log_dir, DataDirectory)
         max_bytes = _VERIFIED_BYTES * log.size // max(self._found_bytes, 1)
         is_compacted = self._log_configs.of(overrides).compact
         maybe_compacted = log.log_end_offset if is_compacted else 0
         try:
-            if home.clean_epoch is not None or was_lost:
+            if log_dir.clean_epoch is not None or was_lost:
                 verification.check_start(log)
             verification.check_batches(log, max_bytes)
             verification.check_last_batch(log, leader_epoch, is_compacted=is_compacted)
@@ -318,14 +318,14 @@ class LogManager:
         except CorruptLog as damage:
             self._detach(log)
             log.abandon()
-            home.damaged[key] = damage
+            log_dir.damaged[key] = damage
         except OSError as error:
-            home.fail(error, f"verifying {log.topic_partition}")
+            log_dir.fail(error, f"verifying {log.topic_partition}")
             raise
 
     def mark_lost(self, stored: StoredLog, message: str) -> None:
         """Treat a partition as incomplete after its log, `stored`, was set aside."""
-        self._home_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
+        self._log_dir_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
 
     def accept_loss(self, topic: str, partition: int) -> None:
         """Let `create` succeed for a partition whose log is damaged or in an offline directory.
@@ -338,32 +338,36 @@ class LogManager:
                 self._detach(stored.log)
                 stored.log.abandon()
         for stored in self._damaged_logs(key):
-            home = self._home_of(stored)
-            if key not in self._logs and not home.offline and self._disk.exists(f"{home.path}/{topic}-{partition}"):
-                self._open_intact_part(home, key)
-            if key in home.damaged:
+            log_dir = self._log_dir_of(stored)
+            if (
+                key not in self._logs
+                and not log_dir.offline
+                and self._disk.exists(f"{log_dir.path}/{topic}-{partition}")
+            ):
+                self._open_intact_part(log_dir, key)
+            if key in log_dir.damaged:
                 self.set_aside(stored, "it is damaged and the loss of its records was accepted")
 
-    def _open_intact_part(self, home: DataDirectory, key: TopicPartition) -> None:
+    def _open_intact_part(self, log_dir: DataDirectory, key: TopicPartition) -> None:
         try:
-            log = open_intact_part(home, key, home.damaged[key], self._log_configs.default)
+            log = open_intact_part(log_dir, key, log_dir.damaged[key], self._log_configs.default)
             self._before_truncation(log, log.log_end_offset)
         except CorruptLog as error:
             _logger.warning("No part of %s-%d can be opened: %s", *key, error)
         except OSError as error:
-            home.fail(error, f"recovering {key[0]}-{key[1]}")
+            log_dir.fail(error, f"recovering {key[0]}-{key[1]}")
             raise
         else:
-            del home.damaged[key]
+            del log_dir.damaged[key]
             self._logs[key], self._counts = log, None
 
     def mark_recreated(self, log: Log, leader_epoch: int) -> None:
         """Write an empty log and its leader epoch to disk, so that it takes precedence if the lost log reappears."""
         log.assign_epoch(leader_epoch, log.log_end_offset)
         try:
-            new_logs.make(log)
+            new_logs.create_on_disk(log)
         except OSError as error:
-            log.home.fail(error, f"creating {log.topic_partition}")
+            log.log_dir.fail(error, f"creating {log.topic_partition}")
             raise
         self._executor.submit(_flush, log, log.log_end_offset)
 
@@ -375,24 +379,26 @@ class LogManager:
                 return directory.checkpointed_end(key)
         return -1
 
-    def _make(self, key: TopicPartition, topic_id: bytes, config: LogConfig, home: DataDirectory) -> Log:
-        path = f"{home.path}/{key[0]}-{key[1]}"
+    def _create_log(self, key: TopicPartition, topic_id: bytes, config: LogConfig, log_dir: DataDirectory) -> Log:
+        path = f"{log_dir.path}/{key[0]}-{key[1]}"
         try:
-            if config.preallocate or home.checkpointed_end(key):  # Stale entries would make it look lost after a crash.
-                self._forget(key, home)
+            if config.preallocate or log_dir.checkpointed_end(
+                key
+            ):  # Stale entries would make it look lost after a crash.
+                self._remove_from_checkpoints(key, log_dir)
             if config.preallocate:
-                log = Log.open(path, config, self._disk, self._clock, topic_id=topic_id, home=home)
+                log = Log.open(path, config, self._disk, self._clock, topic_id=topic_id, log_dir=log_dir)
             else:
-                log = Log.begin(path, config, topic_id, home)
+                log = Log.create_empty(path, config, topic_id, log_dir)
         except OSError as error:
-            home.fail(error, f"creating {key[0]}-{key[1]}")
+            log_dir.fail(error, f"creating {key[0]}-{key[1]}")
             raise
         self._logs[key] = log
         if self._counts is not None:
-            self._counts[id(home)] += 1
+            self._counts[id(log_dir)] += 1
         return log
 
-    def _take_future(self, key: TopicPartition, holds_data: bool) -> Log | None:
+    def _promote_future(self, key: TopicPartition, holds_data: bool) -> Log | None:
         """Promote and return the future log of a partition whose current log is missing, if there is one."""
         if self._futures is None or key not in self._futures:
             return None
@@ -402,7 +408,7 @@ class LogManager:
                 f"{key[0]}-{key[1]} was being moved from log directory {offline}, which is offline. Repair the "
                 "directory and restart the broker"
             )
-        return self._futures.take(*key)
+        return self._futures.promote(*key)
 
     def _check_newest(self, log: Log, directory_id: bytes | None) -> None:
         """Raise an error if the replica was moving to a directory that is now offline or has a damaged log.
@@ -411,7 +417,7 @@ class LogManager:
         """
         key = (log.topic, log.partition)
         for directory in self.directories:
-            if directory.id != directory_id or directory is log.home:
+            if directory.id != directory_id or directory is log.log_dir:
                 continue
             if not directory.offline and key in directory.damaged:
                 raise directory.damaged[key]
@@ -419,10 +425,10 @@ class LogManager:
                 raise StorageError(
                     f"{log.topic_partition} was moved to log directory {directory.path}, which is offline. "
                     "Repair the directory, or remove it from log.dirs to use the possibly outdated copy in "
-                    f"{log.home.path}"
+                    f"{log.log_dir.path}"
                 )
 
-    def _choose(self, key: TopicPartition, directory_id: bytes | None, holds_data: bool) -> DataDirectory:
+    def _choose_directory(self, key: TopicPartition, directory_id: bytes | None, holds_data: bool) -> DataDirectory:
         online = self._online()
         assigned = directory_id is not None and int.from_bytes(directory_id, "big") >= _RESERVED_IDS
         for directory in self.directories:
@@ -454,8 +460,8 @@ class LogManager:
         counts = self._counts
         if counts is None:
             counts = dict.fromkeys(map(id, self.directories), 0)
-            for log in (*self._logs.values(), *self._second_logs()):
-                counts[id(log.home)] += 1
+            for log in (*self._logs.values(), *self._extra_logs()):
+                counts[id(log.log_dir)] += 1
             if self._futures is None:
                 self._counts = counts
         return min(online, key=lambda directory: counts[id(directory)])
@@ -467,12 +473,12 @@ class LogManager:
     def is_cordoned(self, directory: DataDirectory) -> bool:
         """Return whether a directory is cordoned, which means that it receives no new logs (KIP-1066)."""
         cordoned = self._config.list("cordoned.log.dirs")
-        return directory.path in cordoned or EVERY_DIRECTORY in cordoned
+        return directory.path in cordoned or ALL_DIRECTORIES in cordoned
 
     def stored_logs(self, key: TopicPartition | None = None) -> list[StoredLog]:
         """Return the current, future and damaged logs of one partition, or of all partitions."""
         if key is None:
-            logs = [*self._logs.values(), *self._second_logs()]
+            logs = [*self._logs.values(), *self._extra_logs()]
         else:
             logs = [self._logs[key]] if key in self._logs else []
             logs += () if self._futures is None else self._futures.of(key)
@@ -488,7 +494,7 @@ class LogManager:
                 found.append(StoredLog(*key, topic_id, -1, directory.id, None))
         return found
 
-    def _home_of(self, stored: StoredLog) -> DataDirectory:
+    def _log_dir_of(self, stored: StoredLog) -> DataDirectory:
         return next(directory for directory in self.directories if directory.id == stored.directory_id)
 
     def delete(self, topic: str, partition: int) -> None:
@@ -507,13 +513,13 @@ class LogManager:
     def _remove_stored(self, stored: StoredLog, reason_to_keep: str | None) -> None:
         if stored.log is not None:
             self._detach(stored.log)
-            self._throw_log_away(stored.log, reason_to_keep)
+            self._dispose_log(stored.log, reason_to_keep)
             return
-        key, home = (stored.topic, stored.partition), self._home_of(stored)
-        del home.damaged[key]
-        path = f"{home.path}/{stored.topic}-{stored.partition}"
-        if not home.offline and self._disk.exists(path):
-            self._throw_away(home, key, path, self._log_configs.default.file_delete_delay_ms, reason_to_keep)
+        key, log_dir = (stored.topic, stored.partition), self._log_dir_of(stored)
+        del log_dir.damaged[key]
+        path = f"{log_dir.path}/{stored.topic}-{stored.partition}"
+        if not log_dir.offline and self._disk.exists(path):
+            self._dispose_directory(log_dir, key, path, self._log_configs.default.file_delete_delay_ms, reason_to_keep)
 
     def _detach(self, log: Log) -> None:
         key = (log.topic, log.partition)
@@ -521,37 +527,39 @@ class LogManager:
         if self._logs.get(key) is log:
             del self._logs[key]
             self._counts = None
-            self._cleaner.forget(*key)
+            self._cleaner.remove(*key)
         if self._futures is not None:
             self._futures.detach(log)
 
-    def _throw_log_away(self, log: Log, reason_to_keep: str | None) -> None:
+    def _dispose_log(self, log: Log, reason_to_keep: str | None) -> None:
         """Close a log that is no longer registered, and delete it or keep it as a stray."""
         self._unconfigured.discard(log)
         with log.files_lock:
             log.deleted = True
             log.abandon()
-            if log.is_made:
+            if log.is_on_disk:
                 key = (log.topic, log.partition)
-                self._throw_away(log.home, key, log.directory, log.config.file_delete_delay_ms, reason_to_keep)
+                self._dispose_directory(
+                    log.log_dir, key, log.directory, log.config.file_delete_delay_ms, reason_to_keep
+                )
 
-    def _throw_away(
-        self, home: LogDirectory, key: TopicPartition, path: str, delay_ms: int, reason_to_keep: str | None
+    def _dispose_directory(
+        self, log_dir: LogDirectory, key: TopicPartition, path: str, delay_ms: int, reason_to_keep: str | None
     ) -> None:
-        if home.error is not None:
+        if log_dir.error is not None:
             return
-        home.high_watermarks_moved = True
+        log_dir.high_watermarks_moved = True
         topic, partition = key
         try:
-            if reason_to_keep is not None and home.keeps_strays:
-                strays.rename_to_stray(home, path, topic, partition, reason_to_keep)
+            if reason_to_keep is not None and log_dir.keeps_strays:
+                strays.rename_to_stray(log_dir, path, topic, partition, reason_to_keep)
                 return
-            target = f"{home.path}/{deleted_name(topic, partition, self._entropy.uuid().hex())}"
+            target = f"{log_dir.path}/{deleted_name(topic, partition, self._entropy.uuid().hex())}"
             self._disk.rename(path, target)
         except OSError as error:
-            home.fail(error, f"deleting {topic}-{partition}")
+            log_dir.fail(error, f"deleting {topic}-{partition}")
         else:
-            home.throw_away(target, self._clock.time_ms() + delay_ms)
+            log_dir.schedule_deletion(target, self._clock.time_ms() + delay_ms)
 
     def update_topic_config(self, topic: str, overrides: Mapping[str, str]) -> None:
         """Apply a topic's complete set of config overrides to all its logs."""
@@ -575,7 +583,7 @@ class LogManager:
         if self._futures is None:
             from blumfeld.storage.directories.future_logs import FutureLogs
 
-            self._futures, self._counts = FutureLogs(self._logs, self._throw_log_away), None
+            self._futures, self._counts = FutureLogs(self._logs, self._dispose_log), None
         return self._futures
 
     @property
@@ -583,38 +591,38 @@ class LogManager:
         """Whether a future or duplicate log has existed since startup."""
         return self._futures is not None
 
-    def _second_logs(self) -> Iterable[Log]:
+    def _extra_logs(self) -> Iterable[Log]:
         return () if self._futures is None else self._futures.all()
 
     def prefer(self, topic: str, partition: int, directory: DataDirectory) -> None:
         """Set the directory in which a partition's log will be created, if it is created later."""
         self._preferred.pop((topic, partition), None)
         self._preferred[topic, partition] = directory
-        if len(self._preferred) > _MOST_PREFERRED:
+        if len(self._preferred) > _MAX_PREFERRED:
             del self._preferred[next(iter(self._preferred))]
 
-    def make_future(self, log: Log, directory: DataDirectory) -> Log:
+    def create_future(self, log: Log, directory: DataDirectory) -> Log:
         """Create an empty future log for `log` in another directory. Raises OSError."""
         key = (log.topic, log.partition)
         path = f"{directory.path}/{self.futures.name(*key, self._entropy.uuid().hex())}"
         try:
-            self._forget(key, directory)
-            made = Log.open(path, log.config, self._disk, self._clock, topic_id=log.topic_id, home=directory)
+            self._remove_from_checkpoints(key, directory)
+            future = Log.open(path, log.config, self._disk, self._clock, topic_id=log.topic_id, log_dir=directory)
         except OSError as error:
             directory.fail(error, f"creating {path}")
             raise
-        self.futures.add(made)
-        return made
+        self.futures.add(future)
+        return future
 
     def is_compacting(self, log: Log) -> bool:
         """Return whether the log is being compacted. No new round starts while it has a future log."""
-        return self._cleaner.cleans(log)
+        return self._cleaner.is_cleaning(log)
 
-    def exchange(self, topic: str, partition: int) -> Log:
+    def swap_future(self, topic: str, partition: int) -> Log:
         """Replace a partition's log with its future log, which must have caught up, and return the new log."""
-        log = self.futures.exchange(topic, partition)
+        log = self.futures.swap(topic, partition)
         self._unconfigured.discard(log)
-        log.home.high_watermarks_moved = True
+        log.log_dir.high_watermarks_moved = True
         self._cleaner.changed = True  # The cleaner checkpoint moves to the new directory.
         return log
 
@@ -633,18 +641,18 @@ class LogManager:
 
     def directory_of(self, log: Log) -> bytes:
         """Return the ID of the log directory that contains a log."""
-        return log.home.id
+        return log.log_dir.id
 
     def offline_directory_ids(self) -> list[bytes]:
         """Return the IDs of the offline directories, omitting those whose ID could not be read."""
         return [directory.id for directory in self.directories if directory.error is not None and directory.id]
 
-    def _failed(self, directory: LogDirectory) -> None:
+    def _on_directory_failure(self, directory: LogDirectory) -> None:
         if self.on_directory_failure is not None and directory.id:
             self.on_directory_failure(directory.id)
 
     # Flushing
-    def flushed(self, log: Log, offset: int) -> Future[int]:
+    def request_flush(self, log: Log, offset: int) -> Future[int]:
         """Flush a log up to `offset` in a worker thread, and return a future for the recovery point.
 
         Concurrent requests for one log share an fsync. The future fails with the OSError that took the directory
@@ -652,20 +660,20 @@ class LogManager:
         """
         return self._commit.request(log, offset)
 
-    def _rolled(self, log: Log, base_offset: int) -> None:
+    def _on_roll(self, log: Log, base_offset: int) -> None:
         """Flush a rolled segment in the background, so that recovery need not scan it."""
         self._executor.submit(_flush, log, base_offset)
 
     # Periodic work
-    def turn(self, now_ms: int) -> None:
+    def poll(self, now_ms: int) -> None:
         """Start the flushes, checkpoints, retention, compaction and deletions that are due, without blocking."""
         self._schedule.run(now_ms)
-        self._retain()
+        self._run_retention()
         self._clean(now_ms)
         for directory in self._online():
             due_ms = directory.next_due_ms()
             if due_ms is not None and due_ms <= now_ms:
-                self._executor.submit(directory.empty_trash, now_ms)
+                self._executor.submit(directory.delete_due_files, now_ms)
 
     def _flush_due(self, now_ms: int) -> None:
         for directory in self._online():
@@ -677,44 +685,46 @@ class LogManager:
                     directory.dirty[log] = now_ms
                     self._commit.request(log, log.log_end_offset)
 
-    def _of(self, directory: DataDirectory) -> list[Log]:
-        return [log for log in (*self._logs.values(), *self._second_logs()) if log.home is directory]
+    def _logs_in(self, directory: DataDirectory) -> list[Log]:
+        return [log for log in (*self._logs.values(), *self._extra_logs()) if log.log_dir is directory]
 
     def _keys(self, directory: DataDirectory) -> list[TopicPartition]:
         """Return the partitions that have a log on disk in `directory`."""
-        return [(log.topic, log.partition) for log in self._of(directory) if log.is_made]
+        return [(log.topic, log.partition) for log in self._logs_in(directory) if log.is_on_disk]
 
     def _checkpoint_high_watermarks(self, now_ms: int) -> None:
         del now_ms
         for directory in self._online():
             if directory.high_watermarks_moved:
                 directory.high_watermarks_moved = False
-                self._write_down(directory, directory.checkpoint_high_watermarks)
+                self._collect_and_write_checkpoints(directory, directory.checkpoint_high_watermarks)
 
     def _checkpoint_recovery(self, now_ms: int) -> None:
         del now_ms
         for directory in self._online():
-            self._write_down(directory, directory.checkpoint_recovery)
+            self._collect_and_write_checkpoints(directory, directory.checkpoint_recovery)
 
-    def _write_down(self, directory: DataDirectory, look: Callable[[list[Log]], Checkpoints]) -> None:
+    def _collect_and_write_checkpoints(
+        self, directory: DataDirectory, collect: Callable[[list[Log]], Checkpoints]
+    ) -> None:
         """Collect checkpoint offsets in batches, yielding to the event loop between them, and then write them.
 
         A truncation during the collection invalidates the write.
         """
-        logs, as_of = self._of(directory), directory.next_version()
-        seen: dict[str, dict[TopicPartition, int]] = {}
+        logs, as_of = self._logs_in(directory), directory.next_version()
+        collected: dict[str, dict[TopicPartition, int]] = {}
 
-        def go_on() -> None:
-            at_once = len(logs) if self.wake is None else budgets.CHECKPOINT_LOGS
-            for name, offsets in look(logs[-at_once:]):
-                seen.setdefault(name, {}).update(offsets)
-            del logs[-at_once:]
+        def collect_batch() -> None:
+            batch_size = len(logs) if self.wake is None else budgets.CHECKPOINT_LOGS
+            for name, offsets in collect(logs[-batch_size:]):
+                collected.setdefault(name, {}).update(offsets)
+            del logs[-batch_size:]
             if logs and self.wake is not None:
-                self.wake(lambda: None if self.wake is None else go_on())
+                self.wake(lambda: None if self.wake is None else collect_batch())
             else:
-                self._write(directory, seen.items(), as_of)
+                self._write(directory, collected.items(), as_of)
 
-        go_on()
+        collect_batch()
 
     def _write(self, directory: DataDirectory, checkpoints: Checkpoints, as_of: int) -> None:
         for name, offsets in checkpoints:
@@ -725,12 +735,12 @@ class LogManager:
     def _clean(self, now_ms: int) -> None:
         """Advance the log cleaner, and write its checkpoints if they have changed."""
         cleaner = self._cleaner
-        if not cleaner.wants_turn(now_ms):
+        if not cleaner.needs_poll(now_ms):
             return
         logs, futures = self._configured_logs(), self._futures
         if futures is not None:
             logs = (log for log in logs if (log.topic, log.partition) not in futures)
-        cleaner.turn(logs, now_ms, self._step_done if self.wake is not None else None)
+        cleaner.poll(logs, now_ms, self._step_done if self.wake is not None else None)
         if cleaner.changed:
             cleaner.changed = False
             for directory in self._online():
@@ -741,9 +751,9 @@ class LogManager:
         """Schedule the next compaction step on the event loop. Called in the worker thread."""
         wake = self.wake
         if wake is not None:
-            wake(self._go_on_cleaning)
+            wake(self._continue_cleaning)
 
-    def _go_on_cleaning(self) -> None:
+    def _continue_cleaning(self) -> None:
         if self.wake is not None:  # Otherwise the manager is closing, possibly in another thread.
             self._clean(self._clock.time_ms())
 
@@ -754,47 +764,47 @@ class LogManager:
     def _configured_logs(self) -> Iterator[Log]:
         return (log for log in self.logs() if log not in self._unconfigured)
 
-    def _retain(self) -> None:
+    def _run_retention(self) -> None:
         """Run retention and segment deletion for one time slice, and schedule another slice if work remains."""
-        now_ms, ends = self._clock.time_ms(), self._clock.monotonic() + budgets.DEFAULT_SLICE_S
-        has_more = self._apply_retention(now_ms, ends) or self._remove(ends)
+        now_ms, deadline = self._clock.time_ms(), self._clock.monotonic() + budgets.DEFAULT_SLICE_S
+        has_more = self._apply_retention(now_ms, deadline) or self._remove(deadline)
         if has_more and self.wake is not None:
-            self.wake(lambda: None if self.wake is None else self._retain())
+            self.wake(lambda: None if self.wake is None else self._run_retention())
 
-    def _apply_retention(self, now_ms: int, ends: float) -> bool:
+    def _apply_retention(self, now_ms: int, deadline: float) -> bool:
         """Apply retention to queued logs until the deadline. Return whether more logs are queued."""
         if not self._retention_queue:
             return False
-        while self._retention_queue and self._clock.monotonic() <= ends:
+        while self._retention_queue and self._clock.monotonic() <= deadline:
             log = self._retention_queue.pop()
-            if not log.deleted and log.home.error is None:
+            if not log.deleted and log.log_dir.error is None:
                 try:
                     retention.apply(log, now_ms)
                 except OSError as error:
-                    log.home.fail(error, f"applying retention to {log.topic_partition}")
-                if retention.pending(log) and log not in self._removals:
+                    log.log_dir.fail(error, f"applying retention to {log.topic_partition}")
+                if retention.has_pending_deletions(log) and log not in self._removals:
                     self._removals[log] = None
         if not self._retention_queue and self._removals:
             self._checkpoint_recovery(now_ms)
         return bool(self._retention_queue)
 
-    def _remove(self, ends: float) -> bool:
+    def _remove(self, deadline: float) -> bool:
         """Delete segments below checkpointed start offsets. Return whether some were deleted and more remain."""
-        gone = 0
+        deleted_count = 0
         for log in list(self._removals):
-            if self._clock.monotonic() > ends:
+            if self._clock.monotonic() > deadline:
                 break
             if self._may_remove(log):
                 try:
-                    gone += retention.remove(log)
+                    deleted_count += retention.remove(log)
                 except OSError as error:
-                    log.home.fail(error, f"deleting segments of {log.topic_partition}")
+                    log.log_dir.fail(error, f"deleting segments of {log.topic_partition}")
             if not self._may_remove(log):
                 del self._removals[log]
-        return gone > 0 and bool(self._removals)
+        return deleted_count > 0 and bool(self._removals)
 
     def _may_remove(self, log: Log) -> bool:
-        return not log.deleted and log.home.error is None and retention.pending(log)
+        return not log.deleted and log.log_dir.error is None and retention.has_pending_deletions(log)
 
     def _expire_producers(self, now_ms: int) -> None:
         for log in self.logs():
@@ -812,7 +822,7 @@ class LogManager:
             with suppress(OSError):  # The error has taken that log directory offline.
                 self._futures.finish()
         for directory in self._online() if self._is_open else ():
-            logs = self._of(directory)
+            logs = self._logs_in(directory)
             try:
                 self._close_logs(logs)
                 for name, offsets in (
@@ -834,12 +844,12 @@ class LogManager:
         """Close all files and release all locks without writing anything, as if the process had been killed."""
         self._is_open = False
         self._cleaner.close()
-        for log in (*self._logs.values(), *self._second_logs()):
+        for log in (*self._logs.values(), *self._extra_logs()):
             log.abandon()
         if self._own_executor:
             self._executor.shutdown(wait=True)
         for directory in self.directories:
-            directory.leave()
+            directory.unlock()
         self._logs.clear()
         self._unconfigured.clear()
         self._futures = None

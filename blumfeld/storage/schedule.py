@@ -12,17 +12,17 @@ if TYPE_CHECKING:
 class Schedule:
     """A list of periodic tasks with their next due times, in wall-clock milliseconds."""
 
-    __slots__ = ("_next_ms", "_turns")
+    __slots__ = ("_next_ms", "_tasks")
 
-    def __init__(self, clock: Clock, turns: Sequence[tuple[int, Callable[[int], None]]]) -> None:
+    def __init__(self, clock: Clock, tasks: Sequence[tuple[int, Callable[[int], None]]]) -> None:
         """Schedule the tasks, given as pairs of an interval in milliseconds and a function that takes the time."""
         now_ms = clock.time_ms()
-        self._turns = turns
-        self._next_ms = [now_ms + interval_ms for interval_ms, _ in turns]
+        self._tasks = tasks
+        self._next_ms = [now_ms + interval_ms for interval_ms, _ in tasks]
 
     def run(self, now_ms: int) -> None:
         """Run the tasks that are due. If the clock was set back, the affected tasks run now and are rescheduled."""
-        for index, (interval_ms, turn) in enumerate(self._turns):
+        for index, (interval_ms, task) in enumerate(self._tasks):
             if now_ms >= self._next_ms[index] or now_ms < self._next_ms[index] - interval_ms:
                 self._next_ms[index] = now_ms + interval_ms
-                turn(now_ms)
+                task(now_ms)

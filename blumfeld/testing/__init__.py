@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.names import unique_name as unique_name
     from blumfeld.testing.transactions import OpenTransaction as OpenTransaction
 
-_HOMES = {
+_MODULES = {
     "BrokerHandle": "blumfeld.testing.cluster",
     "ClientError": "blumfeld.client.errors",
     "Clients": "blumfeld.testing.clients",
@@ -73,12 +73,12 @@ __all__ = [
 
 def __getattr__(name: str) -> Any:
     """Import a public name on first use, because the pytest plugin loads this package in every test run."""
-    if name in _HOMES:
+    if name in _MODULES:
         import importlib
 
-        return getattr(importlib.import_module(_HOMES[name]), name)
+        return getattr(importlib.import_module(_MODULES[name]), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def __dir__() -> list[str]:
-    return [*globals(), *_HOMES]
+    return [*globals(), *_MODULES]

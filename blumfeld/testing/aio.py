@@ -26,8 +26,8 @@ class Aio:
         if not callable(call):
             raise AttributeError(f"{name} is not a method: use kafka.{name} instead of kafka.aio.{name}")
 
-        async def wait(*arguments: Any, **named: Any) -> Any:
-            return await _in_thread(partial(call, *arguments, **named))
+        async def wait(*arguments: Any, **keywords: Any) -> Any:
+            return await _in_thread(partial(call, *arguments, **keywords))
 
         return wait
 

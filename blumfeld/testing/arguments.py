@@ -51,67 +51,67 @@ class Message:
     partition: int | None = None
 
 
-def data(what: str, given: object) -> bytes | None:
+def data(label: str, argument: object) -> bytes | None:
     """Convert a key, value or header value to bytes or None. `label` names the argument in errors."""
-    match given:
+    match argument:
         case None | bytes():
-            return given
+            return argument
         case str():
-            return given.encode()
+            return argument.encode()
         case bytearray() | memoryview():
-            return bytes(given)
+            return bytes(argument)
     raise TypeError(
-        f"{what}: expected str, bytes or None, got {_shown(given)}; serialize it first, for example with json.dumps()"
+        f"{label}: expected str, bytes or None, got {_describe(argument)}; serialize it first, for example with json.dumps()"
     )
 
 
-def headers(given: object) -> tuple[tuple[str, bytes | None], ...]:
+def headers(argument: object) -> tuple[tuple[str, bytes | None], ...]:
     """Convert headers to a tuple of (name, bytes) pairs, keeping their order and duplicate names."""
-    if given is None:
+    if argument is None:
         return ()
-    if isinstance(given, Mapping):
-        given = given.items()
-    if isinstance(given, str | bytes) or not isinstance(given, Iterable):
-        raise TypeError(f"headers: expected a mapping or (name, value) pairs, got {_shown(given)}")
+    if isinstance(argument, Mapping):
+        argument = argument.items()
+    if isinstance(argument, str | bytes) or not isinstance(argument, Iterable):
+        raise TypeError(f"headers: expected a mapping or (name, value) pairs, got {_describe(argument)}")
     found = []
-    for pair in given:
+    for pair in argument:
         if not isinstance(pair, tuple | list) or len(pair) != 2:
-            raise TypeError(f"headers: expected a (name, value) pair, got {_shown(pair)}")
+            raise TypeError(f"headers: expected a (name, value) pair, got {_describe(pair)}")
         name, value = pair
         found.append((text("header name", name), data(f"header {name}", value)))
     return tuple(found)
 
 
-def text(what: str, given: object) -> str:
+def text(label: str, argument: object) -> str:
     """Return a string argument, or raise TypeError for any other type."""
-    if isinstance(given, str):
-        return str(given)
-    raise TypeError(f"{what}: expected str, got {_shown(given)}")
+    if isinstance(argument, str):
+        return str(argument)
+    raise TypeError(f"{label}: expected str, got {_describe(argument)}")
 
 
-def number(what: str, given: object) -> int:
+def number(label: str, argument: object) -> int:
     """Return an integer argument, or raise TypeError for any other type, including bool."""
-    if isinstance(given, int) and not isinstance(given, bool):
-        return given
-    raise TypeError(f"{what}: expected int, got {_shown(given)}")
+    if isinstance(argument, int) and not isinstance(argument, bool):
+        return argument
+    raise TypeError(f"{label}: expected int, got {_describe(argument)}")
 
 
-def timestamp(given: object) -> int:
+def timestamp(argument: object) -> int:
     """Convert a datetime or an integer to Unix milliseconds."""
-    if isinstance(given, datetime):
-        return round(given.timestamp() * 1000)
-    if isinstance(given, int) and not isinstance(given, bool):
-        return given
-    raise TypeError(f"timestamp: expected a datetime or Unix milliseconds as int, got {_shown(given)}")
+    if isinstance(argument, datetime):
+        return round(argument.timestamp() * 1000)
+    if isinstance(argument, int) and not isinstance(argument, bool):
+        return argument
+    raise TypeError(f"timestamp: expected a datetime or Unix milliseconds as int, got {_describe(argument)}")
 
 
-def seconds(what: str, given: object) -> float:
+def seconds(label: str, argument: object) -> float:
     """Convert a number or a timedelta to seconds."""
-    if isinstance(given, timedelta):
-        return given.total_seconds()
-    if isinstance(given, int | float) and not isinstance(given, bool):
-        return given
-    raise TypeError(f"{what}: expected seconds or a timedelta, got {_shown(given)}")
+    if isinstance(argument, timedelta):
+        return argument.total_seconds()
+    if isinstance(argument, int | float) and not isinstance(argument, bool):
+        return argument
+    raise TypeError(f"{label}: expected seconds or a timedelta, got {_describe(argument)}")
 
 
 FAULTS: dict[str, Fault] = {"expired": "expired", "wrong host": "wrong host"}
@@ -119,53 +119,53 @@ BEARER = "OAUTHBEARER"
 SASL_MECHANISMS = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", BEARER)
 
 
-def bearer(given: object) -> str:
+def bearer(argument: object) -> str:
     """Return the user name for OAUTHBEARER tokens, which is "alice" by default."""
-    if given is None:
+    if argument is None:
         return "alice"
-    if not isinstance(given, str) or not given or ":" in given:
+    if not isinstance(argument, str) or not argument or ":" in argument:
         raise ValueError(f"user: expected a name without a password, because sasl={BEARER!r} authenticates with tokens")
-    return given
+    return argument
 
 
-def users(given: object, sasl: object) -> list[str]:
+def users(argument: object, sasl: object) -> list[str]:
     """Validate the `user` and `sasl` arguments and return the users as a list of `name:password` strings."""
     if sasl is not None and str(sasl).upper() not in SASL_MECHANISMS:
         raise ValueError(f"sasl: expected one of {', '.join(SASL_MECHANISMS)}, got {sasl!r}")
-    found = [given] if isinstance(given, str) else list(given) if isinstance(given, list | tuple) else []
+    found = [argument] if isinstance(argument, str) else list(argument) if isinstance(argument, list | tuple) else []
     if not found or not all(isinstance(user, str) and all(user.partition(":")) for user in found):
         raise ValueError("user: expected 'name:password' or a list of such strings")
     return found
 
 
-def tls_fault(given: object) -> Fault | None:
+def tls_fault(argument: object) -> Fault | None:
     """Return the certificate defect that the `tls` argument requests, or None for a valid certificate."""
-    if isinstance(given, bool):
+    if isinstance(argument, bool):
         return None
-    if isinstance(given, str) and given in FAULTS:
-        return FAULTS[given]
-    raise ValueError(f"tls: expected True, False, 'expired' or 'wrong host', got {given!r}")
+    if isinstance(argument, str) and argument in FAULTS:
+        return FAULTS[argument]
+    raise ValueError(f"tls: expected True, False, 'expired' or 'wrong host', got {argument!r}")
 
 
-def acks(given: object) -> int:
+def acks(argument: object) -> int:
     """Convert the `acks` argument to -1 (all in-sync replicas), 1 (the leader) or 0 (no response)."""
-    found = ACKS.get(str(given))
-    if found is None or isinstance(given, bool):
-        raise ValueError(f"acks: expected 'all', -1, 1 or 0, got {given!r}")
+    found = ACKS.get(str(argument))
+    if found is None or isinstance(argument, bool):
+        raise ValueError(f"acks: expected 'all', -1, 1 or 0, got {argument!r}")
     return found
 
 
-def configs(given: Configs | None) -> dict[str, str]:
+def configs(argument: Configs | None) -> dict[str, str]:
     """Convert config values to strings.
 
     True becomes `true`, a list is joined with commas, and a timedelta takes the unit in the property's name.
     """
-    if given is not None and not isinstance(given, Mapping):
-        raise TypeError(f"config: expected a mapping of names to values, got {_shown(given)}")
-    return {text("config name", name): _config(name, value) for name, value in (given or {}).items()}
+    if argument is not None and not isinstance(argument, Mapping):
+        raise TypeError(f"config: expected a mapping of names to values, got {_describe(argument)}")
+    return {text("config name", name): _config(name, value) for name, value in (argument or {}).items()}
 
 
-def on_the_wire(message: Message | WireMessage) -> WireMessage:
+def to_wire_message(message: Message | WireMessage) -> WireMessage:
     """Convert a test's `Message` to the client's message type."""
     if not isinstance(message, Message | WireMessage):
         raise TypeError(f"messages: expected blumfeld.testing.Message objects, got {message!r:.60}")
@@ -196,9 +196,9 @@ def _config(name: str, value: object) -> str:
             return ",".join(sorted(_config(name, member) for member in value))
     raise TypeError(
         f"{name}: expected a str, number, bool, path or list, or a timedelta if the name ends in a time "
-        f"unit; got {_shown(value)}"
+        f"unit; got {_describe(value)}"
     )
 
 
-def _shown(given: object) -> str:
-    return "None" if given is None else f"{type(given).__name__} {given!r:.60}"
+def _describe(argument: object) -> str:
+    return "None" if argument is None else f"{type(argument).__name__} {argument!r:.60}"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.testing import arguments
 
 if TYPE_CHECKING:
-    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
     from blumfeld.testing.arguments import Seconds
 
 
@@ -28,7 +28,7 @@ class Clients:
         guard: The cluster's security setup, or None for a plaintext cluster without authentication.
     """
 
-    def __init__(self, bootstrap_servers: str, guard: Guard | None = None) -> None:
+    def __init__(self, bootstrap_servers: str, guard: ClusterSecurity | None = None) -> None:
         self.bootstrap_servers = bootstrap_servers
         self._guard = guard
         self._files = {} if guard is None else guard.client_files
@@ -82,7 +82,7 @@ class Clients:
         """
         from blumfeld.launch.security.token_issuer import KEY_FILE, sign
 
-        key = None if self._guard is None else self._guard.kept(KEY_FILE)
+        key = None if self._guard is None else self._guard.read_saved(KEY_FILE)
         if key is None:
             raise RuntimeError('this cluster does not accept tokens: start it with sasl="OAUTHBEARER"')
         return sign(key, name, lifetime_s=arguments.seconds("expires", expires), scopes=scopes)

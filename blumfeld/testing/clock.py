@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing import arguments
 from blumfeld.testing.controlling import ControlError
-from blumfeld.testing.faults import running
-from blumfeld.testing.undoing import Undoing
+from blumfeld.testing.faults import running_brokers
+from blumfeld.testing.undoing import UndoHandle
 
 if TYPE_CHECKING:
     from blumfeld.testing.arguments import Seconds
@@ -26,7 +26,7 @@ class Clock:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
-    def freeze(self) -> Undoing:
+    def freeze(self) -> UndoHandle:
         """Freeze the clock, so that no session, transaction or retention period expires until `advance` is called.
 
         Returns:
@@ -35,10 +35,10 @@ class Clock:
         Raises:
             ControlError: If a broker's control port is unavailable.
         """
-        self._ask("clock/freeze", time_ms=self._ask("clock")["time_ms"])
-        return Undoing("the clock is frozen", self._go_back)
+        self._call_all("clock/freeze", time_ms=self._call_all("clock")["time_ms"])
+        return UndoHandle("the clock is frozen", self._reset)
 
-    def advance(self, seconds: Seconds = 0.0, *, minutes: float = 0, hours: float = 0, days: float = 0) -> Undoing:
+    def advance(self, seconds: Seconds = 0.0, *, minutes: float = 0, hours: float = 0, days: float = 0) -> UndoHandle:
         """Advance the clock and trigger the timeouts that expire as a result. A frozen clock stays frozen.
 
         Args:
@@ -54,27 +54,27 @@ class Clock:
             ControlError: If the total is negative or a broker's control port is unavailable.
         """
         total_s = arguments.seconds("seconds", seconds) + ((days * 24 + hours) * 60 + minutes) * 60
-        self._ask("clock/advance", seconds=total_s)
-        return Undoing(f"the clock is advanced by {total_s:g} s", self._go_back)
+        self._call_all("clock/advance", seconds=total_s)
+        return UndoHandle(f"the clock is advanced by {total_s:g} s", self._reset)
 
     def resume(self) -> None:
         """Reset the clock to real time and let it run."""
-        self._ask("clock/resume")
+        self._call_all("clock/resume")
 
     @property
     def now(self) -> datetime:
         """The brokers' current time, in UTC."""
-        return datetime.fromtimestamp(self._ask("clock")["time_ms"] / 1000, UTC)
+        return datetime.fromtimestamp(self._call_all("clock")["time_ms"] / 1000, UTC)
 
-    def _ask(self, verb: str, **what: Any) -> dict[str, Any]:
+    def _call_all(self, endpoint: str, **keywords: Any) -> dict[str, Any]:
         """Call an endpoint on all running brokers and return the first response. Paused brokers apply it later."""
-        first, *others = sorted(running(self._cluster), key=lambda broker: broker.is_paused)
-        shown = first.control.call(verb, **what)
+        first, *others = sorted(running_brokers(self._cluster), key=lambda broker: broker.is_paused)
+        response = first.control.call(endpoint, **keywords)
         for broker in others:
-            broker.control.send(verb, **what)
-        return dict(shown)
+            broker.control.send(endpoint, **keywords)
+        return dict(response)
 
-    def _go_back(self) -> None:
+    def _reset(self) -> None:
         for broker in self._cluster.brokers.values():
             if broker.is_running:
                 with suppress(ControlError):  # the broker has stopped, which resets its clock

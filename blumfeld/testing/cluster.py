@@ -17,13 +17,13 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.config.tables.own import as_version_setting
 from blumfeld.launch.kept_settings import (
     CONTROL_PORT,
-    Kept,
+    SavedSettings,
     Settings,
     of_cluster,
     remaining_overrides,
     restored_on_failure,
 )
-from blumfeld.launch.plan import PLAN_FILE, Plan, is_guarded, is_home
+from blumfeld.launch.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.testing import arguments
 from blumfeld.testing.arguments import Configs, Seconds
@@ -35,29 +35,29 @@ from blumfeld.testing.names import unique_name
 if TYPE_CHECKING:
     from blumfeld.launch.ready import ReadyBroker
     from blumfeld.launch.security.certificates import Fault as TlsFault
-    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
     from blumfeld.launch.security.token_issuer import Issuer
-    from blumfeld.launch.seed.seed_file import Given, Seed
+    from blumfeld.launch.seed.seed_file import Seed, SeedSource
     from blumfeld.testing.clock import Clock
     from blumfeld.testing.controlling import Control
     from blumfeld.testing.disk import Disk
     from blumfeld.testing.faults import Fault
     from blumfeld.testing.requests import Request
-    from blumfeld.testing.undoing import Undoing
+    from blumfeld.testing.undoing import UndoHandle
 
 START_TIMEOUT_S = 60.0
 DAY_S = 86_400.0
-_OVERLOOKING: dict[TlsFault | None, dict[str, str]] = {
+_LENIENT_TLS_SETTINGS: dict[TlsFault | None, dict[str, str]] = {
     "expired": {"blumfeld.tls.check.dates": "false"},
     "wrong host": {"ssl.endpoint.identification.algorithm": ""},
 }
 """The client settings that let `Cluster.kafka` connect despite a deliberately invalid certificate."""
 
 
-def _read_seed(given: Given) -> Seed:
+def _read_seed(source: SeedSource) -> Seed:
     from blumfeld.launch.seed.seed_file import read_seed
 
-    return read_seed(given)
+    return read_seed(source)
 
 
 class BrokerHandle:
@@ -107,14 +107,14 @@ class BrokerHandle:
     @property
     def host(self) -> str:
         """The host of the broker's client listener."""
-        return self._served().host
+        return self._ready_broker().host
 
     @property
     def port(self) -> int:
         """The port of the broker's client listener."""
-        return self._served().port
+        return self._ready_broker().port
 
-    def _served(self) -> ReadyBroker:
+    def _ready_broker(self) -> ReadyBroker:
         if self._ready is None:
             raise RuntimeError(f"broker {self.id} is not ready yet: call wait_ready() first")
         return self._ready
@@ -124,13 +124,13 @@ class BrokerHandle:
         """The client for this broker's control port."""
         from blumfeld.testing.controlling import Control
 
-        self._served()
+        self._ready_broker()
         return Control(self._control, f"broker {self.id}", lambda: self.is_paused)
 
     @property
     def metrics(self) -> str | None:
         """The URL of the broker's Prometheus metrics, or None unless `config` sets `blumfeld.metrics.port`."""
-        self._served()
+        self._ready_broker()
         return self._metrics
 
     @property
@@ -191,8 +191,8 @@ class Brokers(dict[int, BrokerHandle]):
     """A cluster's brokers by node ID. An unknown ID raises a KeyError that lists the valid IDs."""
 
     def __missing__(self, node_id: object) -> BrokerHandle:
-        there = f"the broker IDs are {', '.join(map(str, self))}" if self else "the cluster has not been started"
-        raise KeyError(f"no broker {node_id!r}: {there}")
+        hint = f"the broker IDs are {', '.join(map(str, self))}" if self else "the cluster has not been started"
+        raise KeyError(f"no broker {node_id!r}: {hint}")
 
 
 class Cluster:
@@ -240,7 +240,7 @@ class Cluster:
         sasl: str | None = None,
         tls: bool | TlsFault = False,
         requests: bool = False,
-        seed: Given | None = None,
+        seed: SeedSource | None = None,
         as_version: str | None = None,
     ) -> None:
         if arguments.number("brokers", brokers) < 1:
@@ -256,15 +256,19 @@ class Cluster:
         if directory is None and brokers > 1:
             directory = os.path.join(self._scratch, "data")
         self._changes = Settings(profile, None, settings)
-        before = Plan.load(os.path.join(directory, PLAN_FILE)) if directory is not None and is_home(directory) else None
+        before = (
+            Plan.load(os.path.join(directory, PLAN_FILE))
+            if directory is not None and is_cluster_directory(directory)
+            else None
+        )
         # Brokers of a test listen on the plan's ports. The addresses of `up --brokers N` stay kept for that command.
         addresses = () if before is None else before.address_settings
         kept = Settings() if before is None else of_cluster(replace(before, address_settings=()))
         kept.check_config_file(directory or "")
-        merged = kept.then(self._changes)
+        merged = kept.updated_with(self._changes)
         if profile is None and merged.profile not in (None, "test"):  # faults and the clock need a control port
             merged = merged._replace(values=(f"{CONTROL_PORT}=0", *merged.values))
-        self._plan = Plan.make(
+        self._plan = Plan.create(
             brokers=brokers,
             port=arguments.number("port", port),
             data=directory,
@@ -274,16 +278,20 @@ class Cluster:
         self._plan = replace(
             self._plan, config_file=merged.config_file or None, address_settings=addresses, is_temporary=data is None
         )
-        self._fault = arguments.tls_fault(tls)
+        self._tls_fault = arguments.tls_fault(tls)
         self._issuer: Issuer | None = None
         self._is_issuing = False
-        self._guard = self._guarded(directory, user, sasl, tls=bool(tls))
-        if self._seed is not None and self._seed.acls and not (self._guard and self._guard.mechanisms):
+        self._security_setup = self._set_up_security(directory, user, sasl, tls=bool(tls))
+        if (
+            self._seed is not None
+            and self._seed.acls
+            and not (self._security_setup and self._security_setup.mechanisms)
+        ):
             raise ValueError(
                 "seed: ACLs require authenticated clients: add users to the seed, or pass user='alice:secret'"
             )
-        if self._guard is not None:
-            self._plan = replace(self._plan, guard=self._guard.directory)
+        if self._security_setup is not None:
+            self._plan = replace(self._plan, guard=self._security_setup.directory)
         self._plan_file = os.path.join(directory or self._scratch, PLAN_FILE)
         self.brokers: dict[int, BrokerHandle] = Brokers()
         self._kafka: Kafka | None = None
@@ -311,11 +319,11 @@ class Cluster:
             if self._issuer is not None and not self._is_issuing:
                 self._issuer.__enter__()
                 self._is_issuing = True
-            if self._guard is not None:
-                self._guard.save()
+            if self._security_setup is not None:
+                self._security_setup.save()
             if not self._has_started or not os.path.exists(self._plan_file):
                 self._plan.save(self._plan_file)
-                Kept(self._changes, remaining_overrides(self._plan, self._changes)).save()
+                SavedSettings(self._changes, remaining_overrides(self._plan, self._changes)).save()
             self.brokers = self.brokers or Brokers((node.id, self._handle(node.id)) for node in self._plan.nodes)
             self.resume()
             stopped = [broker for broker in self.brokers.values() if not broker.is_running]
@@ -324,55 +332,58 @@ class Cluster:
             for broker in stopped:
                 broker.wait_ready()
             if self._seed is not None and stopped:
-                self._plant(self._seed)
+                self._apply_seed(self._seed)
             if self._logs_requests and stopped:
                 self.clear_requests()
         except BaseException:
             self.stop()
             raise
 
-    def _guarded(
+    def _set_up_security(
         self, data: str | None, user: str | Sequence[str] | None, sasl: str | None, *, tls: bool
-    ) -> Guard | None:
+    ) -> ClusterSecurity | None:
         """Set up TLS and authentication from the arguments and the data directory. Return None if neither is used."""
         seed = self._seed
         if seed is not None and seed.users and user is None:
-            user = [":".join(each) for each in seed.users.items()]
-        if user is None and sasl is None and not tls and not is_guarded(data):
+            user = [":".join(credentials) for credentials in seed.users.items()]
+        if user is None and sasl is None and not tls and not has_security_files(data):
             return None
-        from blumfeld.launch.security.cluster_security import Guard
-        from blumfeld.launch.security.security_setup import put_up
+        from blumfeld.launch.security.cluster_security import ClusterSecurity
+        from blumfeld.launch.security.security_setup import set_up_security
         from blumfeld.launch.security.users import read_users
 
-        guard = Guard.beside(data or self._scratch)
+        guard = ClusterSecurity.for_data(data or self._scratch)
         has_tokens = str(sasl).upper() == arguments.BEARER
-        logs_in = not has_tokens and (user is not None or sasl is not None)
-        self._issuer = put_up(
+        uses_passwords = not has_tokens and (user is not None or sasl is not None)
+        self._issuer = set_up_security(
             guard,
             data,
-            users=read_users(arguments.users(user, sasl), lambda name: "") if logs_in else {},
+            users=read_users(arguments.users(user, sasl), lambda name: "") if uses_passwords else {},
             mechanism=None if has_tokens or sasl is None else sasl.upper(),
             oauth=has_tokens,
             client=arguments.bearer(user) if has_tokens else "alice",
             tls=tls,
-            fault=self._fault,
+            fault=self._tls_fault,
             acls=() if seed is None else seed.acls,
             seed=seed,
         )
         return guard
 
-    def _plant(self, seed: Seed) -> None:
+    def _apply_seed(self, seed: Seed) -> None:
         """Create the seed's topics and records that do not exist yet."""
         with Kafka(self.bootstrap_servers, timeout_s=self._timeout_s, security=self._security()) as kafka:
             kafka.seed(seed)
 
     def _security(self) -> dict[str, str]:
         """Return the security settings for the test kit's own client, which seeded ACLs do not restrict."""
-        if self._guard is not None and "blumfeld.create.acls" in self._guard.nodes:
-            from blumfeld.launch.seed.seed_file import properties_of_planter
+        if self._security_setup is not None and "blumfeld.create.acls" in self._security_setup.nodes:
+            from blumfeld.launch.seed.seed_file import superuser_properties
 
-            return {**properties_of_planter(self._guard, DAY_S), **_OVERLOOKING.get(self._fault, {})}
-        return {**(self.clients.security or {}), **_OVERLOOKING.get(self._fault, {})}
+            return {
+                **superuser_properties(self._security_setup, DAY_S),
+                **_LENIENT_TLS_SETTINGS.get(self._tls_fault, {}),
+            }
+        return {**(self.clients.security or {}), **_LENIENT_TLS_SETTINGS.get(self._tls_fault, {})}
 
     def _handle(self, node_id: int) -> BrokerHandle:
         process = BrokerProcess(
@@ -453,7 +464,7 @@ class Cluster:
     @property
     def clients(self) -> Clients:
         """The connection settings for client libraries, including TLS and SASL settings."""
-        return Clients(self.bootstrap_servers, self._guard)
+        return Clients(self.bootstrap_servers, self._security_setup)
 
     @property
     def kafka(self) -> Kafka:
@@ -516,9 +527,9 @@ class Cluster:
         Each dictionary holds the fault's settings, its `id`, its `broker`, and the number of requests affected
         (`done`).
         """
-        from blumfeld.testing.faults import listed
+        from blumfeld.testing.faults import list_faults
 
-        return listed(self)
+        return list_faults(self)
 
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.
@@ -586,19 +597,19 @@ class Cluster:
         Raises:
             ControlError: If an API name is unknown or a broker's control port is unavailable.
         """
-        from blumfeld.testing.requests import listed
+        from blumfeld.testing.requests import list_requests
 
         self._logs_requests = True
-        return listed(self, client_id=client_id, api=api, topic=topic)
+        return list_requests(self, client_id=client_id, api=api, topic=topic)
 
     def clear_requests(self) -> None:
         """Clear the request log, and start logging requests if logging is not yet active."""
-        from blumfeld.testing.requests import forget
+        from blumfeld.testing.requests import clear_requests
 
         self._logs_requests = True
-        forget(self)
+        clear_requests(self)
 
-    def cut(self, one: int, other: int, *, one_way: bool = False) -> Undoing:
+    def cut(self, one: int, other: int, *, one_way: bool = False) -> UndoHandle:
         """Partition the network between two brokers. Clients can still reach both.
 
         Data is held rather than lost, and arrives when the partition heals unless the connection has timed out.
@@ -618,7 +629,7 @@ class Cluster:
 
         return troubles.cut(self, one, other, one_way=one_way)
 
-    def isolate(self, broker: int) -> Undoing:
+    def isolate(self, broker: int) -> UndoHandle:
         """Partition one broker from all other brokers, as `cut` does for a pair.
 
         Args:
@@ -634,7 +645,7 @@ class Cluster:
 
         return troubles.isolate(self, broker)
 
-    def delay(self, one: int, other: int, seconds: Seconds) -> Undoing:
+    def delay(self, one: int, other: int, seconds: Seconds) -> UndoHandle:
         """Delay every request between two brokers, in both directions.
 
         Args:
@@ -652,7 +663,7 @@ class Cluster:
 
         return troubles.delay(self, one, other, seconds)
 
-    def hold_isr(self, topic: str, partition: int, isr: Sequence[int]) -> Undoing:
+    def hold_isr(self, topic: str, partition: int, isr: Sequence[int]) -> UndoHandle:
         """Shrink a partition's ISR to the given brokers and keep the other replicas out of sync.
 
         Args:
@@ -670,7 +681,7 @@ class Cluster:
 
         return troubles.hold_isr(self, topic, partition, isr)
 
-    def move_leader(self, topic: str, partition: int = 0, *, to: int) -> Undoing:
+    def move_leader(self, topic: str, partition: int = 0, *, to: int) -> UndoHandle:
         """Move a partition's leadership to another in-sync replica temporarily.
 
         Args:
@@ -692,7 +703,7 @@ class Cluster:
         """Return the active link, disk and ISR faults of all running brokers, each with its `id` and `broker`."""
         from blumfeld.testing import troubles
 
-        return troubles.listed(self)
+        return troubles.list_faults(self)
 
     @property
     def active_controller(self) -> int | None:

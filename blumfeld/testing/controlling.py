@@ -29,7 +29,7 @@ class Control:
 
     def __init__(self, url: str | None, who: str = "the node", is_paused: Callable[[], bool] = lambda: False) -> None:
         self.url = url
-        self._who = who
+        self._name = who
         self._is_paused = is_paused
 
     def call(self, verb: str, /, **arguments: Any) -> Any:
@@ -46,8 +46,8 @@ class Control:
             ControlError: If the node is paused, is unreachable or rejects the request.
         """
         if self._is_paused():
-            raise ControlError(f"{self._who} is paused and cannot respond: call resume() first")
-        return self._asked(verb, arguments, is_answered=True)
+            raise ControlError(f"{self._name} is paused and cannot respond: call resume() first")
+        return self._request(verb, arguments, wait_for_response=True)
 
     def send(self, verb: str, /, **arguments: Any) -> Any:
         """Call an endpoint like `call`, but do not wait for a paused node, which handles the request on resuming.
@@ -58,23 +58,23 @@ class Control:
         Raises:
             ControlError: If the node is unreachable or rejects the request.
         """
-        return self._asked(verb, arguments, is_answered=not self._is_paused())
+        return self._request(verb, arguments, wait_for_response=not self._is_paused())
 
     # Earlier names, kept for compatibility.
     ask = call
     tell = send
 
-    def _asked(self, verb: str, arguments: dict[str, Any], *, is_answered: bool) -> Any:
-        place = urlsplit(endpoint_url(self._who, self.url, verb))
-        connection = HTTPConnection(place.hostname or "", place.port, timeout=TIMEOUT_S)
+    def _request(self, verb: str, arguments: dict[str, Any], *, wait_for_response: bool) -> Any:
+        url = urlsplit(endpoint_url(self._name, self.url, verb))
+        connection = HTTPConnection(url.hostname or "", url.port, timeout=TIMEOUT_S)
         try:
             body = json.dumps(arguments).encode()
-            connection.request("POST", place.path, body, {"Content-Type": "application/json"})
-            if not is_answered:
+            connection.request("POST", url.path, body, {"Content-Type": "application/json"})
+            if not wait_for_response:
                 return None
-            answer = connection.getresponse()
-            return decode_response(self._who, answer.status, answer.read())
+            response = connection.getresponse()
+            return decode_response(self._name, response.status, response.read())
         except OSError as error:
-            raise no_response(self._who, error) from error
+            raise no_response(self._name, error) from error
         finally:
             connection.close()

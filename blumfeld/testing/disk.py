@@ -6,7 +6,7 @@ import os
 from typing import TYPE_CHECKING
 
 from blumfeld.testing import troubles
-from blumfeld.testing.undoing import Undoing
+from blumfeld.testing.undoing import UndoHandle
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle
@@ -20,7 +20,7 @@ class Disk:
     def __init__(self, broker: BrokerHandle) -> None:
         self._broker = broker
 
-    def full(self) -> Undoing:
+    def full(self) -> UndoHandle:
         """Simulate a full disk, so that produce requests fail with KAFKA_STORAGE_ERROR.
 
         Returns:
@@ -29,9 +29,9 @@ class Disk:
         Raises:
             ControlError: If the broker's control port is unavailable.
         """
-        return troubles.begin(f"the disk of broker {self._broker.id} is full", [(self._broker, "disk/full", {})])
+        return troubles.inject(f"the disk of broker {self._broker.id} is full", [(self._broker, "disk/full", {})])
 
-    def fail(self) -> Undoing:
+    def fail(self) -> UndoHandle:
         """Simulate a write failure in all log directories, and wait for the broker to exit as a result.
 
         Returns:
@@ -49,7 +49,7 @@ class Disk:
             if not broker.is_running and os.path.exists(broker.process.log_file):
                 broker.restart()
 
-        return Undoing(f"the disk of broker {broker.id} failed", repair)
+        return UndoHandle(f"the disk of broker {broker.id} failed", repair)
 
     # Earlier name, kept for compatibility.
     fails = fail

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.plan import Plan
 
 
-_COPIES = ("replication.factor", "min.insync.replicas", "min.isr")
+_REPLICA_COUNT_SUFFIXES = ("replication.factor", "min.insync.replicas", "min.isr")
 """The suffixes of the properties whose value is a number of replicas."""
 
 
@@ -37,17 +37,17 @@ def environment_of(plan: Plan) -> dict[str, str]:
     """Build the environment for a plan's nodes from the current environment of this process."""
     environment = without_node(os.environ)
     environment |= {name: os.environ[name] for name in (CREATE_TOPICS, CREATE_TOPICS_SEPARATOR) if name in os.environ}
-    while (refusal := _refusal(plan, environment)) is not None:
-        refused = [name for name in environment if refusal.name in environment_properties({name: environment[name]})]
-        if not refused:  # not caused by a variable; the broker will report it
+    while (error := _first_config_error(plan, environment)) is not None:
+        invalid = [name for name in environment if error.name in environment_properties({name: environment[name]})]
+        if not invalid:  # not caused by a variable; the broker will report it
             break
-        for name in refused:
+        for name in invalid:
             del environment[name]
-        _warn(f"The test brokers ignore {', '.join(refused)}: {refusal}")
+        _warn(f"The test brokers ignore {', '.join(invalid)}: {error}")
     return environment
 
 
-def _refusal(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
+def _first_config_error(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
     """Return the error for the first property that is invalid for these nodes, or None."""
     brokers = len(plan.nodes)
     try:
@@ -61,7 +61,7 @@ def _refusal(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
     except ConfigError as error:
         return error
     for name in environment_properties(environment):
-        if name.endswith(_COPIES) and name in config and config.int(name) > brokers:
+        if name.endswith(_REPLICA_COUNT_SUFFIXES) and name in config and config.int(name) > brokers:
             allowed = f"at most {brokers}, the number of brokers"
             return ConfigError(name, config.text(name), "environment", allowed)
     return None
@@ -71,10 +71,10 @@ def _refusal(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
 def _warn(text: str) -> None:
     """Issue a warning once per process. If warnings are errors, log it instead, because the test is not at fault."""
     try:
-        warnings.warn(text, stacklevel=_USER)
+        warnings.warn(text, stacklevel=_CALLER_STACK_LEVEL)
     except UserWarning:
         logging.getLogger("blumfeld.testing").warning("%s", text)
 
 
-_USER = 7
+_CALLER_STACK_LEVEL = 7
 """The stack level of the `with Cluster()` statement, as seen from `_warn`."""

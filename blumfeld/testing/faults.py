@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing import arguments
 from blumfeld.testing.controlling import ControlError
-from blumfeld.testing.undoing import Undoing
+from blumfeld.testing.undoing import UndoHandle
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle, Cluster
 
 
-class Fault(Undoing):
+class Fault(UndoHandle):
     """An active request fault, as returned by `Cluster.fault`.
 
     The fault is removed by `undo`, at the end of its `with` block, or otherwise at the end of the pytest test.
     """
 
-    def __init__(self, what: str, added: Mapping[BrokerHandle, str]) -> None:
-        self._added = added
-        self._done: dict[str, int] = {}
+    def __init__(self, what: str, fault_ids: Mapping[BrokerHandle, str]) -> None:
+        self._fault_ids = fault_ids
+        self._counts: dict[str, int] = {}
         super().__init__(what, self._remove)
 
     @property
@@ -32,57 +32,57 @@ class Fault(Undoing):
 
         A broker that has stopped contributes only the count that was last read from it.
         """
-        for broker, name in self._added.items():
+        for broker, name in self._fault_ids.items():
             with suppress(ControlError):
-                self._note(each for each in broker.control.call("faults") if each["id"] == name)
-        return sum(self._done.values())
+                self._update_counts(item for item in broker.control.call("faults") if item["id"] == name)
+        return sum(self._counts.values())
 
     def _remove(self) -> None:
-        for broker, name in self._added.items():
+        for broker, name in self._fault_ids.items():
             if broker.is_running:
                 with suppress(ControlError):  # the broker has stopped, which removes its faults
-                    self._note(broker.control.send("faults/remove", id=name) or ())
+                    self._update_counts(broker.control.send("faults/remove", id=name) or ())
 
-    def _note(self, found: Iterable[Mapping[str, Any]]) -> None:
-        self._done |= {fault["id"]: fault["done"] for fault in found}
+    def _update_counts(self, found: Iterable[Mapping[str, Any]]) -> None:
+        self._counts |= {fault["id"]: fault["done"] for fault in found}
 
 
-def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, what: Mapping[str, Any]) -> Fault:
+def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options: Mapping[str, Any]) -> Fault:
     """Add a fault to one or all running brokers. If any broker raises `ControlError`, none keeps the fault."""
-    asked: dict[str, Any] = {"api": names(api)}
-    for name, value in what.items():
+    settings: dict[str, Any] = {"api": join_api_names(api)}
+    for name, value in options.items():
         if isinstance(value, timedelta) or name in ("delay", "throttle"):
-            asked[name] = arguments.seconds(name, value)
+            settings[name] = arguments.seconds(name, value)
         elif value is True and name in ("drop", "close"):
-            asked[name] = "request"
+            settings[name] = "request"
         elif value is not None:
-            asked[name] = getattr(value, "name", value) if name == "error" else value
-    added: dict[BrokerHandle, str] = {}
-    fault = Fault(f"{asked.pop('api') or 'every request'}: {asked}", added)
+            settings[name] = getattr(value, "name", value) if name == "error" else value
+    fault_ids: dict[BrokerHandle, str] = {}
+    fault = Fault(f"{settings.pop('api') or 'every request'}: {settings}", fault_ids)
     try:
-        for each in running(cluster, broker):
-            added[each] = each.control.call("faults/add", api=names(api), **asked)["id"]
+        for item in running_brokers(cluster, broker):
+            fault_ids[item] = item.control.call("faults/add", api=join_api_names(api), **settings)["id"]
     except BaseException:
         fault.undo()
         raise
     return fault
 
 
-def listed(cluster: Cluster) -> list[dict[str, Any]]:
+def list_faults(cluster: Cluster) -> list[dict[str, Any]]:
     """Return the request faults of all running brokers."""
-    return [{"broker": each.id, **fault} for each in running(cluster) for fault in each.control.call("faults")]
+    return [{"broker": item.id, **fault} for item in running_brokers(cluster) for fault in item.control.call("faults")]
 
 
-def names(given: str | Sequence[str]) -> str:
+def join_api_names(apis: str | Sequence[str]) -> str:
     """Join API names into the comma-separated form that control endpoints accept."""
-    return given if isinstance(given, str) else ",".join(given)
+    return apis if isinstance(apis, str) else ",".join(apis)
 
 
-def running(cluster: Cluster, broker: int | None = None) -> list[BrokerHandle]:
+def running_brokers(cluster: Cluster, broker: int | None = None) -> list[BrokerHandle]:
     """Return the given broker, or all running brokers if `broker` is None. Raises RuntimeError if none is running."""
     if broker is not None:
         return [cluster.brokers[broker]]
-    found = [each for each in cluster.brokers.values() if each.is_running]
+    found = [item for item in cluster.brokers.values() if item.is_running]
     if not found:
         raise RuntimeError("no broker is running: call start() or restart() on the cluster first")
     return found

@@ -25,7 +25,7 @@ from blumfeld.client.producing import Producer
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.rpc.node_client import LinkError
-from blumfeld.security.access import OPEN, client_access
+from blumfeld.security.access import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing import arguments
 from blumfeld.testing.arguments import Configs, Data, Headers, Message, Seconds, Timestamp
 from blumfeld.testing.names import unique_name
@@ -33,7 +33,7 @@ from blumfeld.testing.names import unique_name
 if TYPE_CHECKING:
     from blumfeld.client.admin.transactions import Transaction
     from blumfeld.client.groups import Summary
-    from blumfeld.launch.seed.seed_file import Given, Seed
+    from blumfeld.launch.seed.seed_file import Seed, SeedSource
     from blumfeld.testing.aio import Aio
     from blumfeld.testing.asserting import Expected
     from blumfeld.testing.cluster import Cluster
@@ -73,14 +73,18 @@ class Kafka:
         self._security = dict(security or {})
         self._timeout_s = arguments.seconds("timeout_s", timeout_s)
         self._env = Env.real()
-        self._made: set[str] = set()
+        self._created: set[str] = set()
         self._produced_to: set[str] = set()
         self._controlled: Cluster | None = None
         self._connect()
 
     def _connect(self) -> None:
         self._process = os.getpid()
-        access = client_access(self._security, "security", self._env) if self._security else OPEN
+        access = (
+            client_security_from_properties(self._security, "security", self._env)
+            if self._security
+            else PLAINTEXT_SECURITY
+        )
         self._cluster = ClusterClient(
             self._env,
             self.bootstrap_servers,
@@ -139,9 +143,9 @@ class Kafka:
         def __getattr__(self, name: str) -> Any:
             """Raise AttributeError, pointing to `kafka.cluster` for `Cluster` attributes like `fault` and `clock`."""
             cluster = vars(self).get("_controlled")
-            is_theirs = not name.startswith("_") and hasattr(type(cluster), name)
-            where = f"; use kafka.cluster.{name}" if is_theirs else ""
-            raise AttributeError(f"'Kafka' object has no attribute {name!r}{where}", name=name, obj=self)
+            is_cluster_attribute = not name.startswith("_") and hasattr(type(cluster), name)
+            hint = f"; use kafka.cluster.{name}" if is_cluster_attribute else ""
+            raise AttributeError(f"'Kafka' object has no attribute {name!r}{hint}", name=name, obj=self)
 
     def __enter__(self) -> Kafka:
         return self
@@ -177,10 +181,10 @@ class Kafka:
         count = arguments.number("partitions", partitions)
         replicas = arguments.number("replication_factor", replication_factor)
         self._run(self._cluster.create_topic(name, count, replicas, arguments.configs(config)))
-        self._made.add(name)
+        self._created.add(name)
         return name
 
-    def seed(self, given: Given | Seed) -> list[str]:
+    def seed(self, given: SeedSource | Seed) -> list[str]:
         """Create a seed's topics with their records, skipping the topics that already exist.
 
         Args:
@@ -192,14 +196,14 @@ class Kafka:
         Raises:
             ValueError: If the seed is invalid, or contains users or ACLs, which only `Cluster(seed=...)` accepts.
         """
-        from blumfeld.launch.seed.seed_file import Seed, plant, read_seed
+        from blumfeld.launch.seed.seed_file import Seed, apply_seed, read_seed
 
         seed = given if isinstance(given, Seed) else read_seed(given)
         if seed is not given and (seed.users or seed.acls):
             raise ValueError("seed: users and ACLs can only be seeded when a cluster is created: use Cluster(seed=...)")
-        made = self._run(plant(self._cluster, seed))
-        self._made.update(made)
-        return made
+        created = self._run(apply_seed(self._cluster, seed))
+        self._created.update(created)
+        return created
 
     def delete_topic(self, name: str) -> None:
         """Delete a topic.
@@ -207,8 +211,8 @@ class Kafka:
         Raises:
             RequestFailed: If the topic does not exist.
         """
-        self._run(self._on(name, self._cluster.delete_topic(name)))
-        self._made.discard(name)
+        self._run(self._with_topic(name, self._cluster.delete_topic(name)))
+        self._created.discard(name)
         self._produced_to.discard(name)
 
     def topics(self) -> list[str]:
@@ -218,23 +222,23 @@ class Kafka:
 
     def created_topics(self) -> list[str]:
         """Return the names of the existing topics that this client created, explicitly or by producing to them."""
-        return [name for name in self.topics() if name in self._made]
+        return [name for name in self.topics() if name in self._created]
 
     def leaders(self, topic: str) -> dict[int, int]:
         """Return the leader's node ID for each partition of a topic, with -1 for a partition without a leader."""
-        found = self._run(self._on(topic, self._cluster.topic(topic, leading=())))
+        found = self._run(self._with_topic(topic, self._cluster.topic(topic, leading=())))
         return {p.partition_index: p.leader_id for p in found.partitions}
 
     def isr(self, topic: str, partition: int = 0) -> list[int]:
         """Return the sorted node IDs of a partition's in-sync replicas."""
-        found = self._run(self._on(topic, self._cluster.topic(topic, leading=())))
+        found = self._run(self._with_topic(topic, self._cluster.topic(topic, leading=())))
         return sorted(next(p.isr_nodes for p in found.partitions if p.partition_index == partition))
 
     def replicas(self, topic: str, partition: int = 0) -> list[int]:
         """Return the node IDs of a partition's replicas. The first one is the preferred leader."""
         from blumfeld.client.admin.leaders import Leaders
 
-        return list(self._run(self._on(topic, Leaders(self._cluster).of(topic, partition))).replica_nodes)
+        return list(self._run(self._with_topic(topic, Leaders(self._cluster).describe(topic, partition))).replica_nodes)
 
     def move_leader(self, topic: str, partition: int = 0, *, to: int) -> None:
         """Move a partition's leadership to another in-sync replica, and wait until the metadata shows the change.
@@ -250,7 +254,7 @@ class Kafka:
         """
         from blumfeld.client.admin.leaders import Leaders
 
-        self._run(self._on(topic, Leaders(self._cluster).move(topic, partition, to)))
+        self._run(self._with_topic(topic, Leaders(self._cluster).move(topic, partition, to)))
         self._wait(
             lambda: self.leaders(topic)[partition] == to, f"broker {to} leads {topic}-{partition}", None, lambda: ""
         )
@@ -271,8 +275,8 @@ class Kafka:
         from blumfeld.client.admin.leaders import UNCLEAN, Leaders
 
         leaders = Leaders(self._cluster)
-        self._run(self._on(topic, leaders.elect(topic, partition, UNCLEAN)))
-        return self._run(leaders.began(topic, partition))
+        self._run(self._with_topic(topic, leaders.elect(topic, partition, UNCLEAN)))
+        return self._run(leaders.epoch_start_offset(topic, partition))
 
     # --- Records ---
 
@@ -326,18 +330,18 @@ class Kafka:
             RequestFailed: If the broker rejects the records.
         """
         topic = arguments.text("topic", topic)
-        wire = [arguments.on_the_wire(message) for message in messages]
+        wire = [arguments.to_wire_message(message) for message in messages]
         return self._run(self._produce(topic, wire, arguments.acks(acks)))
 
     async def _produce(self, topic: str, messages: Sequence[WireMessage], acks: int) -> list[tuple[int, int]]:
-        await self._note(topic)
+        await self._track_creation(topic)
         return await self._producer.send(topic, messages, now_ms=self._env.clock.time_ms(), acks=acks)
 
-    async def _note(self, topic: str) -> None:
+    async def _track_creation(self, topic: str) -> None:
         """Record a topic as created by this client if it does not exist before the first produce request."""
         if topic not in self._produced_to:
             if await self._is_unknown(topic):
-                self._made.add(topic)
+                self._created.add(topic)
             self._produced_to.add(topic)
 
     def transaction(self, transactional_id: str | None = None, *, timeout: Seconds = 60) -> OpenTransaction:
@@ -357,13 +361,15 @@ class Kafka:
         name = arguments.text("transactional_id", transactional_id or unique_name("transaction"))
         timeout_ms = round(arguments.seconds("timeout", timeout) * 1000)
         producer = TransactionalProducer(self._cluster, name, timeout_ms=timeout_ms)
-        return OpenTransaction(producer, self._env.clock, self._run, self._note, Transactions(self._cluster).ended)
+        return OpenTransaction(
+            producer, self._env.clock, self._run, self._track_creation, Transactions(self._cluster).wait_until_complete
+        )
 
     def transactions(self) -> list[Transaction]:
         """Return the current or most recent transaction of every transactional ID."""
         from blumfeld.client.admin.transactions import Transactions
 
-        return self._run(Transactions(self._cluster).listed())
+        return self._run(Transactions(self._cluster).list_all())
 
     def consume(
         self,
@@ -389,7 +395,7 @@ class Kafka:
         """
         partition = None if partition is None else arguments.number("partition", partition)
         offset = None if offset is None else arguments.number("offset", offset)
-        return self._run(self._on(topic, self._consume(topic, partition, offset, read_committed)))
+        return self._run(self._with_topic(topic, self._consume(topic, partition, offset, read_committed)))
 
     async def _consume(
         self, topic: str, partition: int | None, offset: int | None, read_committed: bool
@@ -415,8 +421,8 @@ class Kafka:
         Raises:
             RequestFailed: If the topic does not exist.
         """
-        at = arguments.timestamp(timestamp)
-        return self._run(self._on(topic, Consumer(self._cluster).offsets(topic, None, at)))
+        timestamp_ms = arguments.timestamp(timestamp)
+        return self._run(self._with_topic(topic, Consumer(self._cluster).offsets(topic, None, timestamp_ms)))
 
     def assert_produced(
         self,
@@ -446,10 +452,10 @@ class Kafka:
             AssertionError: If too few or too many records match. The message shows the topic's last records.
         """
         __tracebackhide__ = True
-        from blumfeld.testing.asserting import produced
+        from blumfeld.testing.asserting import assert_produced
 
-        patience_s = arguments.seconds("timeout", timeout)
-        return produced(self, topic, value, key, times, patience_s, read_committed=read_committed)
+        timeout_s = arguments.seconds("timeout", timeout)
+        return assert_produced(self, topic, value, key, times, timeout_s, read_committed=read_committed)
 
     # --- Groups ---
 
@@ -472,9 +478,9 @@ class Kafka:
             AssertionError: If the committed offset differs. The message lists the group's committed offsets.
         """
         __tracebackhide__ = True
-        from blumfeld.testing.asserting import committed
+        from blumfeld.testing.asserting import assert_committed
 
-        return committed(self, group, topic, offset, partition, arguments.seconds("timeout", timeout))
+        return assert_committed(self, group, topic, offset, partition, arguments.seconds("timeout", timeout))
 
     def groups(self) -> list[Summary]:
         """Return a summary of every group, with the attributes `group_id`, `state`, `members` and `lag`."""
@@ -505,8 +511,8 @@ class Kafka:
             TimeoutError: If that does not happen in time. The message describes the group's state.
         """
         __tracebackhide__ = True
-        what = f"group {group} has {members} assigned member(s)"
-        self._wait_to_see(lambda: waiting.assigned(self._cluster, group, members), what, timeout)
+        description = f"group {group} has {members} assigned member(s)"
+        self._wait_for_status(lambda: waiting.assigned(self._cluster, group, members), description, timeout)
 
     def wait_until_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
         """Wait until a group has committed the end offsets that a topic has at the time of the call.
@@ -521,8 +527,8 @@ class Kafka:
         """
         __tracebackhide__ = True
         ends = self.offsets(topic)
-        what = f"group {group} has committed the end offsets {ends} of {topic}"
-        self._wait_to_see(lambda: waiting.consumed(self._cluster, group, topic, ends), what, timeout)
+        description = f"group {group} has committed the end offsets {ends} of {topic}"
+        self._wait_for_status(lambda: waiting.consumed(self._cluster, group, topic, ends), description, timeout)
 
     def wait_until(
         self, condition: Callable[[], object], what: str = "the condition holds", timeout: Seconds | None = None
@@ -541,29 +547,33 @@ class Kafka:
         __tracebackhide__ = True
         self._wait(condition, what, timeout, lambda: "")
 
-    def _wait_to_see(
-        self, look: Callable[[], Coroutine[Any, Any, waiting.Seen]], what: str, timeout: Seconds | None
+    def _wait_for_status(
+        self, check: Callable[[], Coroutine[Any, Any, waiting.Observation]], description: str, timeout: Seconds | None
     ) -> None:
         __tracebackhide__ = True
-        seen = waiting.Seen(False, "")
+        status = waiting.Observation(False, "")
 
-        def is_so() -> bool:
-            nonlocal seen
-            seen = self._run(look())
-            return seen.is_so
+        def is_satisfied() -> bool:
+            nonlocal status
+            status = self._run(check())
+            return status.is_met
 
-        self._wait(is_so, what, timeout, lambda: seen.instead)
+        self._wait(is_satisfied, description, timeout, lambda: status.observed)
 
     def _wait(
-        self, condition: Callable[[], object], what: str, timeout: Seconds | None, seen: Callable[[], str]
+        self, condition: Callable[[], object], description: str, timeout: Seconds | None, get_details: Callable[[], str]
     ) -> None:
         __tracebackhide__ = True
         limit = self._timeout_s if timeout is None else arguments.seconds("timeout", timeout)
         deadline = time.monotonic() + limit
         while not (found := condition()):
             if time.monotonic() > deadline:
-                words = [f"Timed out after {limit:g} s waiting until {what}", seen(), _standing_loop()]
-                raise TimeoutError("; ".join(filter(None, words)))
+                parts = [
+                    f"Timed out after {limit:g} s waiting until {description}",
+                    get_details(),
+                    _blocked_loop_hint(),
+                ]
+                raise TimeoutError("; ".join(filter(None, parts)))
             time.sleep(POLL_S)
         if inspect.iscoroutine(found):
             found.close()
@@ -571,7 +581,7 @@ class Kafka:
 
     # --- Shared helpers ---
 
-    async def _on(self, topic: str, request: Coroutine[Any, Any, T]) -> T:
+    async def _with_topic(self, topic: str, request: Coroutine[Any, Any, T]) -> T:
         """Await a request once its topic exists. Raises `RequestFailed` with similar names if the topic does not
         appear.
         """
@@ -580,7 +590,7 @@ class Kafka:
             while await self._is_unknown(arguments.text("topic", topic)):
                 if self._env.clock.monotonic() > deadline:
                     raise RequestFailed(
-                        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"topic {topic}", await self._those_like(topic)
+                        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"topic {topic}", await self._unknown_topic_message(topic)
                     )
                 await asyncio.sleep(POLL_S)
         except BaseException:
@@ -592,7 +602,7 @@ class Kafka:
         found = await self._cluster.retry(lambda: self._cluster.metadata([topic]))
         return bool(found.topics[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
-    async def _those_like(self, topic: str) -> str:
+    async def _unknown_topic_message(self, topic: str) -> str:
         names = [t.name for t in (await self._cluster.metadata()).topics if t.name is not None and not t.is_internal]
         close = get_close_matches(topic, names, n=3)
         if close:
@@ -630,7 +640,7 @@ class Kafka:
     made_topics = created_topics
 
 
-def _standing_loop() -> str:
+def _blocked_loop_hint() -> str:
     """Return a hint if the caller is a coroutine whose event loop was blocked by the wait, or an empty string."""
     try:
         asyncio.get_running_loop()

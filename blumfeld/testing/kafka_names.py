@@ -19,36 +19,36 @@ SHORT: Final = "kafka"
 PLUGIN: Final = "blumfeld-kafka-names"
 
 
-def register(config: pytest.Config, ours: ModuleType) -> None:
+def register(config: pytest.Config, own_plugin: ModuleType) -> None:
     """Add a short alias for each of the plugin's fixtures, unless another plugin has a fixture with that name."""
-    others = (plugin for plugin in config.pluginmanager.get_plugins() if plugin is not ours)
+    others = (plugin for plugin in config.pluginmanager.get_plugins() if plugin is not own_plugin)
     taken = {name for plugin in others for name, _, _ in _fixtures(plugin)}
     names = ModuleType(PLUGIN)
-    for long, scope, text in _fixtures(ours):
+    for long, scope, docstring in _fixtures(own_plugin):
         short = long.replace(LONG, SHORT, 1)
         if long.startswith(LONG) and short not in taken:
-            setattr(names, short, _alias(long, short, scope, text))
+            setattr(names, short, _alias(long, short, scope, docstring))
     config.pluginmanager.register(names, PLUGIN)
 
 
-def is_ours(name: str) -> bool:
+def is_own_fixture(name: str) -> bool:
     """Return whether a fixture name looks like one of this plugin's."""
     return name.startswith((LONG, SHORT))
 
 
-def value(request: pytest.FixtureRequest, long: str) -> Any:
+def fixture_value(request: pytest.FixtureRequest, long: str) -> Any:
     """Return a fixture's value through its short alias if that is registered, so that conftest overrides apply."""
     short = long.replace(LONG, SHORT, 1)
-    is_ours = hasattr(request.config.pluginmanager.get_plugin(PLUGIN), short)
-    return request.getfixturevalue(short if is_ours else long)
+    has_alias = hasattr(request.config.pluginmanager.get_plugin(PLUGIN), short)
+    return request.getfixturevalue(short if has_alias else long)
 
 
-def _alias(long: str, short: str, scope: Any, text: str | None) -> object:
-    def give(request: pytest.FixtureRequest) -> Any:
+def _alias(long: str, short: str, scope: Any, docstring: str | None) -> object:
+    def alias(request: pytest.FixtureRequest) -> Any:
         return request.getfixturevalue(long)
 
-    give.__doc__ = text
-    return pytest.fixture(scope=scope, name=short)(give)
+    alias.__doc__ = docstring
+    return pytest.fixture(scope=scope, name=short)(alias)
 
 
 def _fixtures(plugin: object) -> Iterator[tuple[str, Any, str | None]]:

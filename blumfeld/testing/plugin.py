@@ -37,7 +37,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
 }
 """The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
 MARKS = ("kafka", "blumfeld")
-OUR_WAY = frozenset({"blumfeld", "asyncio", "concurrent"})
+INTERNAL_PACKAGES = frozenset({"blumfeld", "asyncio", "concurrent"})
 """The packages whose frames are trimmed from the traceback of a test kit error."""
 
 
@@ -113,9 +113,11 @@ def pytest_load_initial_conftests(
     _add_options(parser, kafka_names.SHORT)
     if "--kafka" in args:  # parse again, so its value is not taken for a test path
         early_config.known_args_namespace = parser.parse_known_args(args, copy(early_config.option))
-    is_asked_for = early_config.known_args_namespace.seeds and os.environ.get("PYTHONHASHSEED", "random") == "random"
+    needs_fixed_hashes = (
+        early_config.known_args_namespace.seeds and os.environ.get("PYTHONHASHSEED", "random") == "random"
+    )
     is_whole_command = os.name == "posix" and list(early_config.invocation_params.args) == sys.argv[1:]
-    if is_asked_for and is_whole_command:
+    if needs_fixed_hashes and is_whole_command:
         os.environ["PYTHONHASHSEED"] = "0"
         sys.stdout.flush()
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606  re-executes the same command
@@ -133,7 +135,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     """Start preloading the broker's modules in the background once a collected test needs a broker."""
     option = item.config.option
     names = getattr(item, "fixturenames", ())
-    if option.blumfeld == BUILTIN and not option.collectonly and any(map(kafka_names.is_ours, names)):
+    if option.blumfeld == BUILTIN and not option.collectonly and any(map(kafka_names.is_own_fixture, names)):
         from blumfeld.launch.process import warm_up
 
         warm_up()
@@ -143,7 +145,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
     """Add the cluster's state to the report of a failed test."""
     if call.excinfo is not None and call.when == "call" and not item.config.option.fulltrace:
-        _end_at_the_test(call.excinfo.value)
+        _trim_traceback(call.excinfo.value)
     outcome = yield
     if outcome.excinfo is not None:
         return
@@ -155,17 +157,17 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         report.sections.append(("Kafka state at failure", describe(*used)))
 
 
-def _end_at_the_test(error: BaseException) -> None:
+def _trim_traceback(error: BaseException) -> None:
     """Trim the traceback of a test kit error, so that it ends at the line of the test that made the call."""
     if type(error).__module__.partition(".")[0] != "blumfeld":
         return
-    entry, asked = error.__traceback__, None
+    entry, last_user_frame = error.__traceback__, None
     while entry is not None:
-        if str(entry.tb_frame.f_globals.get("__name__")).partition(".")[0] not in OUR_WAY:
-            asked = entry
+        if str(entry.tb_frame.f_globals.get("__name__")).partition(".")[0] not in INTERNAL_PACKAGES:
+            last_user_frame = entry
         entry = entry.tb_next
-    if asked is not None:
-        asked.tb_next = None
+    if last_user_frame is not None:
+        last_user_frame.tb_next = None
         error.__cause__ = error.__context__ = None
 
 
@@ -191,7 +193,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> None:
     undoing = sys.modules.get("blumfeld.testing.undoing")
     if undoing is not None:
         undoing.undo_all()
-    if any(map(kafka_names.is_ours, getattr(item, "fixturenames", ()))):
+    if any(map(kafka_names.is_own_fixture, getattr(item, "fixturenames", ()))):
         for cluster in item.config.stash.get(SHARED, ()):
             cluster.clear_requests()
 
@@ -211,16 +213,16 @@ def blumfeld_broker(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 @pytest.fixture(scope="session")
 def blumfeld_bootstrap_servers(request: pytest.FixtureRequest) -> str:
     """The bootstrap servers of the session's broker or of the `--kafka` cluster, as a `host:port` string."""
-    given = str(request.config.option.blumfeld)
-    if given != BUILTIN:
-        return given
-    return str(kafka_names.value(request, "blumfeld_broker").bootstrap_servers)
+    option = str(request.config.option.blumfeld)
+    if option != BUILTIN:
+        return option
+    return str(kafka_names.fixture_value(request, "blumfeld_broker").bootstrap_servers)
 
 
 @pytest.fixture(scope="session")
 def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[pytest.Mark], Cluster]]:
     """Yield a function that returns the cluster for a mark, starting it for the first test that has the mark."""
-    made: dict[str, Cluster] = {}
+    clusters: dict[str, Cluster] = {}
 
     def cluster(mark: pytest.Mark) -> Cluster:
         from blumfeld.testing.cluster import Cluster
@@ -234,14 +236,14 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[pytest.
                 f"@pytest.mark.{mark.name} accepts only keyword arguments, which are passed to blumfeld.testing.Cluster"
             )
         description = repr(sorted(mark.kwargs.items()))
-        if description not in made:
-            made[description] = Cluster(**{"requests": True, **mark.kwargs}).start()
-            request.config.stash.setdefault(SHARED, []).append(made[description])
-        return made[description]
+        if description not in clusters:
+            clusters[description] = Cluster(**{"requests": True, **mark.kwargs}).start()
+            request.config.stash.setdefault(SHARED, []).append(clusters[description])
+        return clusters[description]
 
     yield cluster
-    for each in made.values():
-        each.stop()
+    for started in clusters.values():
+        started.stop()
 
 
 @pytest.fixture
@@ -259,7 +261,7 @@ def blumfeld_clients(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | N
 
     if _kafka_of_mark is not None:
         return _kafka_of_mark.clients
-    return Clients(kafka_names.value(request, "blumfeld_bootstrap_servers"))
+    return Clients(kafka_names.fixture_value(request, "blumfeld_bootstrap_servers"))
 
 
 @pytest.fixture(scope="session")
@@ -267,7 +269,7 @@ def _kafka_session(request: pytest.FixtureRequest) -> Iterator[Kafka]:
     from blumfeld.client.errors import ClientError
     from blumfeld.testing.kafka import Kafka
 
-    with Kafka(kafka_names.value(request, "blumfeld_bootstrap_servers")) as kafka:
+    with Kafka(kafka_names.fixture_value(request, "blumfeld_bootstrap_servers")) as kafka:
         if request.config.option.blumfeld != BUILTIN:
             try:
                 kafka.topics()
@@ -287,7 +289,7 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
 
     broker = _kafka_of_mark
     if broker is None and request.config.option.blumfeld == BUILTIN:
-        broker = kafka_names.value(request, "blumfeld_broker")
+        broker = kafka_names.fixture_value(request, "blumfeld_broker")
     if broker:
         broker.start()
     found: Kafka = request.getfixturevalue("_kafka_session") if _kafka_of_mark is None else _kafka_of_mark.kafka
@@ -323,7 +325,7 @@ def blumfeld_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., C
 @pytest.fixture
 def blumfeld_topic(request: pytest.FixtureRequest) -> str:
     """The name of a new single-partition topic, which is deleted after the test."""
-    return str(kafka_names.value(request, "blumfeld").topic())
+    return str(kafka_names.fixture_value(request, "blumfeld").topic())
 
 
 @pytest.fixture

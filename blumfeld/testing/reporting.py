@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
-from blumfeld.testing.asserting import shown_record
+from blumfeld.testing.asserting import format_record
 from blumfeld.testing.controlling import ControlError
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.kafka import Kafka
 
-PATIENCE_S: Final = 3.0
+TIME_LIMIT_S: Final = 3.0
 """The time limit for collecting the report, because the cluster itself may be the cause of the failure."""
-TOPICS: Final = 10
-RECORDS: Final = 5
-GROUPS: Final = 10
-REQUESTS: Final = 20
+MAX_TOPICS: Final = 10
+MAX_RECORDS: Final = 5
+MAX_GROUPS: Final = 10
+MAX_REQUESTS: Final = 20
 
 
 def describe(kafka: Kafka, cluster: Cluster | None) -> str:
@@ -29,12 +29,12 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
     for broker in cluster.brokers.values() if cluster else ():
         if not broker.is_running:
             lines += [f"broker {broker.id} is not running; its last log lines:", broker.process.tail(5)]
-    deadline = time.monotonic() + PATIENCE_S
-    with kafka.with_timeout(timeout_s=PATIENCE_S / 4) as asking:
+    deadline = time.monotonic() + TIME_LIMIT_S
+    with kafka.with_timeout(timeout_s=TIME_LIMIT_S / 4) as client:
         try:
-            names = asking.topics()
-            ours = names if cluster else kafka.created_topics()  # an external cluster may have unrelated topics
-            for part in (_records(asking, ours), _groups(asking)):
+            names = client.topics()
+            topics = names if cluster else kafka.created_topics()  # an external cluster may have unrelated topics
+            for part in (_records(client, topics), _groups(client)):
                 for line in part:
                     lines.append(line)
                     if time.monotonic() > deadline:
@@ -47,25 +47,25 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
 
 
 def _records(kafka: Kafka, topics: list[str]) -> Iterator[str]:
-    for topic in topics[:TOPICS]:
+    for topic in topics[:MAX_TOPICS]:
         ends = kafka.offsets(topic)
         yield f"{topic}: end offsets {ends}"
         for partition, end in ends.items():
             if end:
-                start = max(end - RECORDS, kafka.offsets(topic, EARLIEST)[partition])
+                start = max(end - MAX_RECORDS, kafka.offsets(topic, EARLIEST)[partition])
                 yield from (
-                    f"  {shown_record(each)}" for each in kafka.consume(topic, partition=partition, offset=start)
+                    f"  {format_record(record)}" for record in kafka.consume(topic, partition=partition, offset=start)
                 )
-    if len(topics) > TOPICS:
-        yield f"and {len(topics) - TOPICS} more topics"
+    if len(topics) > MAX_TOPICS:
+        yield f"and {len(topics) - MAX_TOPICS} more topics"
 
 
 def _groups(kafka: Kafka) -> Iterator[str]:
     found = sorted(kafka.groups(), key=lambda group: -group.members)
-    for group in found[:GROUPS]:
+    for group in found[:MAX_GROUPS]:
         yield f"group {group.group_id}: {group.state}, {group.members} member(s), lag {group.lag}"
-    if len(found) > GROUPS:
-        yield f"and {len(found) - GROUPS} more groups"
+    if len(found) > MAX_GROUPS:
+        yield f"and {len(found) - MAX_GROUPS} more groups"
 
 
 def _requests(cluster: Cluster) -> Iterable[str]:
@@ -76,8 +76,8 @@ def _requests(cluster: Cluster) -> Iterable[str]:
     if not found:
         return ["no client requests, apart from the test kit's own"]
     lines = []
-    for each in found[-REQUESTS:]:
-        what = f"{each.api} {each.topics or ''}".rstrip()
-        how = ", ".join(each.errors) or ("no response yet" if each.took_ms is None else "ok")
-        lines.append(f"  {each.at:%H:%M:%S.%f} {each.client_id} → {each.broker}: {what}: {how}")
+    for request in found[-MAX_REQUESTS:]:
+        summary = f"{request.api} {request.topics or ''}".rstrip()
+        outcome = ", ".join(request.errors) or ("no response yet" if request.took_ms is None else "ok")
+        lines.append(f"  {request.at:%H:%M:%S.%f} {request.client_id} → {request.broker}: {summary}: {outcome}")
     return [f"the last {len(lines)} of {len(found)} requests:", *lines]

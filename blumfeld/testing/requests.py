@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.testing.controlling import ControlError
-from blumfeld.testing.faults import names, running
+from blumfeld.testing.faults import join_api_names, running_brokers
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
@@ -38,32 +38,34 @@ class Request(NamedTuple):
     took_ms: float | None
 
 
-def forget(cluster: Cluster) -> None:
+def clear_requests(cluster: Cluster) -> None:
     """Clear the request log of every running broker, and start logging if necessary."""
-    for each in cluster.brokers.values():
-        if each.is_running:
+    for handle in cluster.brokers.values():
+        if handle.is_running:
             with suppress(ControlError):  # the broker has no control port or is stopping
-                each.control.send("requests/forget")
+                handle.control.send("requests/forget")
 
 
-def listed(cluster: Cluster, *, client_id: str | None, api: str | Sequence[str], topic: str | None) -> list[Request]:
+def list_requests(
+    cluster: Cluster, *, client_id: str | None, api: str | Sequence[str], topic: str | None
+) -> list[Request]:
     """Return the matching requests of all running brokers, oldest first."""
     found = [
-        (line["at_ms"], each.id, line)
-        for each in running(cluster)
-        for line in each.control.call("requests", client_id=client_id, api=names(api), topic=topic)
+        (logged["at_ms"], handle.id, logged)
+        for handle in running_brokers(cluster)
+        for logged in handle.control.call("requests", client_id=client_id, api=join_api_names(api), topic=topic)
     ]
     found.sort(key=lambda entry: entry[0])
     return [
         Request(
-            line["api"],
-            line["version"],
-            line["client_id"],
+            logged["api"],
+            logged["version"],
+            logged["client_id"],
             broker,
-            line["topics"],
-            line["errors"],
+            logged["topics"],
+            logged["errors"],
             datetime.fromtimestamp(at_ms / 1000, UTC),
-            line["took_ms"],
+            logged["took_ms"],
         )
-        for at_ms, broker, line in found
+        for at_ms, broker, logged in found
     ]

@@ -18,30 +18,30 @@ if TYPE_CHECKING:
 
 def reset(nodes: Sequence[Control]) -> None:
     """Delete all topics, groups, transactions, dynamic configs and quotas."""
-    _take(snapshots.reset(nodes))
+    _run_steps(snapshots.reset(nodes))
 
 
 def save(nodes: Sequence[Control], name: str) -> None:
     """Save a snapshot on every broker."""
-    _take(snapshots.save(nodes, name))
+    _run_steps(snapshots.save(nodes, name))
 
 
 def restore(nodes: Sequence[Control], name: str) -> None:
     """Restore a snapshot on every broker."""
-    _take(snapshots.restore(nodes, name))
+    _run_steps(snapshots.restore(nodes, name))
 
 
-def _take(steps: snapshots.Steps[Control]) -> None:
+def _run_steps(steps: snapshots.Steps[Control]) -> None:
     try:
-        node, verb, what = next(steps)
+        node, endpoint, arguments = next(steps)
         while True:
             try:
-                answer: Any = node.call(verb, **what)
+                response: Any = node.call(endpoint, **arguments)
             except BaseException as error:  # noqa: BLE001  the generator cleans up and re-raises the error
-                node, verb, what = steps.throw(error)
+                node, endpoint, arguments = steps.throw(error)
             else:
-                node, verb, what = steps.send(answer)
+                node, endpoint, arguments = steps.send(response)
     except StopIteration:
         return
-    except snapshots.Impossible as error:
+    except snapshots.SnapshotError as error:
         raise ControlError(str(error)) from error

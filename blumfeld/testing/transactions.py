@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.errors import ClientError
 from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Data, Headers, Message, Timestamp, on_the_wire
+from blumfeld.testing.arguments import Data, Headers, Message, Timestamp, to_wire_message
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -39,8 +39,8 @@ class OpenTransaction:
         self._producer = producer
         self._clock = clock
         self._run = run
-        self._note = note
-        self._ended = ended
+        self._track_creation = note
+        self._wait_for_end = ended
 
     def __enter__(self) -> OpenTransaction:
         self._run(self._producer.begin())
@@ -74,14 +74,14 @@ class OpenTransaction:
         """
         topic = arguments.text("topic", topic)
         pairs = arguments.headers(headers)
-        messages = [on_the_wire(Message(value, key, pairs, timestamp, partition)) for value in values]
+        messages = [to_wire_message(Message(value, key, pairs, timestamp, partition)) for value in values]
 
         async def send() -> list[tuple[int, int]]:
-            await self._note(topic)
+            await self._track_creation(topic)
             return await self._producer.send(topic, messages, now_ms=self._clock.time_ms())
 
-        placed: list[tuple[int, int]] = self._run(send())
-        return placed
+        positions: list[tuple[int, int]] = self._run(send())
+        return positions
 
     def commit_offsets(self, group: str, offsets: Mapping[tuple[str, int], int]) -> None:
         """Commit a consumer group's offsets as part of the transaction.
@@ -113,4 +113,4 @@ class OpenTransaction:
 
     async def _end(self, *, committed: bool) -> None:
         await self._producer.end(committed=committed)
-        await self._ended(self.transactional_id)
+        await self._wait_for_end(self.transactional_id)

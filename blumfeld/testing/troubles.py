@@ -12,100 +12,102 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.client.errors import NoBroker, RequestFailed
 from blumfeld.testing import arguments
 from blumfeld.testing.controlling import ControlError
-from blumfeld.testing.faults import running
-from blumfeld.testing.undoing import Undoing
+from blumfeld.testing.faults import running_brokers
+from blumfeld.testing.undoing import UndoHandle
 
 if TYPE_CHECKING:
     from blumfeld.testing.arguments import Seconds
     from blumfeld.testing.cluster import BrokerHandle, Cluster
 
-Asked = tuple["BrokerHandle", str, dict[str, Any]]
+ControlCall = tuple["BrokerHandle", str, dict[str, Any]]
 """A broker, a control endpoint and the endpoint's arguments."""
 
 
-def begin(what: str, asked: Iterable[Asked]) -> Undoing:
+def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:
     """Inject one fault through several control calls. If a call raises `ControlError`, undo the earlier ones."""
-    begun: list[tuple[BrokerHandle, str]] = []
+    injected: list[tuple[BrokerHandle, str]] = []
 
     def end() -> None:
-        for broker, trouble in reversed(begun):
+        for broker, fault_id in reversed(injected):
             if broker.is_running:
                 with suppress(ControlError):  # the broker has stopped
-                    broker.control.send("troubles/end", id=trouble)
+                    broker.control.send("troubles/end", id=fault_id)
 
-    undoing = Undoing(what, end)
+    handle = UndoHandle(description, end)
     try:
-        for broker, verb, given in asked:
-            begun.append((broker, broker.control.call(verb, **given)["id"]))
+        for broker, endpoint, keywords in calls:
+            injected.append((broker, broker.control.call(endpoint, **keywords)["id"]))
     except BaseException:
-        undoing.undo()
+        handle.undo()
         raise
-    return undoing
+    return handle
 
 
-def listed(cluster: Cluster) -> list[dict[str, Any]]:
+def list_faults(cluster: Cluster) -> list[dict[str, Any]]:
     """Return the link, disk and ISR faults of all running brokers."""
-    return [{"broker": each.id, **found} for each in running(cluster) for found in each.control.call("troubles")]
+    return [
+        {"broker": item.id, **found} for item in running_brokers(cluster) for found in item.control.call("troubles")
+    ]
 
 
-def cut(cluster: Cluster, one: int, other: int, *, one_way: bool) -> Undoing:
+def cut(cluster: Cluster, one: int, other: int, *, one_way: bool) -> UndoHandle:
     """Block requests and responses between two brokers, or only from `one` to `other` if `one_way` is set."""
-    here, there = cluster.brokers[one], cluster.brokers[other]
+    first, second = cluster.brokers[one], cluster.brokers[other]
     lost: tuple[dict[str, Any], dict[str, Any]] = ({"lost": "requests"}, {"lost": "answers"}) if one_way else ({}, {})
-    return begin(
+    return inject(
         f"the link {one} {'→' if one_way else '↔'} {other} is cut",
-        [(here, "links/cut", {"to": other, **lost[0]}), (there, "links/cut", {"to": one, **lost[1]})],
+        [(first, "links/cut", {"to": other, **lost[0]}), (second, "links/cut", {"to": one, **lost[1]})],
     )
 
 
-def isolate(cluster: Cluster, broker: int) -> Undoing:
+def isolate(cluster: Cluster, broker: int) -> UndoHandle:
     """Cut the links between one broker and all others."""
-    alone = cluster.brokers[broker]
-    others = [each for each in running(cluster) if each is not alone]
-    return begin(
+    isolated = cluster.brokers[broker]
+    others = [item for item in running_brokers(cluster) if item is not isolated]
+    return inject(
         f"broker {broker} is isolated",
-        [(alone, "links/cut", {}), *((each, "links/cut", {"to": broker}) for each in others)],
+        [(isolated, "links/cut", {}), *((item, "links/cut", {"to": broker}) for item in others)],
     )
 
 
-def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> Undoing:
+def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> UndoHandle:
     """Delay the requests between two brokers in both directions."""
-    late = arguments.seconds("seconds", seconds)
-    here, there = cluster.brokers[one], cluster.brokers[other]
-    return begin(
+    delay_s = arguments.seconds("seconds", seconds)
+    first, second = cluster.brokers[one], cluster.brokers[other]
+    return inject(
         f"the link {one} ↔ {other} is delayed",
         [
-            (here, "links/delay", {"to": other, "seconds": late}),
-            (there, "links/delay", {"to": one, "seconds": late}),
+            (first, "links/delay", {"to": other, "seconds": delay_s}),
+            (second, "links/delay", {"to": one, "seconds": delay_s}),
         ],
     )
 
 
-def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -> Undoing:
+def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -> UndoHandle:
     """Restrict a partition's ISR. Followers stop first, so that they cannot rejoin after the leader drops them."""
     leader = cluster.kafka.leaders(topic)[partition]
     replicas = sorted(cluster.kafka.replicas(topic, partition), key=lambda broker: (broker == leader, broker in isr))
-    given = {"topic": topic, "partition": partition, "isr": list(isr)}
-    asked = [(cluster.brokers[each], "isr/hold", given) for each in replicas if cluster.brokers[each].is_running]
-    return begin(f"the ISR of {topic}-{partition} is held at {list(isr)}", asked)
+    keywords = {"topic": topic, "partition": partition, "isr": list(isr)}
+    calls = [(cluster.brokers[item], "isr/hold", keywords) for item in replicas if cluster.brokers[item].is_running]
+    return inject(f"the ISR of {topic}-{partition} is held at {list(isr)}", calls)
 
 
-def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> Undoing:
+def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> UndoHandle:
     """Move a partition's leader by reordering its replicas and running a preferred leader election."""
     kafka = cluster.kafka
     before = kafka.leaders(topic)[partition]
     kafka.move_leader(topic, partition, to=to)
 
-    def back() -> None:
+    def move_back() -> None:
         former = cluster.brokers.get(before)
         if former is not None and former.is_running and not former.is_paused:
             with suppress(RequestFailed, NoBroker, TimeoutError):  # the topic or the former leader is gone
                 cluster.kafka.move_leader(topic, partition, to=before)
 
-    return Undoing(f"broker {to} leads {topic}-{partition}", back)
+    return UndoHandle(f"broker {to} leads {topic}-{partition}", move_back)
 
 
 def active_controller(cluster: Cluster) -> int | None:
     """Return the controller that a majority of the brokers follows, or None."""
-    found = [each.control.call("node")["active_controller"] for each in running(cluster) if not each.is_paused]
-    return next((each for each in found if each is not None and found.count(each) * 2 > len(cluster.brokers)), None)
+    found = [item.control.call("node")["active_controller"] for item in running_brokers(cluster) if not item.is_paused]
+    return next((item for item in found if item is not None and found.count(item) * 2 > len(cluster.brokers)), None)

@@ -10,10 +10,10 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, Self
 
-_standing: dict[Undoing, None] = {}
+_pending: dict[UndoHandle, None] = {}
 
 
-class Undoing:
+class UndoHandle:
     """A change to the cluster that lasts until `undo` is called or its `with` block ends.
 
     Args:
@@ -26,17 +26,17 @@ class Undoing:
         self.what = what
         self.answer = answer
         self._undo: Callable[[], object] | None = undo
-        _standing[self] = None
+        _pending[self] = None
 
     def undo(self) -> None:
         """Revert the change. Later calls do nothing."""
-        _standing.pop(self, None)
+        _pending.pop(self, None)
         undo, self._undo = self._undo, None
         if undo is not None:
             undo()
 
     def __enter__(self) -> Self:
-        _standing.pop(self, None)  # the block now owns the change, and a fixture's block can span several tests
+        _pending.pop(self, None)  # the block now owns the change, and a fixture's block can span several tests
         return self
 
     def __exit__(self, *exc: object) -> None:
@@ -49,5 +49,5 @@ class Undoing:
 def undo_all() -> None:
     """Undo all changes that no `with` block owns, newest first. An error is raised only after all have been tried."""
     with ExitStack() as stack:
-        for each in _standing:
-            stack.callback(each.undo)
+        for handle in _pending:
+            stack.callback(handle.undo)

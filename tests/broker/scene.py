@@ -7,10 +7,10 @@ import struct
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from blumfeld.broker.api.api_versions import announce
+from blumfeld.broker.api.api_versions import build_api_versions_response
 from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Api, Dispatcher, Peer
-from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.broker.network.listener import Listener
 from blumfeld.config.sources import Config, load
 from blumfeld.env.environment import Env
@@ -22,7 +22,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroups
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.schema import Request
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 """The timeout for every wait, generous enough for a loaded machine."""
 
 
@@ -31,7 +31,7 @@ def configured(**settings: str) -> Config:
     return load(profile="test", settings=[f"{name.replace('_', '.')}={value}" for name, value in settings.items()])
 
 
-class Scene:
+class ListenerHarness:
     """A listener whose Produce and Heartbeat requests wait for `respond`; its other APIs respond immediately."""
 
     def __init__(self) -> None:
@@ -45,11 +45,11 @@ class Scene:
     async def open(
         self,
         *,
-        admission: Admission | None = None,
+        admission: ConnectionLimits | None = None,
         name: str = "PLAINTEXT",
         encrypted: bool = False,
         **settings: str,
-    ) -> Scene:
+    ) -> ListenerHarness:
         self.rows = (
             Api(ApiKey.PRODUCE, 3, 13, lambda: self._later(ProduceResponse(responses=[]))),
             Api(ApiKey.LIST_GROUPS, 0, 5, lambda: self._at_once),
@@ -60,9 +60,9 @@ class Scene:
         env, config = Env.real(), configured(**settings)
         encryption = None
         if encrypted:
-            from blumfeld.broker.network.tls_listener import Encryption
+            from blumfeld.broker.network.tls_listener import TlsListener
 
-            encryption = Encryption(env, config, name)
+            encryption = TlsListener(env, config, name)
         self.listener = Listener(name, env, config, dispatcher, admission=admission, encryption=encryption)
         await self.listener.start("127.0.0.1", 0)
         return self
@@ -83,9 +83,9 @@ class Scene:
         return ListGroupsResponse(error_code=0, groups=self.groups)
 
     def _api_versions(self, _: Any, context: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
-        return announce(self.rows, context, request)
+        return build_api_versions_response(self.rows, context, request)
 
-    def answer(self, position: int) -> None:
+    def respond(self, position: int) -> None:
         future = self.waiting[position]
         future.set_result(future.response)  # type: ignore[attr-defined]
 
@@ -95,7 +95,7 @@ class Scene:
         return reader, writer
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while not condition():
                 await asyncio.sleep(0.005)
 
@@ -128,7 +128,7 @@ def heartbeat(correlation_id: int) -> bytes:
 
 async def correlation_ids(reader: asyncio.StreamReader, count: int) -> list[int]:
     found = []
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         for _ in range(count):
             size = struct.unpack(">i", await reader.readexactly(4))[0]
             found.append(struct.unpack(">i", (await reader.readexactly(size))[:4])[0])
@@ -136,7 +136,7 @@ async def correlation_ids(reader: asyncio.StreamReader, count: int) -> list[int]
 
 
 async def is_closed(reader: asyncio.StreamReader) -> bool:
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         try:
             return await reader.read(1) == b""
         except ConnectionResetError:

@@ -19,7 +19,7 @@ from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolSubscri
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
-from blumfeld.rpc.node_client import Link
+from blumfeld.rpc.node_client import NodeClient
 from blumfeld.testing import Cluster
 
 PRODUCE_REFUSED = (0, 1, 2)
@@ -31,7 +31,7 @@ CASES = [
 ]
 
 
-class Scene:
+class BrokerHarness:
     """A broker with a populated topic, and a way to send requests to it."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -44,9 +44,9 @@ class Scene:
         self.epoch = topic.partitions[0].leader_epoch
         self.sequence = 0
 
-    async def ask(self, request: Request, version: int) -> Any:
+    async def update(self, request: Request, version: int) -> Any:
         host, _, port = self.cluster.bootstrap_servers.partition(":")
-        link = Link(Env.real(), host, int(port), client_id="every-version", request_timeout_ms=60_000)
+        link = NodeClient(Env.real(), host, int(port), client_id="every-version", request_timeout_ms=60_000)
         try:
             return await link.send(request, max_version=version)
         finally:
@@ -55,30 +55,30 @@ class Scene:
 
 
 @pytest.fixture(scope="module")
-def scene() -> Iterator[Scene]:
+def scene() -> Iterator[BrokerHarness]:
     with Cluster() as cluster:
-        yield Scene(cluster)
+        yield BrokerHarness(cluster)
 
 
 def build(kind: type[Request], **fields: Any) -> Request:
     return kind(**fields)
 
 
-def named(scene: Scene, kind: type[Any], version: int, by_id: int, **fields: Any) -> Any:
+def named(scene: BrokerHarness, kind: type[Any], version: int, by_id: int, **fields: Any) -> Any:
     """Build a topic entry that uses the topic ID from version `by_id` on and the name before that."""
     field = "topic" if "topic" in kind.__slots__ else "name"
     identity = {"topic_id": scene.topic_id} if version >= by_id else {field: scene.topic}
     return kind(**identity, **fields)
 
 
-def produce(scene: Scene, kind: Any, version: int) -> Request:
+def produce(scene: BrokerHarness, kind: Any, version: int) -> Request:
     batch = build_batch([Record(0, 1_700_000_000_000, b"k", b"v")])
     partitions = [kind.Topic.Partition(index=0, records=batch), kind.Topic.Partition(index=77, records=batch)]
     topic = named(scene, kind.Topic, version, 13, partition_data=partitions)
     return build(kind, acks=1, timeout_ms=1000, topic_data=[topic])
 
 
-def fetch(scene: Scene, kind: Any, version: int) -> Request:
+def fetch(scene: BrokerHarness, kind: Any, version: int) -> Request:
     def partition(index: int, offset: int) -> Any:
         return kind.Topic.Partition(partition=index, fetch_offset=offset, partition_max_bytes=1 << 20)
 
@@ -88,24 +88,24 @@ def fetch(scene: Scene, kind: Any, version: int) -> Request:
     return build(kind, max_wait_ms=0, min_bytes=0, topics=[topic], **isolation, **session)
 
 
-def list_offsets(scene: Scene, kind: Any, version: int) -> Request:
+def list_offsets(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partitions = [kind.Topic.Partition(partition_index=p, timestamp=t) for p, t in ((0, -1), (1, 0), (9, -2))]
     return build(kind, replica_id=-1, topics=[kind.Topic(name=scene.topic, partitions=partitions)])
 
 
-def metadata(scene: Scene, kind: Any, version: int) -> Request:
+def metadata(scene: BrokerHarness, kind: Any, version: int) -> Request:
     topics = [kind.Topic(name=scene.topic), kind.Topic(name="no-such-topic")]
     more = {"allow_auto_topic_creation": False} if version >= 4 else {}
     return build(kind, topics=topics[: 1 if version < 4 else 2], **more)
 
 
-def offset_commit(scene: Scene, kind: Any, version: int) -> Request:
+def offset_commit(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partitions = [kind.Topic.Partition(partition_index=p, committed_offset=3, committed_metadata="m") for p in (0, 9)]
     topic = named(scene, kind.Topic, version, 10, partitions=partitions)
     return build(kind, group_id="committed", topics=[topic])
 
 
-def offset_fetch(scene: Scene, kind: Any, version: int) -> Request:
+def offset_fetch(scene: BrokerHarness, kind: Any, version: int) -> Request:
     if version >= 8:
         topic = named(scene, kind.Group.Topic, version, 10, partition_indexes=[0, 9])
         groups = [kind.Group(group_id="committed", topics=[topic]), kind.Group(group_id="other", topics=None)]
@@ -113,11 +113,11 @@ def offset_fetch(scene: Scene, kind: Any, version: int) -> Request:
     return build(kind, group_id="committed", topics=[kind.Topic(name=scene.topic, partition_indexes=[0, 9])])
 
 
-def find_coordinator(scene: Scene, kind: Any, version: int) -> Request:
+def find_coordinator(scene: BrokerHarness, kind: Any, version: int) -> Request:
     return build(kind, coordinator_keys=["g", ""]) if version >= 4 else build(kind, key="g")
 
 
-def join_group(scene: Scene, kind: Any, version: int) -> Request:
+def join_group(scene: BrokerHarness, kind: Any, version: int) -> Request:
     subscription = b"\x00\x01" + ConsumerProtocolSubscription(topics=[scene.topic]).encode(1)
     protocols = [kind.Protocol(name="range", metadata=subscription)]
     more = {"rebalance_timeout_ms": 1000} if version >= 1 else {}
@@ -132,18 +132,18 @@ def join_group(scene: Scene, kind: Any, version: int) -> Request:
     )
 
 
-def with_group(**fields: Any) -> Callable[[Scene, Any, int], Request]:
+def with_group(**fields: Any) -> Callable[[BrokerHarness, Any, int], Request]:
     return lambda scene, kind, version: build(kind, group_id="no-such-group", **fields)
 
 
-def leave_group(scene: Scene, kind: Any, version: int) -> Request:
+def leave_group(scene: BrokerHarness, kind: Any, version: int) -> Request:
     if version >= 3:
         members = [kind.Member(member_id="m", group_instance_id=None), kind.Member(member_id="", group_instance_id="i")]
         return build(kind, group_id="g", members=members)
     return build(kind, group_id="g", member_id="m")
 
 
-def create_topics(scene: Scene, kind: Any, version: int) -> Request:
+def create_topics(scene: BrokerHarness, kind: Any, version: int) -> Request:
     def topic(name: str, **more: Any) -> Any:
         fields = {"num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": [], **more}
         return kind.Topic(name=name, **fields)
@@ -153,29 +153,29 @@ def create_topics(scene: Scene, kind: Any, version: int) -> Request:
     return build(kind, topics=topics, timeout_ms=5000)
 
 
-def delete_topics(scene: Scene, kind: Any, version: int) -> Request:
+def delete_topics(scene: BrokerHarness, kind: Any, version: int) -> Request:
     if version >= 6:
         topics = [kind.Topic(name="nothing", topic_id=ZERO_UUID), kind.Topic(name=None, topic_id=b"x" * 16)]
         return build(kind, topics=topics, timeout_ms=1000)
     return build(kind, topic_names=["nothing"], timeout_ms=1000)
 
 
-def delete_records(scene: Scene, kind: Any, version: int) -> Request:
+def delete_records(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partitions = [kind.Topic.Partition(partition_index=p, offset=0) for p in (0, 9)]
     return build(kind, topics=[kind.Topic(name=scene.topic, partitions=partitions)], timeout_ms=1000)
 
 
-def init_producer_id(scene: Scene, kind: Any, version: int) -> Request:
+def init_producer_id(scene: BrokerHarness, kind: Any, version: int) -> Request:
     return build(kind, transactional_id=None, transaction_timeout_ms=1000)
 
 
-def offset_for_leader_epoch(scene: Scene, kind: Any, version: int) -> Request:
+def offset_for_leader_epoch(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partitions = [kind.Topic.Partition(partition=p, leader_epoch=scene.epoch) for p in (0, 9)]
     replica = {"replica_id": -1} if version >= 3 else {}
     return build(kind, topics=[kind.Topic(topic=scene.topic, partitions=partitions)], **replica)
 
 
-def describe_configs(scene: Scene, kind: Any, version: int) -> Request:
+def describe_configs(scene: BrokerHarness, kind: Any, version: int) -> Request:
     def resource(kind_of: int, name: str) -> Any:
         return kind.Resource(resource_type=kind_of, resource_name=name, configuration_keys=None)
 
@@ -184,7 +184,7 @@ def describe_configs(scene: Scene, kind: Any, version: int) -> Request:
     return build(kind, resources=resources, include_synonyms=True, **more)
 
 
-def alter_configs(scene: Scene, kind: Any, version: int) -> Request:
+def alter_configs(scene: BrokerHarness, kind: Any, version: int) -> Request:
     configs = [kind.Resource.Config(name="retention.ms", value="777")]
     resources = [
         kind.Resource(resource_type=2, resource_name=name, configs=configs) for name in (scene.topic, "nothing")
@@ -192,7 +192,7 @@ def alter_configs(scene: Scene, kind: Any, version: int) -> Request:
     return build(kind, resources=resources, validate_only=True)
 
 
-def incremental_alter_configs(scene: Scene, kind: Any, version: int) -> Request:
+def incremental_alter_configs(scene: BrokerHarness, kind: Any, version: int) -> Request:
     configs = [kind.Resource.Config(name="retention.ms", config_operation=0, value="777")]
     resources = [
         kind.Resource(resource_type=2, resource_name=name, configs=configs) for name in (scene.topic, "nothing")
@@ -200,46 +200,46 @@ def incremental_alter_configs(scene: Scene, kind: Any, version: int) -> Request:
     return build(kind, resources=resources, validate_only=True)
 
 
-def create_partitions(scene: Scene, kind: Any, version: int) -> Request:
+def create_partitions(scene: BrokerHarness, kind: Any, version: int) -> Request:
     topics = [kind.Topic(name=name, count=3, assignments=None) for name in (scene.topic, "nothing")]
     return build(kind, topics=topics, timeout_ms=1000, validate_only=True)
 
 
-def offset_delete(scene: Scene, kind: Any, version: int) -> Request:
+def offset_delete(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partitions = [kind.Topic.Partition(partition_index=0)]
     return build(kind, group_id="nothing", topics=[kind.Topic(name=scene.topic, partitions=partitions)])
 
 
-def describe_topic_partitions(scene: Scene, kind: Any, version: int) -> Request:
+def describe_topic_partitions(scene: BrokerHarness, kind: Any, version: int) -> Request:
     return build(kind, topics=[kind.Topic(name=scene.topic), kind.Topic(name="nothing")])
 
 
-def describe_producers(scene: Scene, kind: Any, version: int) -> Request:
+def describe_producers(scene: BrokerHarness, kind: Any, version: int) -> Request:
     return build(kind, topics=[kind.Topic(name=scene.topic, partition_indexes=[0, 9])])
 
 
-def describe_quorum(scene: Scene, kind: Any, version: int) -> Request:
+def describe_quorum(scene: BrokerHarness, kind: Any, version: int) -> Request:
     topic = kind.Topic(topic_name="__cluster_metadata", partitions=[kind.Topic.Partition(partition_index=0)])
     return build(kind, topics=[topic])
 
 
-def update_features(scene: Scene, kind: Any, version: int) -> Request:
+def update_features(scene: BrokerHarness, kind: Any, version: int) -> Request:
     update = kind.FeatureUpdate(feature="nothing", max_version_level=1)
     more = {"validate_only": True} if version >= 1 else {}
     return build(kind, feature_updates=[update], **more)
 
 
-def elect_leaders(scene: Scene, kind: Any, version: int) -> Request:
+def elect_leaders(scene: BrokerHarness, kind: Any, version: int) -> Request:
     topics = [kind.TopicPartitions(topic=scene.topic, partitions=[0, 9])]
     return build(kind, topic_partitions=topics, timeout_ms=1000)
 
 
-def alter_partition_reassignments(scene: Scene, kind: Any, version: int) -> Request:
+def alter_partition_reassignments(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partition = kind.Topic.Partition(partition_index=0, replicas=None)
     return build(kind, topics=[kind.Topic(name=scene.topic, partitions=[partition])], timeout_ms=1000)
 
 
-def add_partitions_to_txn(scene: Scene, kind: Any, version: int) -> Request:
+def add_partitions_to_txn(scene: BrokerHarness, kind: Any, version: int) -> Request:
     from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnTopic
 
     topics = [AddPartitionsToTxnTopic(name=scene.topic, partitions=[0, 9])]
@@ -249,29 +249,29 @@ def add_partitions_to_txn(scene: Scene, kind: Any, version: int) -> Request:
     return build(kind, **{f"v3_and_below_{name}": value for name, value in who.items()})
 
 
-def write_txn_markers(scene: Scene, kind: Any, version: int) -> Request:
+def write_txn_markers(scene: BrokerHarness, kind: Any, version: int) -> Request:
     topic = kind.Marker.Topic(name=scene.topic, partition_indexes=[0, 9])
     ended = {"producer_id": 5, "producer_epoch": 0, "transaction_result": True, "coordinator_epoch": 0}
     return build(kind, markers=[kind.Marker(topics=[topic], **ended)])
 
 
-def txn_offset_commit(scene: Scene, kind: Any, version: int) -> Request:
+def txn_offset_commit(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partitions = [kind.Topic.Partition(partition_index=p, committed_offset=3, committed_metadata="m") for p in (0, 9)]
     topics = [kind.Topic(name=scene.topic, partitions=partitions)]
     return build(kind, transactional_id="nobody", group_id="g", producer_id=5, producer_epoch=0, topics=topics)
 
 
-def consumer_group_heartbeat(scene: Scene, kind: Any, version: int) -> Request:
+def consumer_group_heartbeat(scene: BrokerHarness, kind: Any, version: int) -> Request:
     topics = {"subscribed_topic_names": [scene.topic, "no-such-topic"], "topic_partitions": []}
     return build(kind, group_id="consumers", member_id="m", member_epoch=0, rebalance_timeout_ms=1000, **topics)
 
 
-def share_group_heartbeat(scene: Scene, kind: Any, version: int) -> Request:
+def share_group_heartbeat(scene: BrokerHarness, kind: Any, version: int) -> Request:
     topics = [scene.topic, "no-such-topic"]
     return build(kind, group_id="shared", member_id="m", member_epoch=0, subscribed_topic_names=topics)
 
 
-def share_fetch(scene: Scene, kind: Any, version: int) -> Request:
+def share_fetch(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partitions = [kind.Topic.Partition(partition_index=index, acknowledgement_batches=[]) for index in (0, 9)]
     topics = [kind.Topic(topic_id=scene.topic_id, partitions=partitions)]
     limits = {"max_wait_ms": 0, "min_bytes": 0, "max_bytes": 1 << 20, "max_records": 10, "batch_size": 10}
@@ -279,43 +279,43 @@ def share_fetch(scene: Scene, kind: Any, version: int) -> Request:
     return build(kind, group_id="shared", topics=topics, **limits, **session)
 
 
-def share_acknowledge(scene: Scene, kind: Any, version: int) -> Request:
+def share_acknowledge(scene: BrokerHarness, kind: Any, version: int) -> Request:
     batch = kind.Topic.Partition.AcknowledgementBatch(first_offset=0, last_offset=0, acknowledge_types=[1])
     partitions = [kind.Topic.Partition(partition_index=index, acknowledgement_batches=[batch]) for index in (0, 9)]
     topics = [kind.Topic(topic_id=scene.topic_id, partitions=partitions)]
     return build(kind, group_id="shared", member_id="m", share_session_epoch=-1, topics=topics)
 
 
-def of_share_states(**fields: Any) -> Callable[[Scene, Any, int], Request]:
+def of_share_states(**fields: Any) -> Callable[[BrokerHarness, Any, int], Request]:
     """Return a builder of share state requests for one existing and one unknown partition."""
 
-    def ask(scene: Scene, kind: Any, version: int) -> Request:
+    def ask(scene: BrokerHarness, kind: Any, version: int) -> Request:
         partitions = [kind.Topic.Partition(partition=index, **fields) for index in (0, 9)]
         return build(kind, group_id="kept", topics=[kind.Topic(topic_id=scene.topic_id, partitions=partitions)])
 
     return ask
 
 
-def describe_share_group_offsets(scene: Scene, kind: Any, version: int) -> Request:
+def describe_share_group_offsets(scene: BrokerHarness, kind: Any, version: int) -> Request:
     topics = [kind.Group.Topic(topic_name=name, partitions=[0, 9]) for name in (scene.topic, "no-such-topic")]
     return build(kind, groups=[kind.Group(group_id="shared", topics=topics), kind.Group(group_id="g", topics=None)])
 
 
-def alter_share_group_offsets(scene: Scene, kind: Any, version: int) -> Request:
+def alter_share_group_offsets(scene: BrokerHarness, kind: Any, version: int) -> Request:
     partitions = [kind.Topic.Partition(partition_index=index, start_offset=0) for index in (0, 9)]
     return build(kind, group_id="altered", topics=[kind.Topic(topic_name=scene.topic, partitions=partitions)])
 
 
-def alter_replica_log_dirs(scene: Scene, kind: Any, version: int) -> Request:
+def alter_replica_log_dirs(scene: BrokerHarness, kind: Any, version: int) -> Request:
     return build(kind, dirs=[kind.Dir(path="/nowhere", topics=[kind.Dir.Topic(name=scene.topic, partitions=[0, 9])])])
 
 
-def alter_client_quotas(scene: Scene, kind: Any, version: int) -> Request:
+def alter_client_quotas(scene: BrokerHarness, kind: Any, version: int) -> Request:
     entity = kind.Entry.Entity(entity_type="user", entity_name=None)
     return build(kind, entries=[kind.Entry(entity=[entity], ops=[])], validate_only=True)
 
 
-def create_acls(scene: Scene, kind: Any, version: int) -> Request:
+def create_acls(scene: BrokerHarness, kind: Any, version: int) -> Request:
     acl = kind.Creation(
         resource_type=2, resource_name="t", principal="User:a", host="*", operation=3, permission_type=3
     )
@@ -333,13 +333,13 @@ ANY_ACL = {
 }
 
 
-def of_nobody(**fields: Any) -> Callable[[Scene, Any, int], Request]:
+def with_unknown_producer(**fields: Any) -> Callable[[BrokerHarness, Any, int], Request]:
     return lambda scene, kind, version: build(
         kind, transactional_id="nobody", producer_id=5, producer_epoch=0, **fields
     )
 
 
-REQUESTS: dict[ApiKey, Callable[[Scene, Any, int], Request]] = {
+REQUESTS: dict[ApiKey, Callable[[BrokerHarness, Any, int], Request]] = {
     ApiKey.PRODUCE: produce,
     ApiKey.FETCH: fetch,
     ApiKey.LIST_OFFSETS: list_offsets,
@@ -367,8 +367,8 @@ REQUESTS: dict[ApiKey, Callable[[Scene, Any, int], Request]] = {
     ApiKey.DELETE_RECORDS: delete_records,
     ApiKey.INIT_PRODUCER_ID: init_producer_id,
     ApiKey.ADD_PARTITIONS_TO_TXN: add_partitions_to_txn,
-    ApiKey.ADD_OFFSETS_TO_TXN: of_nobody(group_id="g"),
-    ApiKey.END_TXN: of_nobody(committed=True),
+    ApiKey.ADD_OFFSETS_TO_TXN: with_unknown_producer(group_id="g"),
+    ApiKey.END_TXN: with_unknown_producer(committed=True),
     ApiKey.WRITE_TXN_MARKERS: write_txn_markers,
     ApiKey.TXN_OFFSET_COMMIT: txn_offset_commit,
     ApiKey.DESCRIBE_TRANSACTIONS: lambda _, kind, version: build(kind, transactional_ids=["nobody"]),
@@ -433,8 +433,8 @@ def test_every_supported_api_has_a_sample_request() -> None:
 
 
 @pytest.mark.parametrize(("key", "version"), CASES, ids=[f"{key.name}-{version}" for key, version in CASES])
-async def test_every_api_version_returns_a_response(scene: Scene, key: ApiKey, version: int) -> None:
+async def test_every_api_version_returns_a_response(scene: BrokerHarness, key: ApiKey, version: int) -> None:
     request = REQUESTS[key](scene, request_class(key), version)
-    asking: Awaitable[Any] = scene.ask(request, version)
+    asking: Awaitable[Any] = scene.update(request, version)
     response = await asking
     assert type(response) is type(request).RESPONSE

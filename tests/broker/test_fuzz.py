@@ -14,14 +14,14 @@ from blumfeld.broker.controller_apis import controller_table
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import decode_request_header
 from blumfeld.protocol.keys import ApiKey, request_class
-from tests.sim.fuzz.doors import fuzz_logins, fuzz_tls
+from tests.sim.fuzz.doors import fuzz_sasl, fuzz_tls
 from tests.sim.fuzz.mutate import Mutant, Mutator
-from tests.sim.fuzz.plausible import Plausible
-from tests.sim.fuzz.run import CASES, Tally, cases, framed, fuzz, fuzz_controller
+from tests.sim.fuzz.plausible import RequestGenerator
+from tests.sim.fuzz.run import CASES, FuzzStats, cases, framed, fuzz, fuzz_controller
 
 FRAMES = 1_500
 CONTROLLER_FRAMES = 1_000
-DOOR_FRAMES = 500
+HANDSHAKE_FRAMES = 500
 SEED = 1
 
 
@@ -31,7 +31,7 @@ def test_broker_serves_valid_requests_after_each_mutated_frame(tmp_path: Path) -
     tally = fuzz(FRAMES, SEED, tmp_path / "data")
     assert tally.sent == FRAMES
     assert tally.reached * 2 >= FRAMES
-    assert len(tally.ways) == 12
+    assert len(tally.mutations) == 12
 
 
 def test_controller_survives_mutated_frames() -> None:
@@ -41,20 +41,20 @@ def test_controller_survives_mutated_frames() -> None:
     assert tally.reached * 2 >= tally.sent == CONTROLLER_FRAMES
 
 
-@pytest.mark.parametrize("fuzz_door", [fuzz_logins, fuzz_tls])
+@pytest.mark.parametrize("fuzz_door", [fuzz_sasl, fuzz_tls])
 def test_mutated_sasl_and_tls_handshakes_do_not_bypass_authentication(
-    fuzz_door: Callable[..., Tally], tmp_path: Path
+    fuzz_door: Callable[..., FuzzStats], tmp_path: Path
 ) -> None:
     if not Path("/proc/self/status").exists():
         pytest.skip("the memory of a process is read from /proc")
-    tally = fuzz_door(DOOR_FRAMES, SEED, tmp_path)
-    assert tally.reached * 2 >= tally.sent == DOOR_FRAMES
+    tally = fuzz_door(HANDSHAKE_FRAMES, SEED, tmp_path)
+    assert tally.reached * 2 >= tally.sent == HANDSHAKE_FRAMES
     assert tally.outcomes.keys() & {"authenticated", "answered"}
 
 
 @pytest.mark.parametrize("served", [CASES, cases(controller_table())], ids=["broker", "controller"])
 def test_generated_requests_can_be_decoded(served: list[tuple[ApiKey, int]]) -> None:
-    plausible = Plausible(random.Random(SEED), [bytes(16)])
+    plausible = RequestGenerator(random.Random(SEED), [bytes(16)])
     for key, version in served * 3:
         frame = framed(plausible.request(request_class(key), version), version, 1)
         header, body = decode_request_header(frame[4:])
@@ -64,8 +64,8 @@ def test_generated_requests_can_be_decoded(served: list[tuple[ApiKey, int]]) -> 
 
 def test_fuzzer_predicts_which_frames_reach_a_decoder() -> None:
     """Frames that the broker rejects by their header must not be counted."""
-    chance = random.Random(SEED)
-    plausible, mutator = Plausible(chance, [bytes(16)]), Mutator(chance)
+    rng = random.Random(SEED)
+    plausible, mutator = RequestGenerator(rng, [bytes(16)]), Mutator(rng)
     for key, version in CASES * 2:
         frame = framed(plausible.request(request_class(key), version), version, 1)[4:]
         mutant = mutator.mutate(frame, len(frame) - len(decode_request_header(frame)[1]))

@@ -9,28 +9,30 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from blumfeld.broker.network.connection import MAX_QUEUED_BYTES, SMALLEST_FRAME_BYTES
-from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.network.connection import MAX_QUEUED_BYTES, MIN_FRAME_BYTES
+from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.broker.network.listener import RECEIVE_BUFFER_BYTES, Listener
-from blumfeld.broker.network.rate_limited_log import BURST, INTERVAL_S, Complaints
+from blumfeld.broker.network.rate_limited_log import BURST, INTERVAL_S, RateLimitedLog
 from blumfeld.config.values import ConfigError
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.net import RealNetwork
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
-from tests.broker.scene import Scene, configured, correlation_ids, heartbeat, is_closed, list_groups, produce
+from tests.broker.scene import ListenerHarness, configured, correlation_ids, heartbeat, is_closed, list_groups, produce
 
 
 @pytest.fixture
-async def scenes() -> AsyncIterator[list[Scene]]:
+async def scenes() -> AsyncIterator[list[ListenerHarness]]:
     """Yield a list of listener harnesses, which are closed after the test."""
-    opened: list[Scene] = []
+    opened: list[ListenerHarness] = []
     yield opened
     for scene in opened:
         await scene.close()
 
 
-async def opened(scenes: list[Scene], admission: Admission | None = None, name: str = "A", **settings: str) -> Scene:
-    scene = await Scene().open(admission=admission, name=name, **settings)
+async def opened(
+    scenes: list[ListenerHarness], admission: ConnectionLimits | None = None, name: str = "A", **settings: str
+) -> ListenerHarness:
+    scene = await ListenerHarness().open(admission=admission, name=name, **settings)
     scenes.append(scene)
     return scene
 
@@ -38,24 +40,24 @@ async def opened(scenes: list[Scene], admission: Admission | None = None, name: 
 # --- socket.request.max.bytes ---------------------------------------------------------------------------------
 
 
-async def test_frame_one_byte_over_the_maximum_closes_the_connection(scenes: list[Scene]) -> None:
+async def test_frame_one_byte_over_the_maximum_closes_the_connection(scenes: list[ListenerHarness]) -> None:
     largest = len(produce(1, padding=200_000)) - 4
     scene = await opened(scenes, socket_request_max_bytes=str(largest))
     reader, writer = await scene.connect()
     writer.write(produce(1, padding=200_000))
     await scene.until(lambda: scene.started == [1])
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     writer.write(struct.pack(">i", largest + 1))  # only the size prefix
     assert await is_closed(reader)
 
 
-async def test_frame_one_byte_under_the_minimum_closes_the_connection(scenes: list[Scene]) -> None:
+async def test_frame_one_byte_under_the_minimum_closes_the_connection(scenes: list[ListenerHarness]) -> None:
     scene = await opened(scenes)
     reader, writer = await scene.connect()
-    writer.write(struct.pack(">ihhi", SMALLEST_FRAME_BYTES, 18, 99, 5))  # ApiVersions accepts any version.
+    writer.write(struct.pack(">ihhi", MIN_FRAME_BYTES, 18, 99, 5))  # ApiVersions accepts any version.
     assert await correlation_ids(reader, 1) == [5]
-    writer.write(struct.pack(">ihh", SMALLEST_FRAME_BYTES - 1, 18, 99))
+    writer.write(struct.pack(">ihh", MIN_FRAME_BYTES - 1, 18, 99))
     assert await is_closed(reader)
 
 
@@ -66,10 +68,10 @@ async def test_frame_one_byte_under_the_minimum_closes_the_connection(scenes: li
     "settings", [{"max_connections": "2"}, {"max_connections_per_ip": "2"}, {"listener_name_a_max_connections": "2"}]
 )
 async def test_connection_over_the_limit_is_closed_immediately(
-    scenes: list[Scene], settings: dict[str, str], caplog: pytest.LogCaptureFixture
+    scenes: list[ListenerHarness], settings: dict[str, str], caplog: pytest.LogCaptureFixture
 ) -> None:
     config = configured(**settings)
-    scene = await opened(scenes, Admission(config))
+    scene = await opened(scenes, ConnectionLimits(config))
     kept = [await scene.connect() for _ in range(2)]
     await scene.until(lambda: scene.listener.connections == 2)
     reader, _ = await scene.connect()
@@ -85,8 +87,8 @@ async def test_connection_over_the_limit_is_closed_immediately(
     assert await correlation_ids(reader, 1) == [7]
 
 
-async def test_connection_limit_spans_all_listeners(scenes: list[Scene]) -> None:
-    admission = Admission(configured(max_connections="2"))
+async def test_connection_limit_spans_all_listeners(scenes: list[ListenerHarness]) -> None:
+    admission = ConnectionLimits(configured(max_connections="2"))
     first, second = await opened(scenes, admission, "A"), await opened(scenes, admission, "B")
     await first.connect()
     await second.connect()
@@ -96,8 +98,8 @@ async def test_connection_limit_spans_all_listeners(scenes: list[Scene]) -> None
         assert await is_closed(reader)
 
 
-async def test_inter_broker_connection_evicts_the_least_recently_used_client(scenes: list[Scene]) -> None:
-    admission = Admission(configured(max_connections="2"), protected="BROKERS")
+async def test_inter_broker_connection_evicts_the_least_recently_used_client(scenes: list[ListenerHarness]) -> None:
+    admission = ConnectionLimits(configured(max_connections="2"), protected="BROKERS")
     clients, brokers = await opened(scenes, admission, "CLIENTS"), await opened(scenes, admission, "BROKERS")
     quiet, _ = await clients.connect()
     await clients.until(lambda: len(admission) == 1)
@@ -113,10 +115,10 @@ async def test_inter_broker_connection_evicts_the_least_recently_used_client(sce
 
 
 @pytest.mark.parametrize("override", ["127.0.0.1:3", "localhost:3", "::1:1, 127.0.0.1:3"])
-async def test_override_replaces_the_per_ip_limit(scenes: list[Scene], override: str) -> None:
+async def test_override_replaces_the_per_ip_limit(scenes: list[ListenerHarness], override: str) -> None:
     config = configured(max_connections_per_ip="1", max_connections_per_ip_overrides=override)
-    admission = Admission(config)
-    await admission.look_up(config, RealNetwork())
+    admission = ConnectionLimits(config)
+    await admission.resolve_overrides(config, RealNetwork())
     scene = await opened(scenes, admission)
     for _ in range(3):
         await scene.connect()
@@ -128,17 +130,17 @@ async def test_override_replaces_the_per_ip_limit(scenes: list[Scene], override:
 @pytest.mark.parametrize("override", ["127.0.0.1", "127.0.0.1:many", ":3", "127.0.0.1:-1", "127.0.0.1:" + "9" * 5_000])
 def test_malformed_override_is_rejected(override: str) -> None:
     with pytest.raises(ConfigError, match=r"max\.connections\.per\.ip\.overrides.*address:count"):
-        Admission(configured(max_connections_per_ip_overrides=override))
+        ConnectionLimits(configured(max_connections_per_ip_overrides=override))
 
 
 async def test_unresolvable_override_host_is_rejected() -> None:
     config = configured(max_connections_per_ip_overrides="no-such-host.invalid:3")
     with pytest.raises(ConfigError, match=r"no-such-host\.invalid"):
-        await Admission(config).look_up(config, RealNetwork())
+        await ConnectionLimits(config).resolve_overrides(config, RealNetwork())
 
 
-async def test_connection_limits_can_be_changed_at_runtime(scenes: list[Scene]) -> None:
-    admission = Admission(configured(max_connections="1"))
+async def test_connection_limits_can_be_changed_at_runtime(scenes: list[ListenerHarness]) -> None:
+    admission = ConnectionLimits(configured(max_connections="1"))
     scene = await opened(scenes, admission)
     await scene.connect()
     await scene.until(lambda: len(admission) == 1)
@@ -153,7 +155,7 @@ async def test_connection_limits_can_be_changed_at_runtime(scenes: list[Scene]) 
 # --- connections.max.idle.ms -----------------------------------------------------------------------------------
 
 
-async def test_idle_connections_are_closed_but_busy_or_waiting_ones_are_not(scenes: list[Scene]) -> None:
+async def test_idle_connections_are_closed_but_busy_or_waiting_ones_are_not(scenes: list[ListenerHarness]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="1000")  # longer than any event loop stall
     idle, _ = await scene.connect()
     busy, busy_writer = await scene.connect()
@@ -167,11 +169,11 @@ async def test_idle_connections_are_closed_but_busy_or_waiting_ones_are_not(scen
         await asyncio.sleep(0.02)
     assert await closing
     assert number > 3
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(waiting, 1) == [1]
 
 
-async def test_incomplete_frame_counts_as_idle(scenes: list[Scene]) -> None:
+async def test_incomplete_frame_counts_as_idle(scenes: list[ListenerHarness]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="60")
     reader, writer = await scene.connect()
     writer.write(struct.pack(">i", 1_000_000) + b"\x00" * 100)
@@ -179,7 +181,7 @@ async def test_incomplete_frame_counts_as_idle(scenes: list[Scene]) -> None:
     await scene.until(lambda: scene.listener.connections == 0)
 
 
-async def test_client_that_reads_no_responses_counts_as_idle(scenes: list[Scene]) -> None:
+async def test_client_that_reads_no_responses_counts_as_idle(scenes: list[ListenerHarness]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="1000")  # longer than any event loop stall
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 100
     _, writer = await scene.connect()
@@ -189,7 +191,7 @@ async def test_client_that_reads_no_responses_counts_as_idle(scenes: list[Scene]
     await scene.until(lambda: scene.listener.connections == 0)
 
 
-async def test_idle_timeout_also_applies_to_a_closing_connection(scenes: list[Scene]) -> None:
+async def test_idle_timeout_also_applies_to_a_closing_connection(scenes: list[ListenerHarness]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="500")
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 500
     _, writer = await scene.connect()
@@ -213,7 +215,7 @@ async def test_idle_timeout_also_applies_to_a_closing_connection(scenes: list[Sc
 # --- queued.max.request.bytes ----------------------------------------------------------------------------------
 
 
-async def test_frame_over_the_memory_budget_waits_for_another_to_finish(scenes: list[Scene]) -> None:
+async def test_frame_over_the_memory_budget_waits_for_another_to_finish(scenes: list[ListenerHarness]) -> None:
     frame = produce(1, padding=300_000)
     scene = await opened(scenes, queued_max_request_bytes=str(len(frame) - 4))
     budget = scene.listener.budget
@@ -230,14 +232,14 @@ async def test_frame_over_the_memory_budget_waits_for_another_to_finish(scenes: 
     assert scene.started == [3]
     slow_writer.write(frame[200_000:])
     await scene.until(lambda: scene.started == [3, 1, 2])
-    scene.answer(0)
-    scene.answer(1)
+    scene.respond(0)
+    scene.respond(1)
     assert await correlation_ids(slow, 1) == [1]
     assert await correlation_ids(late, 1) == [2]
     assert budget.used_bytes == 0
 
 
-async def test_one_free_byte_in_the_budget_admits_another_frame(scenes: list[Scene]) -> None:
+async def test_one_free_byte_in_the_budget_admits_another_frame(scenes: list[ListenerHarness]) -> None:
     frame = produce(1, padding=300_000)
     scene = await opened(scenes, queued_max_request_bytes=str(len(frame) - 4 + 1))
     budget = scene.listener.budget
@@ -249,7 +251,7 @@ async def test_one_free_byte_in_the_budget_admits_another_frame(scenes: list[Sce
     assert len(budget) == 0
 
 
-async def test_aborted_connections_release_their_budget(scenes: list[Scene]) -> None:
+async def test_aborted_connections_release_their_budget(scenes: list[ListenerHarness]) -> None:
     frame = produce(1, padding=300_000)
     scene = await opened(scenes, queued_max_request_bytes="1")
     budget = scene.listener.budget
@@ -267,12 +269,12 @@ async def test_aborted_connections_release_their_budget(scenes: list[Scene]) -> 
     await scene.until(lambda: len(budget) == 1)
     second.transport.abort()
     await scene.until(lambda: scene.started == [1])
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     assert budget.used_bytes == 0
 
 
-async def test_queued_requests_count_toward_the_budget(scenes: list[Scene]) -> None:
+async def test_queued_requests_count_toward_the_budget(scenes: list[ListenerHarness]) -> None:
     scene = await opened(scenes, queued_max_request_bytes="1000000")
     budget = scene.listener.budget
     assert budget is not None
@@ -280,7 +282,7 @@ async def test_queued_requests_count_toward_the_budget(scenes: list[Scene]) -> N
     writer.write(heartbeat(1) + list_groups(2) + list_groups(3))
     await scene.until(lambda: scene.started == [1])
     assert budget.used_bytes == 2 * (len(list_groups(2)) - 4)
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(reader, 3) == [1, 2, 3]
     assert budget.used_bytes == 0
 
@@ -290,7 +292,7 @@ async def test_queued_requests_count_toward_the_budget(scenes: list[Scene]) -> N
 
 def test_repeated_log_messages_are_suppressed_and_counted(caplog: pytest.LogCaptureFixture) -> None:
     clock = ManualClock()
-    complaints = Complaints(clock)
+    complaints = RateLimitedLog(clock)
     with caplog.at_level(logging.WARNING):
         for number in range(BURST + 5):
             complaints.add("kind", "number %d", number)
@@ -309,7 +311,7 @@ def test_repeated_log_messages_are_suppressed_and_counted(caplog: pytest.LogCapt
 
 
 @pytest.mark.parametrize(("size", "most"), [(0, MAX_QUEUED_BYTES + RECEIVE_BUFFER_BYTES), (1_000_000, 1_100_000)])
-async def test_read_ahead_is_bounded_while_a_request_waits(scenes: list[Scene], size: int, most: int) -> None:
+async def test_read_ahead_is_bounded_while_a_request_waits(scenes: list[ListenerHarness], size: int, most: int) -> None:
     scene = await opened(scenes)
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
@@ -319,13 +321,13 @@ async def test_read_ahead_is_bounded_while_a_request_waits(scenes: list[Scene], 
     connection = next(iter(scene.listener._connections))
     await scene.until(lambda: not connection._reading)
     assert sum(map(len, connection._arrived)) <= most
-    scene.answer(0)
+    scene.respond(0)
     assert (await correlation_ids(reader, 1)) == [1]
     if not size:
         assert await correlation_ids(reader, len(behind)) == [*range(2, 20)] * 1000
 
 
-async def test_disconnect_is_detected_while_a_request_waits(scenes: list[Scene]) -> None:
+async def test_disconnect_is_detected_while_a_request_waits(scenes: list[ListenerHarness]) -> None:
     scene = await opened(scenes)
     for _ in range(5):
         _, writer = await scene.connect()
@@ -337,7 +339,7 @@ async def test_disconnect_is_detected_while_a_request_waits(scenes: list[Scene])
     assert all(future.cancelled() for future in scene.waiting)
 
 
-async def test_connection_with_paused_reading_counts_as_idle(scenes: list[Scene]) -> None:
+async def test_connection_with_paused_reading_counts_as_idle(scenes: list[ListenerHarness]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="500")
     _, writer = await scene.connect()
     writer.write(heartbeat(1) + b"".join(list_groups(n) for n in range(5000)))
@@ -345,7 +347,9 @@ async def test_connection_with_paused_reading_counts_as_idle(scenes: list[Scene]
     await scene.until(lambda: scene.listener.connections == 0)
 
 
-async def test_pipelined_produce_requests_are_limited(scenes: list[Scene], monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pipelined_produce_requests_are_limited(
+    scenes: list[ListenerHarness], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(Listener, "max_pipelined", 3)
     scene = await opened(scenes)
     reader, writer = await scene.connect()
@@ -353,12 +357,12 @@ async def test_pipelined_produce_requests_are_limited(scenes: list[Scene], monke
     await scene.until(lambda: scene.started == [1, 2, 3])
     await asyncio.sleep(0.02)
     assert scene.started == [1, 2, 3]
-    scene.answer(0)
+    scene.respond(0)
     await scene.until(lambda: scene.started == [1, 2, 3, 4])
     for position in (1, 2, 3):
-        scene.answer(position)
+        scene.respond(position)
     await scene.until(lambda: len(scene.waiting) == 5)
-    scene.answer(4)
+    scene.respond(4)
     assert await correlation_ids(reader, 5) == [1, 2, 3, 4, 5]
 
 
@@ -366,7 +370,7 @@ async def test_pipelined_produce_requests_are_limited(scenes: list[Scene], monke
 
 
 async def test_handler_exception_closes_the_connection_with_rate_limited_logging(
-    scenes: list[Scene], caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    scenes: list[ListenerHarness], caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(*_: object) -> None:
         raise ValueError("a defect")
@@ -381,5 +385,5 @@ async def test_handler_exception_closes_the_connection_with_rate_limited_logging
     assert len([record for record in caplog.records if record.exc_info]) == BURST
     other_writer.write(heartbeat(1))
     await scene.until(lambda: len(scene.waiting) == 1)
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(other, 1) == [1]

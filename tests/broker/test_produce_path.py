@@ -34,7 +34,7 @@ VERSION = 9
 @pytest.fixture
 async def node() -> AsyncIterator[Node]:
     """Yield an in-memory node that runs in this process."""
-    plan = Plan.make(profile="test")
+    plan = Plan.create(profile="test")
     faults: list[str] = []
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), faults.append)
     await node.start()

@@ -12,25 +12,25 @@ import pytest
 
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.produce import produce
-from blumfeld.broker.context import InTurn
+from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.produce.sliced_produce import produce_in_parts
 from blumfeld.concurrency import budgets
-from blumfeld.concurrency.time_slicing import Pace
+from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
-from tests.broker.scene import Scene, is_closed
+from tests.broker.scene import ListenerHarness, is_closed
 from tests.broker.scene import produce as frame
-from tests.cluster.world import World, batch, context
+from tests.cluster.world import FakeCluster, batch, context
 
 PARTITIONS = 300
-PATIENCE_S = 60
+TIMEOUT_S = 60
 VERSION = 12
 
 
-class Others:
+class BackgroundTask:
     """A background task that counts how often the event loop runs it."""
 
     def __init__(self) -> None:
@@ -47,9 +47,9 @@ class Others:
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> FakeCluster:
     """Return two brokers whose time slice expires on every clock read."""
-    world = World(2)
+    world = FakeCluster(2)
     world.create_topic([1], partitions=PARTITIONS)
     looks = ManualClock()
 
@@ -58,7 +58,7 @@ def world() -> World:
         return looks.monotonic()
 
     for member in world.members.values():
-        member.broker.pace = Pace(look)
+        member.broker.pace = TimeSlicer(look)
     return world
 
 
@@ -78,10 +78,10 @@ def fetching(offset: int = 0, max_wait_ms: int = 0, session: tuple[int, int] = (
     )
 
 
-async def fetched(world: World, request: FetchRequest) -> FetchResponse:
+async def fetched(world: FakeCluster, request: FetchRequest) -> FetchResponse:
     answer: Any = fetch(world[1].broker, context(ApiKey.FETCH, VERSION), request)
     if isinstance(answer, Awaitable):
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             answer = await answer
     return FetchResponse.decode(b"".join(map(bytes, answer.encode_parts(VERSION))), VERSION)
 
@@ -94,18 +94,18 @@ def producing(*indexes: int, records: Any = None, acks: int = 1) -> ProduceReque
     return ProduceRequest(acks=acks, timeout_ms=1000, topic_data=[ProduceRequest.Topic(name="t", partition_data=data)])
 
 
-def ask_to_produce(world: World, request: ProduceRequest) -> Any:
+def call_produce(world: FakeCluster, request: ProduceRequest) -> Any:
     return produce(world[1].broker, context(ApiKey.PRODUCE, VERSION), request)
 
 
 @pytest.mark.parametrize("encoded_at_once", [0, PARTITIONS])
 async def test_wide_fetch_reads_all_partitions_without_blocking_the_loop(
-    world: World, monkeypatch: pytest.MonkeyPatch, encoded_at_once: int
+    world: FakeCluster, monkeypatch: pytest.MonkeyPatch, encoded_at_once: int
 ) -> None:
     monkeypatch.setattr("blumfeld.broker.api.fetch.INLINE_ENCODE_PARTITIONS", encoded_at_once)
     for index in range(0, PARTITIONS, 2):
         world[1].produce(f"value {index}", index=index)
-    others = Others()
+    others = BackgroundTask()
     response = await fetched(world, fetching())
     others.stop()
     answers = response.responses[0].partitions
@@ -114,7 +114,7 @@ async def test_wide_fetch_reads_all_partitions_without_blocking_the_loop(
     assert others.served > 3
 
 
-async def test_wide_fetch_respects_max_bytes(world: World) -> None:
+async def test_wide_fetch_respects_max_bytes(world: FakeCluster) -> None:
     for index in range(PARTITIONS):
         world[1].produce("value", index=index)
     size = len(batch("value"))
@@ -122,10 +122,10 @@ async def test_wide_fetch_respects_max_bytes(world: World) -> None:
     assert sum(len(answer.records or b"") for answer in response.responses[0].partitions) == 10 * size
 
 
-async def test_a_wide_fetch_waits_for_records(world: World) -> None:
+async def test_a_wide_fetch_waits_for_records(world: FakeCluster) -> None:
     world[1].with_purgatory()
     waiting = asyncio.ensure_future(fetched(world, fetching(max_wait_ms=1000)))
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while not len(world[1].broker.purgatory):
             await asyncio.sleep(0)
     world[1].produce("news", index=PARTITIONS - 1)
@@ -135,7 +135,7 @@ async def test_a_wide_fetch_waits_for_records(world: World) -> None:
 
 
 @pytest.mark.parametrize("session", [(0, -1), (0, 0)])
-async def test_append_during_a_sliced_fetch_is_not_missed(world: World, session: tuple[int, int]) -> None:
+async def test_append_during_a_sliced_fetch_is_not_missed(world: FakeCluster, session: tuple[int, int]) -> None:
     world[1].with_purgatory()
     waiting = asyncio.ensure_future(fetched(world, fetching(max_wait_ms=1000, session=session)))
     for _ in range(3):
@@ -145,10 +145,10 @@ async def test_append_during_a_sliced_fetch_is_not_missed(world: World, session:
     assert [a.partition_index for a in response.responses[0].partitions if a.records] == [0]
 
 
-async def test_wide_fetch_returns_after_max_wait(world: World) -> None:
+async def test_wide_fetch_returns_after_max_wait(world: FakeCluster) -> None:
     purgatory = world[1].with_purgatory()
     waiting = asyncio.ensure_future(fetched(world, fetching(max_wait_ms=100)))
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while not len(purgatory):
             await asyncio.sleep(0)
     world.clock.advance(0.2)
@@ -158,7 +158,7 @@ async def test_wide_fetch_returns_after_max_wait(world: World) -> None:
 
 
 async def test_session_dropped_during_a_sliced_fetch_leaves_no_watchers(
-    world: World,
+    world: FakeCluster,
 ) -> None:
     world[1].with_purgatory()
     waiting = asyncio.ensure_future(fetched(world, fetching(session=(0, 0), max_wait_ms=1000)))
@@ -171,21 +171,21 @@ async def test_session_dropped_during_a_sliced_fetch_leaves_no_watchers(
     assert not any(partition.watchers for partition in world[1].replicas.all())
 
 
-async def test_log_start_change_during_a_sliced_fetch_is_in_the_next_response(world: World) -> None:
+async def test_log_start_change_during_a_sliced_fetch_is_in_the_next_response(world: FakeCluster) -> None:
     world.create_topic([1, 2], partitions=PARTITIONS, name="copied")
     partition = world[1].replicas.find_by_name("copied", 0)
     assert partition is not None
     partition.append_as_leader(batch("a"), acks=1, now=0.0, now_ms=world.clock.time_ms())
-    world[1].replicas.settle(partition)
+    world[1].replicas.notify_waiters(partition)
     request = fetching(offset=1, session=(0, 0))
     request.replica_id, request.topics[0].topic = 2, "copied"
     request.topics[0].partitions[1:] = fetching().topics[0].partitions[1:]
     waiting = asyncio.ensure_future(fetched(world, request))
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while partition.high_watermark < 1:
             await asyncio.sleep(0)
     partition.delete_records(1)
-    world[1].replicas.settle(partition)
+    world[1].replicas.notify_waiters(partition)
     first = await waiting
     assert first.responses[0].partitions[0].log_start_offset == 0
     request = FetchRequest(replica_id=2, max_wait_ms=0, min_bytes=1, session_id=first.session_id, session_epoch=1)
@@ -193,7 +193,7 @@ async def test_log_start_change_during_a_sliced_fetch_is_in_the_next_response(wo
     assert [(data.partition_index, data.log_start_offset) for data in topic.partitions] == [(0, 1)]
 
 
-async def test_leader_epoch_change_during_a_sliced_fetch_completes_the_fetch(world: World) -> None:
+async def test_leader_epoch_change_during_a_sliced_fetch_completes_the_fetch(world: FakeCluster) -> None:
     """Otherwise replication would stall, because the leader only counts fetches made in its own epoch."""
     world.create_topic([1, 2], partitions=PARTITIONS, name="copied")
     partition = world[1].replicas.find_by_name("copied", 0)
@@ -209,15 +209,15 @@ async def test_leader_epoch_change_during_a_sliced_fetch_completes_the_fetch(wor
         leader_epoch=registration.leader_epoch + 1, partition_epoch=registration.partition_epoch + 1
     )
     assert partition.become_leader(anew, 0.0)
-    world[1].replicas.settle(partition)
+    world[1].replicas.notify_waiters(partition)
     answer = (await waiting).responses[0].partitions[0]
     assert (answer.partition_index, answer.error_code) == (0, ErrorCode.UNKNOWN_LEADER_EPOCH)
 
 
-async def test_wide_produce_appends_to_all_partitions_without_blocking_the_loop(world: World) -> None:
-    others = Others()
-    answer = ask_to_produce(world, producing(*range(PARTITIONS), 7, PARTITIONS + 1))
-    assert isinstance(answer, InTurn)
+async def test_wide_produce_appends_to_all_partitions_without_blocking_the_loop(world: FakeCluster) -> None:
+    others = BackgroundTask()
+    answer = call_produce(world, producing(*range(PARTITIONS), 7, PARTITIONS + 1))
+    assert isinstance(answer, OrderedResponse)
     response = await answer
     others.stop()
     assert isinstance(response, ProduceResponse)
@@ -230,35 +230,35 @@ async def test_wide_produce_appends_to_all_partitions_without_blocking_the_loop(
     assert others.served > 3
 
 
-async def test_produce_with_few_large_batches_is_also_sliced(world: World) -> None:
+async def test_produce_with_few_large_batches_is_also_sliced(world: FakeCluster) -> None:
     large = batch("x" * 600_000)
-    answer = ask_to_produce(world, producing(0, 1, records=large))
-    assert isinstance(answer, InTurn)
+    answer = call_produce(world, producing(0, 1, records=large))
+    assert isinstance(answer, OrderedResponse)
     assert len((await answer).responses[0].partition_responses) == 2
-    assert isinstance(ask_to_produce(world, producing(0, 1)), ProduceResponse)
+    assert isinstance(call_produce(world, producing(0, 1)), ProduceResponse)
 
 
-async def test_sliced_produce_completes_after_a_disconnect(world: World) -> None:
-    answer = asyncio.ensure_future(ask_to_produce(world, producing(*range(PARTITIONS), acks=0)).answer)
+async def test_sliced_produce_completes_after_a_disconnect(world: FakeCluster) -> None:
+    answer = asyncio.ensure_future(call_produce(world, producing(*range(PARTITIONS), acks=0)).response)
     answer.cancel()
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while not world[1].partition(PARTITIONS - 1).log_end_offset:
             await asyncio.sleep(0)
 
 
-async def test_acks_0_failure_closes_the_connection_after_the_other_appends(world: World) -> None:
+async def test_acks_0_failure_closes_the_connection_after_the_other_appends(world: FakeCluster) -> None:
     with pytest.raises(ProtocolError, match="acks=0 failed"):
-        await ask_to_produce(world, producing(PARTITIONS + 1, *range(PARTITIONS), acks=0))
+        await call_produce(world, producing(PARTITIONS + 1, *range(PARTITIONS), acks=0))
     assert world[1].partition(PARTITIONS - 1).log_end_offset == 1
 
 
-async def test_wide_acks_all_waits_for_every_partition(world: World) -> None:
+async def test_wide_acks_all_waits_for_every_partition(world: FakeCluster) -> None:
     world.create_topic([1, 2], partitions=PARTITIONS, name="copied")
     purgatory = world[1].with_purgatory()
     request = producing(*range(PARTITIONS), acks=-1)
     request.topic_data[0].name = "copied"
-    waiting = asyncio.ensure_future(ask_to_produce(world, request).answer)
-    async with asyncio.timeout(PATIENCE_S):
+    waiting = asyncio.ensure_future(call_produce(world, request).response)
+    async with asyncio.timeout(TIMEOUT_S):
         while len(purgatory) < PARTITIONS // budgets.PRODUCE_PARTITIONS:
             await asyncio.sleep(0)
     assert not waiting.done()
@@ -268,13 +268,13 @@ async def test_wide_acks_all_waits_for_every_partition(world: World) -> None:
     assert {a.error_code for a in response.responses[0].partition_responses} == {ErrorCode.REQUEST_TIMED_OUT}
 
 
-async def test_rejected_request_is_freed_without_the_garbage_collector(world: World) -> None:
+async def test_rejected_request_is_freed_without_the_garbage_collector(world: FakeCluster) -> None:
     """Old objects are collected rarely, and a request may hold many megabytes."""
 
     def refuse(_: ProduceRequest) -> None:
         raise ProtocolError("no")
 
-    scene = Scene()
+    scene = ListenerHarness()
     broker = SimpleNamespace(pace=world[1].broker.pace)
     scene._later = lambda _: lambda _, __, request: produce_in_parts(broker, request, refuse)
     await scene.open()

@@ -28,18 +28,18 @@ from importlib import import_module
 from tempfile import TemporaryFile
 from typing import Any
 
-NUMBER = struct.Struct("<i")
+INT32 = struct.Struct("<i")
 DESCRIPTORS = 5
-FIXED = ("PYTHON", "LD_", "LANG", "LC_")
+STARTUP_VARIABLE_PREFIXES = ("PYTHON", "LD_", "LANG", "LC_")
 """Prefixes of variables that are read at interpreter start-up. Changing one requires a new interpreter."""
-ROOMS = ("blumfeld.cli", "blumfeld.client", "blumfeld.protocol.messages")
+PRELOADED_PACKAGES = ("blumfeld.cli", "blumfeld.client", "blumfeld.protocol.messages")
 
 
 def run(
     arguments: tuple[str, ...], data: bytes | None, environment: Mapping[str, str], timeout_s: float
 ) -> subprocess.CompletedProcess[bytes]:
     """Run `blumfeld ARGUMENTS` with `data` on its standard input. Raises `subprocess.TimeoutExpired`."""
-    if not hasattr(os, "fork") or _fixed(environment) != _fixed(os.environ):
+    if not hasattr(os, "fork") or _startup_variables(environment) != _startup_variables(os.environ):
         command = [sys.executable, "-m", "blumfeld", *arguments]
         streams: dict[str, Any] = {"stdin": subprocess.DEVNULL} if data is None else {"input": data}
         return subprocess.run(command, capture_output=True, timeout=timeout_s, env=environment, check=False, **streams)
@@ -47,18 +47,18 @@ def run(
         request.write(json.dumps([arguments, dict(environment), os.getcwd()]).encode())
         request.flush()
         reading, writing = os.pipe()
-        leash, theirs = socket.socketpair()
-        with leash:
+        status_socket, theirs = socket.socketpair()
+        with status_socket:
             streams = [request.fileno(), reading, output.fileno(), errors.fileno(), theirs.fileno()]
-            socket.send_fds(_forker(os.getpid()), [b"!"], streams)
+            socket.send_fds(_fork_server(os.getpid()), [b"!"], streams)
             os.close(reading)
             theirs.close()
-            leash.settimeout(timeout_s)
-            (pid,) = NUMBER.unpack(leash.recv(NUMBER.size))
+            status_socket.settimeout(timeout_s)
+            (pid,) = INT32.unpack(status_socket.recv(INT32.size))
             try:
                 with suppress(BrokenPipeError), os.fdopen(writing, "wb") as stdin:
                     stdin.write(data or b"")
-                (code,) = NUMBER.unpack(leash.recv(NUMBER.size))
+                (code,) = INT32.unpack(status_socket.recv(INT32.size))
             except TimeoutError:
                 os.kill(pid, signal.SIGKILL)
                 raise subprocess.TimeoutExpired(arguments, timeout_s) from None
@@ -67,12 +67,12 @@ def run(
         return subprocess.CompletedProcess(arguments, code, output.read(), errors.read())
 
 
-def _fixed(environment: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in environment.items() if name.startswith(FIXED)}
+def _startup_variables(environment: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in environment.items() if name.startswith(STARTUP_VARIABLE_PREFIXES)}
 
 
 @cache
-def _forker(owner: int) -> socket.socket:
+def _fork_server(owner: int) -> socket.socket:
     """Start a fork server that exits with the process `owner`, and return its control socket."""
     ours, theirs = socket.socketpair()
     with theirs:
@@ -93,15 +93,15 @@ def _forker(owner: int) -> socket.socket:
 
 def main() -> None:
     """Import the CLI, then fork for each request until the control socket closes. Each child runs `blumfeld`."""
-    for room in ROOMS:
-        for module in pkgutil.iter_modules(import_module(room).__path__, f"{room}."):
+    for package in PRELOADED_PACKAGES:
+        for module in pkgutil.iter_modules(import_module(package).__path__, f"{package}."):
             import_module(module.name)
     gc.collect()
     gc.freeze()
     control = socket.socket(fileno=os.dup(0))
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap the intermediate processes automatically
     while True:
-        _, ancillary, _, _ = control.recvmsg(1, socket.CMSG_SPACE(DESCRIPTORS * NUMBER.size))
+        _, ancillary, _, _ = control.recvmsg(1, socket.CMSG_SPACE(DESCRIPTORS * INT32.size))
         if not ancillary:
             os._exit(0)
         descriptors = array.array("i", ancillary[0][2]).tolist()
@@ -111,25 +111,25 @@ def main() -> None:
             break
         for descriptor in descriptors:
             os.close(descriptor)
-    _become(descriptors)
+    _set_up_child(descriptors)
     runpy.run_module("blumfeld", run_name="__main__", alter_sys=True)
 
 
-def _become(descriptors: list[int]) -> None:
+def _set_up_child(descriptors: list[int]) -> None:
     """Fork again and return in the command's process. The intermediate process reports its exit code."""
-    request, *streams, leash = descriptors
+    request, *streams, status_socket = descriptors
     pid = os.fork()
     if pid:
         for descriptor in (request, *streams):
             os.close(descriptor)
-        os.write(leash, NUMBER.pack(pid))
+        os.write(status_socket, INT32.pack(pid))
         code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
         with suppress(OSError):
-            os.write(leash, NUMBER.pack(code))
+            os.write(status_socket, INT32.pack(code))
         os._exit(0)
-    os.close(leash)
-    for place, stream in enumerate(streams):
-        os.dup2(stream, place)
+    os.close(status_socket)
+    for target_fd, stream in enumerate(streams):
+        os.dup2(stream, target_fd)
         os.close(stream)
     with os.fdopen(request, "rb") as file:
         file.seek(0)

@@ -19,7 +19,7 @@ from blumfeld.testing import Cluster
 from tests.cli.forked import run
 from tests.raw import Raw
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 def environment(bootstrap: str | None = None, **more: str) -> dict[str, str]:
@@ -30,7 +30,7 @@ def blumfeld(
     *arguments: str, stdin: str | None = None, bootstrap: str | None = None, **more: str
 ) -> subprocess.CompletedProcess[str]:
     data = None if stdin is None else stdin.encode()
-    done = run(arguments, data, environment(bootstrap, **more), PATIENCE_S)
+    done = run(arguments, data, environment(bootstrap, **more), TIMEOUT_S)
     return subprocess.CompletedProcess(done.args, done.returncode, _text(done.stdout), _text(done.stderr))
 
 
@@ -64,12 +64,12 @@ def commit(cluster: str, group: str, topic: str, offset: int) -> None:
     """Commit an offset of partition 0 without joining the group."""
     partition = OffsetCommitRequest.Topic.Partition(partition_index=0, committed_offset=offset, committed_metadata="")
     topics = [OffsetCommitRequest.Topic(name=topic, partitions=[partition])]
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     with Raw(cluster) as raw:
         raw.ask(FindCoordinatorRequest(key=group), 1)  # creates the offsets topic
         while True:
-            answer = raw.ask(OffsetCommitRequest(group_id=group, member_id="", topics=topics), 8)
-            if answer.topics[0].partitions[0].error_code == ErrorCode.NONE:
+            response = raw.ask(OffsetCommitRequest(group_id=group, member_id="", topics=topics), 8)
+            if response.topics[0].partitions[0].error_code == ErrorCode.NONE:
                 return
             assert time.monotonic() < deadline
             time.sleep(0.02)
@@ -86,13 +86,13 @@ class Terminal:
         self._master, slave = os.openpty()
         fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 40, 100, 0, 0))
 
-        def own() -> None:
+        def take_terminal() -> None:
             os.setsid()
             fcntl.ioctl(slave, termios.TIOCSCTTY, 0)
 
         on_terminal: dict[str, Any] = {"stdin": slave, "stdout": slave, "stderr": slave, **streams}
         environ = {**(env or environment()), "TERM": "xterm"}
-        self.process = subprocess.Popen(command, env=environ, preexec_fn=own, **on_terminal)
+        self.process = subprocess.Popen(command, env=environ, preexec_fn=take_terminal, **on_terminal)
         os.close(slave)
         self._seen = b""
 
@@ -112,9 +112,9 @@ class Terminal:
     def type(self, keys: str) -> None:
         os.write(self._master, keys.encode())
 
-    def until(self, condition: Callable[[], bool]) -> None:
+    def read_until(self, condition: Callable[[], bool]) -> None:
         """Read output until `condition` holds."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         os.set_blocking(self._master, False)
         while not condition():
             assert time.monotonic() < deadline, self.text
@@ -122,9 +122,9 @@ class Terminal:
                 self._seen += os.read(self._master, 1 << 16)
             time.sleep(0.01)
 
-    def ends(self) -> int:
+    def wait(self) -> int:
         """Wait for the process to exit, read its remaining output, and return the exit code."""
-        self.until(lambda: self.process.poll() is not None)
+        self.read_until(lambda: self.process.poll() is not None)
         with suppress(OSError):
             while data := os.read(self._master, 1 << 16):
                 self._seen += data

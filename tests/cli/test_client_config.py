@@ -10,18 +10,18 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.cli.client_config import access_for, read_client_config
+from blumfeld.cli.client_config import build_client_security, read_client_config
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
-from tests.cli.shell import PATIENCE_S, blumfeld
-from tests.guarded import PASSWORD, USER, Guarded, jaas
+from tests.cli.shell import TIMEOUT_S, blumfeld
+from tests.guarded import PASSWORD, USER, SecuredBroker, jaas
 
 
 @pytest.fixture(scope="module")
-def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
+def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecuredBroker]:
     directory = tmp_path_factory.mktemp("secured")
     trust = {"ssl.truststore.type": "PEM", "ssl.truststore.location": str(directory / "ca.pem")}
-    broker = Guarded(directory, **trust, **{"listener.name.ssl.ssl.client.auth": "required"})
+    broker = SecuredBroker(directory, **trust, **{"listener.name.ssl.ssl.client.auth": "required"})
     with broker.cluster:
         yield broker
 
@@ -48,7 +48,7 @@ def test_precedence_of_bootstrap_option_config_file_and_environment(
     deleted_on: str,
     warns: bool,
     kafka_broker: Cluster,
-    secured: Guarded,
+    secured: SecuredBroker,
     tmp_path: Path,
 ) -> None:
     servers = {"file": secured.addresses["PLAINTEXT"], "other": kafka_broker.bootstrap_servers}
@@ -68,20 +68,20 @@ def test_precedence_of_bootstrap_option_config_file_and_environment(
 
 
 @pytest.mark.parametrize("command", ["topics", "groups", "users", "quotas", "quorum", "features", "doctor", "clone"])
-def test_commands_connect_to_the_cluster_in_the_file(command: str, secured: Guarded, tmp_path: Path) -> None:
+def test_commands_connect_to_the_cluster_in_the_file(command: str, secured: SecuredBroker, tmp_path: Path) -> None:
     file = write(tmp_path, f"bootstrap.servers={secured.addresses['PLAINTEXT']}")
     more = ["--save", str(tmp_path / "seed.json")] if command == "clone" else []
     result = blumfeld(command, "--command-config", file, *more)
     assert result.returncode == 0, result.stdout + result.stderr
 
 
-def test_the_file_may_be_a_pipe(secured: Guarded) -> None:
+def test_the_file_may_be_a_pipe(secured: SecuredBroker) -> None:
     text = (
         f"metadata.broker.list={secured.addresses['SASL_PLAINTEXT']}\nsecurity.protocol=sasl_plaintext\n"
         f"sasl.mechanisms=PLAIN\nsasl.username={USER}\nsasl.password={PASSWORD}\n"
     )
     command = [sys.executable, "-m", "blumfeld", "topics", "--command-config", "/dev/stdin"]
-    result = subprocess.run(command, input=text, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    result = subprocess.run(command, input=text, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     assert result.returncode == 0, result.stderr
 
 
@@ -92,13 +92,13 @@ def test_an_unusable_address_does_not_fall_back(line: str, kafka_broker: Cluster
     assert "Error: " in result.stderr
 
 
-def connects(secured: Guarded, listener: str, file: str, **variables: str) -> bool:
+def connects(secured: SecuredBroker, listener: str, file: str, **variables: str) -> bool:
     result = blumfeld("topics", "-b", secured.addresses[listener], "--command-config", file, **variables)
     assert "Traceback" not in result.stderr
     return result.returncode == 0
 
 
-def test_the_file_of_a_java_producer_is_accepted(secured: Guarded, tmp_path: Path) -> None:
+def test_the_file_of_a_java_producer_is_accepted(secured: SecuredBroker, tmp_path: Path) -> None:
     file = write(
         tmp_path,
         "security.protocol=SSL",
@@ -114,7 +114,7 @@ def test_the_file_of_a_java_producer_is_accepted(secured: Guarded, tmp_path: Pat
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-512"])
-def test_librdkafka_credentials_and_ca_are_applied(mechanism: str, secured: Guarded, tmp_path: Path) -> None:
+def test_librdkafka_credentials_and_ca_are_applied(mechanism: str, secured: SecuredBroker, tmp_path: Path) -> None:
     def attempt(password: str, *more: str) -> bool:
         lines = ["security.protocol=SASL_SSL", f"sasl.mechanisms={mechanism}", f"sasl.username={USER}", *more]
         return connects(secured, "SASL_SSL", write(tmp_path, *lines, f"sasl.password={password}"))
@@ -126,7 +126,7 @@ def test_librdkafka_credentials_and_ca_are_applied(mechanism: str, secured: Guar
     assert attempt(PASSWORD, "enable.ssl.certificate.verification=false")
 
 
-def test_a_librdkafka_client_certificate_and_ca_directory_are_applied(secured: Guarded, tmp_path: Path) -> None:
+def test_a_librdkafka_client_certificate_and_ca_directory_are_applied(secured: SecuredBroker, tmp_path: Path) -> None:
     certificates = secured.certificates
     os.symlink(certificates.ca, tmp_path / "0123abcd.0")
     file = write(
@@ -145,7 +145,7 @@ def test_a_backslash_in_a_librdkafka_password_is_kept(tmp_path: Path) -> None:
     assert properties["sasl.jaas.config"] == jaas("PLAIN", username="a", password=r"x\u\t")
 
 
-def test_the_kafka_client_section_of_a_jaas_file_is_used(secured: Guarded, tmp_path: Path) -> None:
+def test_the_kafka_client_section_of_a_jaas_file_is_used(secured: SecuredBroker, tmp_path: Path) -> None:
     file = write(tmp_path, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN")
     for password in (PASSWORD, "wrong"):
         sections = {"KafkaServer": "other", "KafkaClient": password}
@@ -154,7 +154,7 @@ def test_the_kafka_client_section_of_a_jaas_file_is_used(secured: Guarded, tmp_p
         assert connects(secured, "SASL_PLAINTEXT", file, KAFKA_OPTS=options) == (password == PASSWORD)
 
 
-def test_config_providers_are_resolved(secured: Guarded, tmp_path: Path) -> None:
+def test_config_providers_are_resolved(secured: SecuredBroker, tmp_path: Path) -> None:
     file = write(
         tmp_path,
         "config.providers=env",
@@ -187,5 +187,5 @@ SASL = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.userna
 def test_a_security_setting_that_cannot_be_applied_is_rejected(lines: list[str], named: str, tmp_path: Path) -> None:
     file = write(tmp_path, *lines)
     with pytest.raises(ValueError, match=named) as error:
-        access_for(read_client_config(file), file)
+        build_client_security(read_client_config(file), file)
     assert "hunter2" not in str(error.value)

@@ -18,7 +18,7 @@ from blumfeld.cli.main import cli
 from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
-from tests.cli.shell import PATIENCE_S, Shell, blumfeld, commit
+from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, commit
 from tests.interop.clients.shares import Confluent, set_group_config, take
 
 
@@ -80,7 +80,7 @@ def test_consume_follow_prints_new_records(shell: Shell, kafka: Kafka) -> None:
             kafka.produce(topic, value)
             assert following.stdout.readline() == f"{value.decode()}\n"
         following.send_signal(signal.SIGINT)
-        assert following.wait(PATIENCE_S) == 0
+        assert following.wait(TIMEOUT_S) == 0
 
 
 def test_consume_follow_resumes_after_broker_restart(tmp_path: Path) -> None:
@@ -100,7 +100,7 @@ def test_consume_follow_resumes_after_broker_restart(tmp_path: Path) -> None:
             cluster.kafka.produce(topic, b"after")
             assert following.stdout.readline() == "after\n"
             following.send_signal(signal.SIGINT)
-            assert following.wait(PATIENCE_S) == 0
+            assert following.wait(TIMEOUT_S) == 0
 
 
 def test_produce_streams_lines_with_arbitrary_bytes(shell: Shell, kafka: Kafka) -> None:
@@ -118,7 +118,7 @@ def test_produce_streams_lines_with_arbitrary_bytes(shell: Shell, kafka: Kafka) 
         producing.stdin.write(b"two\r\n\nlast")
         producing.stdin.close()
         assert producing.stderr.read() == f"Produced 4 records to {topic}\n".encode()
-        assert producing.wait(PATIENCE_S) == 0
+        assert producing.wait(TIMEOUT_S) == 0
     assert [record.value for record in kafka.consume(topic)] == [b"\xff\xfe", b"two", b"", b"last"]
 
 
@@ -131,7 +131,7 @@ def test_large_input_is_split_into_batches_within_the_size_limit(shell: Shell, k
             stdin=lines,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=TIMEOUT_S,
             check=True,
         )
     assert done.stderr == f"Produced 20201 records to {topic}\n"
@@ -200,9 +200,9 @@ def test_deleting_several_topics_reports_the_missing_ones(shell: Shell, kafka: K
 @pytest.mark.parametrize("command", ["describe", "consume", "topics delete"])
 def test_unknown_topic_error_suggests_similar_names(shell: Shell, kafka: Kafka, command: str) -> None:
     topic = kafka.topic()
-    said = shell.fails(*command.split(), f"{topic}x")
-    assert said.startswith(f"Error: topic {topic}x: UNKNOWN_TOPIC_OR_PARTITION: ")
-    assert f"Did you mean {topic}" in said
+    message = shell.fails(*command.split(), f"{topic}x")
+    assert message.startswith(f"Error: topic {topic}x: UNKNOWN_TOPIC_OR_PARTITION: ")
+    assert f"Did you mean {topic}" in message
     assert "Use `blumfeld topics` to list" in shell.fails(*command.split(), "1.2.3")
 
 
@@ -253,8 +253,8 @@ def test_invalid_command_line_gets_a_specific_error(shell: Shell, arguments: tup
 
 
 def test_missing_password_without_a_terminal_is_an_error() -> None:
-    said = CliRunner(env={"BLUMFELD_PASSWORD": None}).invoke(cli, ["up", "--user", "alice"], input="").stderr
-    assert "--user alice needs a password. Use --user alice:PASSWORD, or set $BLUMFELD_PASSWORD" in said
+    message = CliRunner(env={"BLUMFELD_PASSWORD": None}).invoke(cli, ["up", "--user", "alice"], input="").stderr
+    assert "--user alice needs a password. Use --user alice:PASSWORD, or set $BLUMFELD_PASSWORD" in message
 
 
 def test_an_unknown_property_is_a_warning(shell: Shell) -> None:
@@ -272,7 +272,7 @@ def test_up_serves_until_interrupted(tmp_path: Path) -> None:
         stdout=subprocess.PIPE,
         text=True,
     ) as up:
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while not ready.exists():
             assert time.monotonic() < deadline
             time.sleep(0.01)
@@ -280,7 +280,7 @@ def test_up_serves_until_interrupted(tmp_path: Path) -> None:
         assert found["brokers"][0]["pid"] == up.pid
         assert blumfeld("topics", "-b", found["bootstrap_servers"]).returncode == 0
         up.send_signal(signal.SIGINT)
-        assert up.wait(PATIENCE_S) == 0
+        assert up.wait(TIMEOUT_S) == 0
         assert up.stdout is not None
         assert found["bootstrap_servers"] in up.stdout.read()
 

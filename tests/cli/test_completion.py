@@ -12,28 +12,28 @@ from click.testing import CliRunner
 from blumfeld.cli import completion
 from blumfeld.cli.main import cli
 from blumfeld.testing import Kafka
-from tests.cli.shell import PATIENCE_S, Shell, blumfeld, commit
+from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, commit
 
 
-def offered(shell: Shell | None, *words: str) -> set[str]:
+def completions(shell: Shell | None, *words: str) -> set[str]:
     """Return bash's completions for the last word, with a timeout long enough for a busy machine."""
-    asked = {
+    variables = {
         "KAFKA_BOOTSTRAP_SERVERS": shell.servers if shell else "127.0.0.1:1",
         "_BLUMFELD_COMPLETE": "bash_complete",
         "COMP_WORDS": " ".join(("blumfeld", *words)),
         "COMP_CWORD": str(len(words)),
     }
-    with pytest.MonkeyPatch.context() as patient:
-        patient.setattr(completion, "ASK_S", PATIENCE_S)
-        done = CliRunner(env=asked).invoke(cli, prog_name="blumfeld")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(completion, "TIMEOUT_S", TIMEOUT_S)
+        done = CliRunner(env=variables).invoke(cli, prog_name="blumfeld")
     assert (done.exit_code, done.stderr) == (0, "")
     return {line.partition(",")[2] for line in done.stdout.splitlines() if line}
 
 
 def test_commands_and_options_are_completed() -> None:
-    assert {"topics", "describe", "dump-log"} <= offered(None, "")
-    assert offered(None, "co") == {"consume", "config", "console", "completion"}
-    assert "--from-start" in offered(None, "consume", "--fr")
+    assert {"topics", "describe", "dump-log"} <= completions(None, "")
+    assert completions(None, "co") == {"consume", "config", "console", "completion"}
+    assert "--from-start" in completions(None, "consume", "--fr")
     command = blumfeld(_BLUMFELD_COMPLETE="bash_complete", COMP_WORDS="blumfeld cl", COMP_CWORD="1")
     assert command.stdout == "plain,clone\nplain,clock\n"
 
@@ -41,24 +41,24 @@ def test_commands_and_options_are_completed() -> None:
 @pytest.mark.parametrize("command", ["describe", "produce", "consume", "topics delete"])
 def test_topic_names_are_completed(shell: Shell, kafka: Kafka, command: str) -> None:
     topic = kafka.topic()
-    assert topic in offered(shell, *command.split(), topic[:-1])
-    assert offered(shell, *command.split(), "no-such-topic-") == set()
+    assert topic in completions(shell, *command.split(), topic[:-1])
+    assert completions(shell, *command.split(), "no-such-topic-") == set()
 
 
 def test_group_names_are_completed_from_the_bootstrap_option(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     commit(shell.servers, f"group-of-{topic}", topic, 0)
-    assert offered(None, "groups", "--bootstrap", shell.servers, "group-of-") >= {f"group-of-{topic}"}
+    assert completions(None, "groups", "--bootstrap", shell.servers, "group-of-") >= {f"group-of-{topic}"}
 
 
 def test_property_names_are_completed() -> None:
-    assert offered(None, "config", "log.segment.b") == {"log.segment.bytes"}
+    assert completions(None, "config", "log.segment.b") == {"log.segment.bytes"}
     for command in ("config", "format", "health", "up"):
-        assert offered(None, command, "--set", "log.segment.b") == {"log.segment.bytes"}
+        assert completions(None, command, "--set", "log.segment.b") == {"log.segment.bytes"}
 
 
 def test_unreachable_cluster_yields_no_completions_and_no_error() -> None:
-    assert offered(None, "describe", "") == set()
+    assert completions(None, "describe", "") == set()
 
 
 @pytest.mark.parametrize("shell_name", ["bash", "zsh", "fish"])

@@ -14,13 +14,13 @@ import pytest
 
 from blumfeld.testing import Kafka, unique_name
 from tests.cli.forked import run
-from tests.cli.shell import PATIENCE_S, Shell, environment, in_terminal
+from tests.cli.shell import TIMEOUT_S, Shell, environment, in_terminal
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
 
 
 def output(servers: str, *arguments: str) -> bytes:
-    done = run(("consume", *arguments), None, environment(servers), PATIENCE_S)
+    done = run(("consume", *arguments), None, environment(servers), TIMEOUT_S)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -44,9 +44,9 @@ def test_delimiter_option_separates_records(shell: Shell, kafka: Kafka) -> None:
 def test_hints_are_shown_on_a_terminal_when_there_are_no_records(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("consume", topic, bootstrap=shell.servers) as terminal:
-        terminal.until(lambda: "Use --from-start to print existing records" in terminal.text)
+        terminal.read_until(lambda: "Use --from-start to print existing records" in terminal.text)
     with in_terminal("consume", topic, "--from-start", bootstrap=shell.servers) as terminal:
-        assert terminal.ends() == 0
+        assert terminal.wait() == 0
         assert terminal.text == f"No records found in {topic}. Use --follow to wait for new records.\n"
 
 
@@ -96,7 +96,7 @@ def test_interrupted_consumer_leaves_its_group(shell: Shell, kafka: Kafka, by: l
         for number in by:
             member.send_signal(number)
             time.sleep(0.001)  # otherwise the two signals may be coalesced
-        member.communicate(timeout=PATIENCE_S)
+        member.communicate(timeout=TIMEOUT_S)
     assert member.returncode == 0
     assert kafka.members(group) == []
 
@@ -112,4 +112,4 @@ def test_consumer_blocked_on_a_full_pipe_exits_on_sigterm(shell: Shell, kafka: K
         while int.from_bytes(unread, sys.byteorder) < 60_000:  # a pipe holds 64 KiB
             ioctl(consumer.stdout, FIONREAD, unread)
         consumer.terminate()
-        consumer.wait(PATIENCE_S)
+        consumer.wait(TIMEOUT_S)

@@ -27,14 +27,14 @@ def dump_log(*arguments: str | Path) -> Result:
     return CliRunner().invoke(command, [str(argument) for argument in arguments])
 
 
-def shown(*arguments: str | Path) -> list[str]:
+def dump_lines(*arguments: str | Path) -> list[str]:
     result = dump_log(*arguments)
     assert result.exit_code == 0, result.output
     return result.output.splitlines()
 
 
 def items(*arguments: str | Path) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in shown(*arguments, "--json")]
+    return [json.loads(line) for line in dump_lines(*arguments, "--json")]
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ def data_file(log: Path) -> Path:
 
 
 def test_each_batch_is_printed_on_one_line(log: Path) -> None:
-    lines = shown(data_file(log))
+    lines = dump_lines(data_file(log))
     assert lines[0] == f"== {data_file(log)}"
     assert lines[1] == (
         "offsets 0…1  2 records  98 bytes at 0  CreateTime 2023-11-14T22:13:20.001+00:00  epoch 1  gzip"
@@ -70,7 +70,7 @@ def test_each_batch_is_printed_on_one_line(log: Path) -> None:
 
 
 def test_records_option_prints_keys_values_and_markers(log: Path) -> None:
-    lines = shown(data_file(log), "--records")
+    lines = dump_lines(data_file(log), "--records")
     assert lines[2:4] == [
         "  0  2023-11-14T22:13:20.000+00:00  key 'a'  value '1'",
         "  1  2023-11-14T22:13:20.001+00:00  key 'b'  value null",
@@ -86,7 +86,7 @@ def test_records_option_prints_keys_values_and_markers(log: Path) -> None:
 def test_values_are_printed_as_text_json_or_hex(tmp_path: Path, how: str, key: str, value: str) -> None:
     path = tmp_path / "00000000000000000000.log"
     path.write_bytes(build_batch([Record(0, 0, b"k", b'{"a": 1}', (Header("h", b"\xff"),))]))
-    line = shown(path, "--records", "--values", how)[2]
+    line = dump_lines(path, "--records", "--values", how)[2]
     assert f"key {key}  value {value}" in line
     assert "header h=" in line
 
@@ -103,13 +103,13 @@ def test_indexes_snapshots_and_epoch_checkpoint_are_printed(log: Path) -> None:
     positions = {item["position"]: item["last_offset"] for item in items(data_file(log))}
     assert entries
     assert all(positions[entry["position"]] == entry["offset"] for entry in entries)
-    assert shown(log / "00000000000000000000.timeindex")[1].startswith("time entry  timestamp 17000000000")
-    assert shown(log / "00000000000000000000.txnindex")[1:] == [
+    assert dump_lines(log / "00000000000000000000.timeindex")[1].startswith("time entry  timestamp 17000000000")
+    assert dump_lines(log / "00000000000000000000.txnindex")[1:] == [
         "aborted  producer id 12  first offset 5  last offset 6  last stable offset 7"
     ]
     snapshot = max(log.glob("*.snapshot"))
     assert {item["producer_id"] for item in items(snapshot)} == {7, 11, 12}
-    assert shown(log / "leader-epoch-checkpoint")[1:] == ["epoch 1  start offset 0"]
+    assert dump_lines(log / "leader-epoch-checkpoint")[1:] == ["epoch 1  start offset 0"]
 
 
 def test_checkpoint_and_metadata_files_are_printed(tmp_path: Path) -> None:
@@ -118,7 +118,7 @@ def test_checkpoint_and_metadata_files_are_printed(tmp_path: Path) -> None:
     (tmp_path / checkpoint.META_PROPERTIES).write_bytes(checkpoint.encode_properties({"node.id": "1"}))
     (tmp_path / checkpoint.PARTITION_METADATA).write_bytes(checkpoint.encode_partition_metadata(bytes(15) + b"\x7f"))
     (tmp_path / "something else").write_bytes(b"x")
-    lines = "\n".join(shown(tmp_path))
+    lines = "\n".join(dump_lines(tmp_path))
     assert "orders-2  17" in lines
     assert "clean shutdown  broker epoch 5" in lines
     assert "node.id=1" in lines
@@ -173,8 +173,8 @@ def test_directory_without_logs_suggests_its_subdirectories(log: Path) -> None:
 def test_copied_segment_may_have_any_name(log: Path, tmp_path: Path) -> None:
     copy = tmp_path / "backup.log"
     copy.write_bytes(data_file(log).read_bytes())
-    assert shown(copy, "--records")[1:] == shown(data_file(log), "--records")[1:]
-    assert shown(copy, "--verify") == ["No problems found."]
+    assert dump_lines(copy, "--records")[1:] == dump_lines(data_file(log), "--records")[1:]
+    assert dump_lines(copy, "--verify") == ["No problems found."]
 
 
 def test_metadata_and_offset_records_are_decoded(tmp_path: Path) -> None:
@@ -182,22 +182,22 @@ def test_metadata_and_offset_records_are_decoded(tmp_path: Path) -> None:
     metadata.parent.mkdir()
     topic = TopicRecord(name="orders", topic_id=bytes(16))
     metadata.write_bytes(build_batch([Record(0, 0, None, encode_metadata_record(topic, 0))]))
-    assert "v0 TopicRecord(name='orders'" in shown(metadata, "--records")[2]
+    assert "v0 TopicRecord(name='orders'" in dump_lines(metadata, "--records")[2]
     offsets = tmp_path / "__consumer_offsets-3" / "00000000000000000000.log"
     offsets.parent.mkdir()
     key = OffsetCommitKey(group="g", topic="orders", partition=2)
     value = OffsetCommitValue(offset=42, metadata="", commit_timestamp=0)
     records = [Record(0, 0, encode_key(key), encode_value(value, 3)), Record(1, 0, encode_key(key), None)]
     offsets.write_bytes(build_batch(records))
-    lines = shown(offsets, "--records")
+    lines = dump_lines(offsets, "--records")
     assert "OffsetCommitKey(group='g', topic='orders', partition=2) → OffsetCommitValue(offset=42" in lines[2]
     assert lines[3].endswith("→ tombstone")
 
 
 def test_verify_accepts_an_intact_directory(log: Path) -> None:
-    assert shown(log, "--verify") == ["No problems found."]
-    assert shown(log.parent, "--verify") == ["No problems found."]
-    assert shown(data_file(log), "--verify") == ["No problems found."]
+    assert dump_lines(log, "--verify") == ["No problems found."]
+    assert dump_lines(log.parent, "--verify") == ["No problems found."]
+    assert dump_lines(data_file(log), "--verify") == ["No problems found."]
 
 
 def test_verify_ignores_cleaned_and_deleted_files(log: Path) -> None:
@@ -205,7 +205,7 @@ def test_verify_ignores_cleaned_and_deleted_files(log: Path) -> None:
     for suffix in (".cleaned", ".deleted"):
         (log / f"{0:020}.log{suffix}").write_bytes(half)
         (log / f"{0:020}.index{suffix}").write_bytes(b"123")
-    assert shown(log, "--verify") == ["No problems found."]
+    assert dump_lines(log, "--verify") == ["No problems found."]
 
 
 def test_verify_does_not_require_epochs_below_the_log_start_offset(tmp_path: Path) -> None:
@@ -216,7 +216,7 @@ def test_verify_does_not_require_epochs_below_the_log_start_offset(tmp_path: Pat
     history.log.update_high_watermark(3)
     history.log.advance_log_start_offset(2)
     history.log.close()
-    assert shown(tmp_path / "topic-0", "--verify") == ["No problems found."]
+    assert dump_lines(tmp_path / "topic-0", "--verify") == ["No problems found."]
 
 
 def test_verify_accepts_a_compacted_log(tmp_path: Path) -> None:
@@ -229,8 +229,8 @@ def test_verify_accepts_a_compacted_log(tmp_path: Path) -> None:
     history.roll()
     history.compact()
     history.log.close()
-    history.log.home.empty_trash(1 << 60)
-    assert shown(tmp_path, "--verify") == ["No problems found."]
+    history.log.log_dir.delete_due_files(1 << 60)
+    assert dump_lines(tmp_path, "--verify") == ["No problems found."]
 
 
 def overwrite(path: Path, position: int, data: bytes) -> None:
@@ -277,9 +277,9 @@ def test_verify_detects_corrupt_and_inconsistent_producer_snapshots(log: Path) -
     assert "producer 7 has last offset" in dump_log(log, "--verify").output
     snapshots[0].write_bytes(encode([]))
     assert dump_log(log, "--verify").exit_code == 0, "a snapshot may omit expired producers"
-    liar = decode(snapshots[-1].read_bytes())[0]
-    liar.batches[-1].last_sequence += 1
-    snapshots[-1].write_bytes(encode([liar]))
+    inconsistent = decode(snapshots[-1].read_bytes())[0]
+    inconsistent.batches[-1].last_sequence += 1
+    snapshots[-1].write_bytes(encode([inconsistent]))
     assert "producer 7 wrote sequence" in dump_log(log, "--verify").output
 
 
@@ -301,7 +301,7 @@ def test_verify_detects_checkpoints_beyond_the_log_end(log: Path, name: str, wha
     end = items(max(log.glob("*.log")))[-1]["last_offset"] + 1
     path = log.parent / name
     path.write_bytes(checkpoint.encode_offsets({("topic", 0): end, ("gone", 1): 99}))
-    assert shown(log.parent, "--verify") == ["No problems found."]
+    assert dump_lines(log.parent, "--verify") == ["No problems found."]
     path.write_bytes(checkpoint.encode_offsets({("topic", 0): end + 1}))
     result = dump_log(log.parent, "--verify")
     assert result.exit_code == 1
@@ -319,7 +319,7 @@ def test_verify_detects_a_missing_segment_unless_the_log_is_compacted(log: Path)
     )
     assert result.output.splitlines()[0] == f"{third}: {missing}"
     (log.parent / checkpoint.CLEANER_OFFSETS).write_bytes(checkpoint.encode_offsets({("topic", 0): int(third.stem)}))
-    assert shown(log.parent, "--verify") == ["No problems found."]
+    assert dump_lines(log.parent, "--verify") == ["No problems found."]
 
 
 def metadata_snapshot(directory: Path) -> Path:
@@ -349,14 +349,14 @@ def metadata_snapshot(directory: Path) -> Path:
 
 def test_metadata_snapshot_is_printed_and_verified(tmp_path: Path) -> None:
     path = metadata_snapshot(tmp_path)
-    lines = shown(path, "--records")
+    lines = dump_lines(path, "--records")
     assert "SNAPSHOT_HEADER" in lines[2]
     assert "v0 TopicRecord(name='orders'" in lines[4]
     assert "SNAPSHOT_FOOTER" in lines[6]
-    assert shown(tmp_path, "--verify") == ["No problems found."]
+    assert dump_lines(tmp_path, "--verify") == ["No problems found."]
     whole = path.read_bytes()
     size = int.from_bytes(whole[8:12], "big") + 12
-    for damaged, what in (
+    for damaged, expected in (
         (whole[: size + 70] + b"X" + whole[size + 71 :], f"batch 1 at byte {size}: CRC mismatch"),
         (whole[:-1], "extends past the end of the file"),
         (whole[:size], "the snapshot does not end with a footer record"),
@@ -366,10 +366,10 @@ def test_metadata_snapshot_is_printed_and_verified(tmp_path: Path) -> None:
         path.write_bytes(damaged)
         for given in (path, tmp_path):
             result = dump_log(given, "--verify")
-            assert result.exit_code == 1, what
-            assert what in result.output
+            assert result.exit_code == 1, expected
+            assert expected in result.output
     path.rename(f"{path}.part")
-    assert shown(tmp_path, "--verify") == ["No problems found."], "an unfinished snapshot must be ignored"
+    assert dump_lines(tmp_path, "--verify") == ["No problems found."], "an unfinished snapshot must be ignored"
 
 
 @pytest.mark.parametrize(
@@ -391,7 +391,7 @@ def test_verify_detects_corrupt_checkpoint_and_metadata_files(
 ) -> None:
     path = tmp_path / name
     path.write_bytes(good)
-    assert shown(path, "--verify") == ["No problems found."]
+    assert dump_lines(path, "--verify") == ["No problems found."]
     path.write_bytes(damaged)
     for given in (path, tmp_path):
         result = dump_log(given, "--verify")
@@ -402,7 +402,7 @@ def test_verify_detects_corrupt_checkpoint_and_metadata_files(
 
 def test_dump_reports_the_position_of_corruption(log: Path) -> None:
     overwrite(data_file(log), 16, b"\x01")
-    assert shown(data_file(log))[1] == "DAMAGED at byte 0: invalid batch header (length 98, magic 1)"
+    assert dump_lines(data_file(log))[1] == "DAMAGED at byte 0: invalid batch header (length 98, magic 1)"
     result = dump_log(log / "leader-epoch-checkpoint")
     assert result.exit_code == 0
     overwrite(log / "leader-epoch-checkpoint", 0, b"9")

@@ -14,10 +14,10 @@ from blumfeld.cli.main import cli
 from blumfeld.testing import Cluster
 
 
-def done(*words: str, fails: bool = False) -> str:
-    found = CliRunner().invoke(cli, ["fault", *words])
-    assert (found.exit_code != 0) == fails, found.output
-    return found.output
+def run_fault(*words: str, fails: bool = False) -> str:
+    result = CliRunner().invoke(cli, ["fault", *words])
+    assert (result.exit_code != 0) == fails, result.output
+    return result.output
 
 
 @pytest.fixture(scope="module")
@@ -32,26 +32,28 @@ def here(cluster: Cluster) -> list[str]:
 
 
 def test_faults_are_added_listed_and_removed(cluster: Cluster, here: list[str]) -> None:
-    added = json.loads(done("add", "produce", "--error", "NOT_LEADER_OR_FOLLOWER", "--times", "2", "--json", *here))
+    added = json.loads(
+        run_fault("add", "produce", "--error", "NOT_LEADER_OR_FOLLOWER", "--times", "2", "--json", *here)
+    )
     assert [(fault["broker"], fault["api"], fault["times"]) for fault in added] == [(1, "PRODUCE", 2)]
     url = str(cluster.control().url)
-    assert "error=NOT_LEADER_OR_FOLLOWER times=2" in done("list", "--control", url.removeprefix("http://"))
-    done("add", "--client-id", "lost", "--drop", "request", "--control", url, "--broker", "1")
+    assert "error=NOT_LEADER_OR_FOLLOWER times=2" in run_fault("list", "--control", url.removeprefix("http://"))
+    run_fault("add", "--client-id", "lost", "--drop", "request", "--control", url, "--broker", "1")
     assert len(cluster.faults()) == 2
     ready = os.path.join(str(cluster._plan.nodes[0].directory), "ready.json")
-    assert done("list", "--ready-file", ready, "--ready-file", ready) == done("list", *here)
-    done("remove", added[0]["id"], *here)
+    assert run_fault("list", "--ready-file", ready, "--ready-file", ready) == run_fault("list", *here)
+    run_fault("remove", added[0]["id"], *here)
     assert [fault["client_id"] for fault in cluster.faults()] == ["lost"]
-    assert "lost" in done("remove", *here)
+    assert "lost" in run_fault("remove", *here)
     assert cluster.faults() == []
 
 
 def test_errors_suggest_a_fix(here: list[str], tmp_path: Path) -> None:
-    assert "did you mean PRODUCE" in done("add", "produse", "--error", "6", *here, fails=True)
-    assert "a fault needs an effect" in done("add", "produce", *here, fails=True)
-    assert "`blumfeld fault list`" in done("remove", "none", *here, fails=True)
-    assert "IDs are 1" in done("list", "--broker", "2", *here, fails=True)
-    assert "blumfeld.control.port=0" in done("list", fails=True)
-    assert "blumfeld.control.port=0" in done("list", "--data", str(tmp_path), fails=True)
+    assert "did you mean PRODUCE" in run_fault("add", "produse", "--error", "6", *here, fails=True)
+    assert "a fault needs an effect" in run_fault("add", "produce", *here, fails=True)
+    assert "`blumfeld fault list`" in run_fault("remove", "none", *here, fails=True)
+    assert "IDs are 1" in run_fault("list", "--broker", "2", *here, fails=True)
+    assert "blumfeld.control.port=0" in run_fault("list", fails=True)
+    assert "blumfeld.control.port=0" in run_fault("list", "--data", str(tmp_path), fails=True)
     (tmp_path / "ready").write_text("nonsense")
-    assert "Cannot read the ready file" in done("list", "--ready-file", str(tmp_path / "ready"), fails=True)
+    assert "Cannot read the ready file" in run_fault("list", "--ready-file", str(tmp_path / "ready"), fails=True)

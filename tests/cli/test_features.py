@@ -44,6 +44,6 @@ def test_feature_changes_are_previewed_and_applied_with_execute(older: Shell) ->
 
 def test_startup_warns_if_min_insync_replicas_differs_from_the_cluster(tmp_path: Path) -> None:
     """The property applies only at the first start, because eligible leader replicas depend on it."""
-    for given, said in (({}, False), ({"min.insync.replicas": 2}, True)):
+    for given, warns in (({}, False), ({"min.insync.replicas": 2}, True)):
         with Cluster(data=tmp_path / "data", config=given) as cluster:
-            assert ("min.insync.replicas is 1 in this cluster, not 2." in cluster.logs) is said
+            assert ("min.insync.replicas is 1 in this cluster, not 2." in cluster.logs) is warns

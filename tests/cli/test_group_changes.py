@@ -78,8 +78,8 @@ def test_share_group_offsets_are_reset_and_deleted(shell: Shell, kafka: Kafka) -
             )
             assert raw.ask(heartbeat, 1).error_code == 0
             if not epoch:
-                said = shell.fails("groups", group, "--reset", "--to-earliest", "--topic", topic)
-                assert f"group {group} has 1 member and must be inactive" in said
+                message = shell.fails("groups", group, "--reset", "--to-earliest", "--topic", topic)
+                assert f"group {group} has 1 member and must be inactive" in message
                 assert f"group {group} has members" in shell.fails("groups", group, "--delete")
     shell("groups", group, "--reset", "--to-offset", "1", "--topic", topic, "--execute")
     assert [(row["start"], row["lag"]) for row in shell.json("groups", group)] == [(1, 1)]
@@ -108,7 +108,7 @@ def test_active_group_cannot_be_reset_or_deleted(shell: Shell, kafka: Kafka, rea
 
 def test_invalid_option_combinations_are_rejected(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
     group, topic = read
-    for options, said in (
+    for options, message in (
         (("--reset",), "--reset requires exactly one target: one of --to-earliest, --to-latest"),
         (("--to-earliest", "--to-latest"), "--to-earliest or --to-latest, not both"),
         (("--delete", "--to-latest"), "--delete cannot be combined with --to-latest"),
@@ -124,7 +124,7 @@ def test_invalid_option_combinations_are_rejected(shell: Shell, kafka: Kafka, re
         (("--by-duration", "P1M"), "'P1M' uses months or years"),
         (("--to-datetime", "soon"), "'soon' is not a valid timestamp"),
     ):
-        assert said in " ".join(shell.fails("groups", group, *options).split())
+        assert message in " ".join(shell.fails("groups", group, *options).split())
     assert "Missing GROUP" in shell.fails("groups", "--reset", "--to-latest")
     assert f"Did you mean {group}" in shell.fails("groups", f"{group}x", "--reset", "--to-latest")
     assert kafka.committed(group) == {(topic, 0): 2}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.own_network import in_own_network, is_possible
+from tests.own_network import has_network_namespaces, in_network_namespace
 from tests.testing.examples import SHELL_TIMEOUT_S, Step, run_shell_examples, shell_steps
 
 GUIDES = Path(__file__).parents[2] / "docs" / "guides"
@@ -23,11 +23,11 @@ blumfeld() {
 """The reader runs `blumfeld up` in a second terminal, and stops it before the next `blumfeld up`."""
 
 
-@pytest.mark.skipif(not is_possible(), reason="the examples use port 9092, so they need a network namespace")
+@pytest.mark.skipif(not has_network_namespaces(), reason="the examples use port 9092, so they need a network namespace")
 @pytest.mark.timeout(SHELL_TIMEOUT_S + 30)
 @pytest.mark.parametrize("page", ["command-line.md", "security.md"])
 def test_shell_examples_run_as_printed(page: str, tmp_path: Path) -> None:
     steps = list(shell_steps((GUIDES / page).read_text()))
     assert any(step.output for step in steps)
     steps = [Step(SECOND_TERMINAL, ""), *steps, Step("stop_broker\n", "")]
-    run_shell_examples(steps, tmp_path, in_own_network("bash"))
+    run_shell_examples(steps, tmp_path, in_network_namespace("bash"))

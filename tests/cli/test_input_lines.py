@@ -10,10 +10,10 @@ import subprocess
 
 import pytest
 
-from blumfeld.cli.input_lines import BYTES, InputLines, Line, Unclear, Unusable
+from blumfeld.cli.input_lines import BYTES, AmbiguousInputError, InputLines, InvalidLine, Line
 from blumfeld.testing import Kafka
 from tests.cli.forked import run
-from tests.cli.shell import PATIENCE_S, Shell, environment
+from tests.cli.shell import TIMEOUT_S, Shell, environment
 
 TEXT = "Grüße;1\r\n上海;2\r\n\r\nlast"
 VALUES = ["Grüße;1".encode(), "上海;2".encode(), b"", b"last"]
@@ -35,7 +35,7 @@ SAMPLES: dict[str, tuple[bytes, list[bytes]]] = {
     "binary data that starts like a BOM": (b"\xff\xfe\x00\xd8\x01\x02\n!", [b"\xff\xfe\x00\xd8\x01\x02", b"!"]),
     "a very long line": (b"x" * 900_000 + b"\nshort\n", [b"x" * 900_000, b"short"]),
 }
-REFUSED: dict[str, tuple[bytes, str]] = {
+AMBIGUOUS: dict[str, tuple[bytes, str]] = {
     "UTF-16 without BOM": (
         TEXT.encode("utf-16-le"),
         "--encoding utf-16-le to convert it, or --encoding bytes to send",
@@ -53,7 +53,7 @@ REFUSED: dict[str, tuple[bytes, str]] = {
 
 
 def produce(shell: Shell, topic: str, data: bytes, *options: str) -> subprocess.CompletedProcess[bytes]:
-    return run(("produce", topic, *options), data, environment(shell.servers), PATIENCE_S)
+    return run(("produce", topic, *options), data, environment(shell.servers), TIMEOUT_S)
 
 
 @pytest.mark.parametrize(("data", "values"), SAMPLES.values(), ids=SAMPLES)
@@ -64,7 +64,7 @@ def test_input_is_split_into_the_expected_values(shell: Shell, kafka: Kafka, dat
     assert [record.value for record in kafka.consume(topic)] == values
 
 
-@pytest.mark.parametrize(("data", "said"), REFUSED.values(), ids=REFUSED)
+@pytest.mark.parametrize(("data", "said"), AMBIGUOUS.values(), ids=AMBIGUOUS)
 def test_ambiguous_input_is_rejected_with_the_options_that_resolve_it(
     shell: Shell, kafka: Kafka, data: bytes, said: str
 ) -> None:
@@ -110,7 +110,7 @@ def test_legacy_encoding_is_sent_unchanged_with_a_warning(shell: Shell, kafka: K
     assert [record.value for record in kafka.consume(topic)] == [text.encode(encoding)] * 2 + [text.encode()]
 
 
-def cut(lines: InputLines, *pieces: bytes) -> list[Line]:
+def split_chunks(lines: InputLines, *pieces: bytes) -> list[Line]:
     return [line for piece in pieces for line in lines.feed(piece)] + lines.end()
 
 
@@ -118,7 +118,7 @@ def cut(lines: InputLines, *pieces: bytes) -> list[Line]:
 def test_result_does_not_depend_on_chunk_boundaries(data: bytes, values: list[bytes]) -> None:
     for size in (1, 2, 3, 7, 64 << 10):
         if len(data) < 1000 * size:
-            assert cut(InputLines(), *(data[at : at + size] for at in range(0, len(data), size))) == values
+            assert split_chunks(InputLines(), *(data[at : at + size] for at in range(0, len(data), size))) == values
 
 
 def test_line_is_returned_as_soon_as_it_ends() -> None:
@@ -129,25 +129,29 @@ def test_line_is_returned_as_soon_as_it_ends() -> None:
 
 
 def test_multi_byte_delimiter_may_span_chunks() -> None:
-    assert cut(InputLines(delimiter=b"<>"), b"one<", b">two<", b"three<>") == [b"one", b"two<three"]
+    assert split_chunks(InputLines(delimiter=b"<>"), b"one<", b">two<", b"three<>") == [b"one", b"two<three"]
 
 
 def test_overlong_line_is_reported_and_discarded() -> None:
-    lines = InputLines(largest_bytes=10)
-    assert cut(lines, b"one\n" + b"x" * 8, b"x" * 8, b"x" * 8, b"x\ntwo\n", b"y" * 11) == [
+    lines = InputLines(max_line_bytes=10)
+    assert split_chunks(lines, b"one\n" + b"x" * 8, b"x" * 8, b"x" * 8, b"x\ntwo\n", b"y" * 11) == [
         b"one",
-        Unusable("the line is longer than 10 bytes"),
+        InvalidLine("the line is longer than 10 bytes"),
         b"two",
-        Unusable("the line is longer than 10 bytes"),
+        InvalidLine("the line is longer than 10 bytes"),
     ]
 
 
 def test_line_with_invalid_encoding_is_reported() -> None:
-    assert cut(InputLines("ascii"), b"one\n\xff\ntwo") == [b"one", Unusable("the line is not valid ascii"), b"two"]
+    assert split_chunks(InputLines("ascii"), b"one\n\xff\ntwo") == [
+        b"one",
+        InvalidLine("the line is not valid ascii"),
+        b"two",
+    ]
 
 
 def test_bytes_encoding_accepts_ambiguous_input() -> None:
-    for data, _ in REFUSED.values():
-        with pytest.raises(Unclear):
-            cut(InputLines(), data)
-        assert b"\n".join(line for line in cut(InputLines(BYTES), data) if isinstance(line, bytes)) == data
+    for data, _ in AMBIGUOUS.values():
+        with pytest.raises(AmbiguousInputError):
+            split_chunks(InputLines(), data)
+        assert b"\n".join(line for line in split_chunks(InputLines(BYTES), data) if isinstance(line, bytes)) == data

@@ -21,7 +21,7 @@ from blumfeld.cli.kafka_tools import TOOLS, run_tool
 from blumfeld.launch.ports import free_port
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
-from tests.cli.shell import PATIENCE_S, commit, in_terminal
+from tests.cli.shell import TIMEOUT_S, commit, in_terminal
 from tests.interop.java_tools import JavaTools
 
 
@@ -58,9 +58,9 @@ class Admin:
         assert result.exit_code == 0, result
         return result.output
 
-    def until(self, line: str, condition: Callable[[str], object]) -> str:
+    def expires_at(self, line: str, condition: Callable[[str], object]) -> str:
         """Repeat a command until the broker has applied an earlier change."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while not condition(output := self(line)):
             assert time.monotonic() < deadline, output
             time.sleep(0.02)
@@ -77,7 +77,7 @@ def admin() -> Iterator[Admin]:
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS",
     }
-    with Cluster(config=config) as cluster, Kafka(cluster.bootstrap_servers, timeout_s=PATIENCE_S) as kafka:
+    with Cluster(config=config) as cluster, Kafka(cluster.bootstrap_servers, timeout_s=TIMEOUT_S) as kafka:
         yield Admin(kafka, controller)
 
 
@@ -165,7 +165,7 @@ def test_an_address_may_omit_the_host_or_come_from_the_file(admin: Admin, tmp_pa
 def test_partitions_are_added(admin: Admin) -> None:
     topic = admin.kafka.topic()
     assert admin(f"kafka-topics --alter --topic {topic} --partitions 3") == ""
-    admin.until(f"kafka-topics --describe --topic {topic}", lambda output: "PartitionCount: 3" in output)
+    admin.expires_at(f"kafka-topics --describe --topic {topic}", lambda output: "PartitionCount: 3" in output)
     assert admin.call(f"kafka-topics --alter --topic {topic} --partitions 2").exit_code == 1
     assert admin("kafka-topics --alter --topic missing --partitions 2 --if-exists") == ""
 
@@ -176,18 +176,20 @@ def test_topic_and_broker_configs_are_altered_and_described(admin: Admin) -> Non
     assert admin(f"kafka-configs --alter {entity} --add-config 'retention.ms=5,cleanup.policy=[compact,delete]'") == (
         f"Completed updating config for topic {topic}.\n"
     )
-    title, policy, retention = admin.until(f"kafka-configs --describe {entity}", lambda o: "=" in o).splitlines()
+    title, policy, retention = admin.expires_at(f"kafka-configs --describe {entity}", lambda o: "=" in o).splitlines()
     assert title == f"Dynamic configs for topic {topic} are:"
     assert policy.startswith("  cleanup.policy=compact,delete sensitive=false")
     assert retention.startswith("  retention.ms=5 sensitive=false synonyms={DYNAMIC_TOPIC_CONFIG:retention.ms=5")
     admin(f"kafka-configs --alter --topic {topic} --delete-config retention.ms,cleanup.policy")
-    admin.until(f"kafka-configs --describe {entity}", lambda output: output == f"{title}\n")
+    admin.expires_at(f"kafka-configs --describe {entity}", lambda output: output == f"{title}\n")
     assert "  segment.bytes=" in admin(f"kafka-configs --describe {entity} --all")
     assert admin.call(f"kafka-configs --alter {entity} --add-config retention.ms=soon").exit_code == 1
     assert admin(
         "kafka-configs --alter --entity-type brokers --entity-default --add-config log.retention.ms=99999999"
     ) == ("Completed updating default config for brokers in the cluster.\n")
-    admin.until("kafka-configs --describe --broker-defaults", lambda output: "  log.retention.ms=99999999 " in output)
+    admin.expires_at(
+        "kafka-configs --describe --broker-defaults", lambda output: "  log.retention.ms=99999999 " in output
+    )
 
 
 def test_credentials_and_quotas_are_altered_and_described(admin: Admin) -> None:
@@ -200,9 +202,9 @@ def test_credentials_and_quotas_are_altered_and_described(admin: Admin) -> None:
         f"SCRAM credential configs for user-principal '{user}' are"
         " SCRAM-SHA-256=iterations=8192, SCRAM-SHA-512=iterations=4096\n"
     )
-    admin.until(f"kafka-configs --describe --user {user}", lambda output: output == expected)
+    admin.expires_at(f"kafka-configs --describe --user {user}", lambda output: output == expected)
     admin(f"{alter} --delete-config SCRAM-SHA-256")
-    admin.until(f"kafka-configs --describe --user {user}", lambda output: "SCRAM-SHA-256" not in output)
+    admin.expires_at(f"kafka-configs --describe --user {user}", lambda output: "SCRAM-SHA-256" not in output)
     rejected = admin.call(f"{alter} --add-config 'SCRAM-SHA-1=[password=hunter2]'")
     assert (rejected.exit_code, "hunter2" in rejected.output) == (1, False)
 
@@ -214,21 +216,21 @@ def test_acls_are_added_listed_and_removed_exactly(admin: Admin, monkeypatch: py
     resource = f"ResourcePattern(resourceType=TOPIC, name={topic}, patternType=LITERAL)"
     assert admin(f"kafka-acls --add {read}") == f"Adding ACLs for resource `{resource}`: \n \t{entry}\n\n"
     listing = f"kafka-acls --list --topic {topic}"
-    assert admin.until(listing, bool) == f"Current ACLs for resource `{resource}`:\n\t{entry}\n\n"
+    assert admin.expires_at(listing, bool) == f"Current ACLs for resource `{resource}`:\n\t{entry}\n\n"
     assert "already exists" in admin(f"kafka-acls --add {read}")
     admin(f"kafka-acls --add {read} --resource-pattern-type prefixed")
     admin(f"kafka-acls --add --deny-principal User:bob --operation Read --topic {topic}")
     admin(f"kafka-acls --add --allow-principal User:eve --producer --topic {topic}")
     everything = f"{listing} --resource-pattern-type any"
-    admin.until(everything, lambda output: output.count("principal=") == 6)
-    for answer, exit_code in (("", 1), ("n\n", 0)):
-        monkeypatch.setattr("sys.stdin", io.StringIO(answer))
+    admin.expires_at(everything, lambda output: output.count("principal=") == 6)
+    for reply, exit_code in (("", 1), ("n\n", 0)):
+        monkeypatch.setattr("sys.stdin", io.StringIO(reply))
         assert admin.call(f"kafka-acls --remove --topic {topic}").exit_code == exit_code
     admin(f"kafka-acls --remove --force {read}")
-    admin.until(everything, lambda output: output.count("principal=") == 5)
+    admin.expires_at(everything, lambda output: output.count("principal=") == 5)
     assert admin(f"{listing} --principal User:bob").count("permissionType=DENY") == 1
     admin(f"kafka-acls --remove --force --topic {topic}")
-    assert "PREFIXED" in admin.until(everything, lambda output: output.count("principal=") == 1)
+    assert "PREFIXED" in admin.expires_at(everything, lambda output: output.count("principal=") == 1)
 
 
 def test_group_offsets_are_described_reset_and_deleted(admin: Admin) -> None:
@@ -274,9 +276,9 @@ def test_a_closed_pipe_does_not_fail_or_interrupt_a_tool(admin: Admin, tmp_path:
             ("kafka-console-consumer", "--from-beginning"),
         ):
             command = [tmp_path / "usr/bin" / tool, "--bootstrap-server", admin.servers, "--topic", topic, *arguments]
-            result = subprocess.run(command, stdout=closed, stderr=subprocess.PIPE, timeout=PATIENCE_S, check=False)
+            result = subprocess.run(command, stdout=closed, stderr=subprocess.PIPE, timeout=TIMEOUT_S, check=False)
             assert (result.returncode, b"Broken" in result.stderr) == (0, False), result.stderr
-    admin.until(f"kafka-acls --list --topic {topic}", lambda output: "User:pipe" in output)
+    admin.expires_at(f"kafka-acls --list --topic {topic}", lambda output: "User:pipe" in output)
 
 
 def test_the_quorum_is_described_by_a_broker_and_by_a_controller(admin: Admin) -> None:
@@ -317,7 +319,7 @@ def test_output_matches_apache_kafka_tools(admin: Admin) -> None:
     admin(f"kafka-configs --alter --user {name} --add-config SCRAM-SHA-512=[password=x]")
     admin(f"kafka-configs --alter --user {name} --client-defaults --add-config producer_byte_rate=20000000")
     admin(f"kafka-acls --add --allow-principal User:{name} --operation DescribeConfigs --topic {topic}")
-    admin.until(f"kafka-acls --list --topic {topic}", bool)
+    admin.expires_at(f"kafka-acls --list --topic {topic}", bool)
     lines = {
         ("kafka-configs", "kafka.admin.ConfigCommand"): [
             f"--describe --topic {topic}",

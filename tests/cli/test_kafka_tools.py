@@ -13,7 +13,7 @@ from blumfeld.cli.container import install
 from blumfeld.launch.ports import free_port
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
-from tests.cli.shell import PATIENCE_S
+from tests.cli.shell import TIMEOUT_S
 from tests.interop.java_tools import JavaTools
 
 
@@ -33,7 +33,7 @@ class Tools:
             input=stdin,
             capture_output=True,
             text=True,
-            timeout=2 * PATIENCE_S,
+            timeout=2 * TIMEOUT_S,
             check=False,
         )
 

@@ -16,7 +16,7 @@ import pytest
 
 from blumfeld.launch.ports import free_port
 from blumfeld.testing import Cluster
-from tests.cli.shell import PATIENCE_S, Shell, blumfeld, in_terminal
+from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, in_terminal
 
 SETTINGS = {"auto.leader.rebalance.enable": False, "offsets.topic.num.partitions": 3}
 VALUES = [f"order-{number}" for number in range(20)]
@@ -29,7 +29,7 @@ def three() -> Iterator[Shell]:
 
 
 def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.05)
@@ -40,7 +40,7 @@ def partitions(shell: Shell, topic: str) -> list[dict[str, Any]]:
 
 
 def replicas(shell: Shell, topic: str) -> list[list[int]]:
-    return [each["replicas"] for each in partitions(shell, topic)]
+    return [item["replicas"] for item in partitions(shell, topic)]
 
 
 def create(shell: Shell, topic: str, on: str, count: int = 1) -> None:
@@ -59,7 +59,7 @@ def consumed(shell: Shell, topic: str) -> list[str]:
 
 def problems(shell: Shell) -> dict[str, dict[str, Any]]:
     done = blumfeld("doctor", shell.servers.split(",")[0], "--timeout", "1", "--json")
-    found = {each["check"]: each for each in json.loads(done.stdout) if not each["ok"]}
+    found = {item["check"]: item for item in json.loads(done.stdout) if not item["ok"]}
     assert done.returncode == bool(found)
     return found
 
@@ -86,7 +86,7 @@ def run_suggestion(problem: dict[str, Any]) -> str:
 def test_a_plan_changes_nothing_until_it_is_executed(three: Shell) -> None:
     create(three, "planned", "1", 3)
     plan = three.json("reassign", "--topic", "planned")
-    assert sorted(each["new_replicas"] for each in plan) == [[2], [3]]
+    assert sorted(item["new_replicas"] for item in plan) == [[2], [3]]
     assert replicas(three, "planned") == [[1]] * 3
     assert three.json("reassign", "--topic", "planned", "--execute") == plan
     assert sorted(replicas(three, "planned")) == [[1], [2], [3]]
@@ -97,9 +97,9 @@ def test_a_plan_changes_nothing_until_it_is_executed(three: Shell) -> None:
 def test_the_replication_factor_goes_up_and_down(three: Shell) -> None:
     create(three, "factor", "1", 3)
     plan = three.json("reassign", "-t", "factor", "--replication-factor", "3", "--execute")
-    assert sum(each["bytes_to_copy"] for each in plan) > 0
-    assert all(sorted(each["isr"]) == [1, 2, 3] for each in partitions(three, "factor"))
-    until(lambda: sorted(each["leader"] for each in partitions(three, "factor")) == [1, 2, 3])
+    assert sum(item["bytes_to_copy"] for item in plan) > 0
+    assert all(sorted(item["isr"]) == [1, 2, 3] for item in partitions(three, "factor"))
+    until(lambda: sorted(item["leader"] for item in partitions(three, "factor")) == [1, 2, 3])
     three("reassign", "-t", "factor", "-r", "1", "--brokers", "3", "--execute")
     assert replicas(three, "factor") == [[3]] * 3
     assert consumed(three, "factor") == sorted(VALUES)
@@ -109,7 +109,7 @@ def test_a_throttled_reassignment_is_listed_cancelled_and_resumed(three: Shell) 
     def throttles() -> list[str]:
         names = [
             *three.json("describe", "slow")["configs"],
-            *(each["name"] for each in three.json("brokers", "describe", "2")),
+            *(item["name"] for item in three.json("brokers", "describe", "2")),
         ]
         return [name for name in names if "throttled" in name]
 
@@ -117,7 +117,7 @@ def test_a_throttled_reassignment_is_listed_cancelled_and_resumed(three: Shell) 
     three("produce", "slow", stdin="".join(os.urandom(100_000).hex() + "\n" for _ in range(30)))
     move = ("reassign", "-t", "slow", "--brokers", "2", "--throttle", "1K", "--execute")
     assert "`blumfeld reassign --wait` follows it" in three.fails(*move, "--timeout", "0.2")
-    assert [(each["replicas"], each["new_replicas"]) for each in three.json("reassign", "--list")] == [([1], [2])]
+    assert [(item["replicas"], item["new_replicas"]) for item in three.json("reassign", "--list")] == [([1], [2])]
     assert len(throttles()) == 4
     three("reassign", "--cancel")
     assert replicas(three, "slow") == [[1]]
@@ -125,9 +125,9 @@ def test_a_throttled_reassignment_is_listed_cancelled_and_resumed(three: Shell) 
     until(lambda: not throttles())
 
     with in_terminal(*move, bootstrap=three.servers) as terminal:
-        terminal.until(lambda: "reassigning" in terminal.text)
+        terminal.read_until(lambda: "reassigning" in terminal.text)
         terminal.type("\x03")
-        assert terminal.ends() == 1
+        assert terminal.wait() == 1
         assert "Interrupted. The reassignment continues" in terminal.text
     three("reassign", "--wait", "--throttle", "1G")
     assert replicas(three, "slow") == [[2]]
@@ -163,9 +163,9 @@ def test_topic_configs_and_partitions_are_altered(three: Shell) -> None:
 def test_broker_configs_are_altered(three: Shell) -> None:
     def config(broker: str) -> tuple[str, str]:
         rows = three.json("brokers", "describe", broker, "--all-configs")
-        return next((each["value"], each["source"]) for each in rows if each["name"] == "message.max.bytes")
+        return next((item["value"], item["source"]) for item in rows if item["name"] == "message.max.bytes")
 
-    assert [(each["broker"], each["state"]) for each in three.json("brokers")] == [(1, "up"), (2, "up"), (3, "up")]
+    assert [(item["broker"], item["state"]) for item in three.json("brokers")] == [(1, "up"), (2, "up"), (3, "up")]
     three("brokers", "alter", "--all", "-c", "message.max.bytes=3000000")
     assert (
         three("brokers", "alter", "2", "-c", "message.max.bytes=4000000") == "broker 2: set message.max.bytes=4000000\n"
@@ -208,7 +208,7 @@ def test_the_commands_that_doctor_suggests_repair_a_cluster() -> None:
         create(shell, "single", "3")
         shell("consume", "replicated", "--group", "kitchen", "--from-start", "-n", "1")
         run_suggestion(wait_for_problems(shell, "internal-topics")["internal-topics"])
-        assert [len(each) for each in replicas(shell, "__consumer_offsets")] == [3] * 3
+        assert [len(item) for item in replicas(shell, "__consumer_offsets")] == [3] * 3
         wait_for_problems(shell)
 
         cluster.brokers[3].kill()
@@ -224,7 +224,7 @@ def test_the_commands_that_doctor_suggests_repair_a_cluster() -> None:
 
         assert "`blumfeld quorum --remove 3`" in run_suggestion(found["dead-broker"])
         wait_for_problems(shell)
-        assert [each["broker"] for each in shell.json("brokers")] == [1, 2]
+        assert [item["broker"] for item in shell.json("brokers")] == [1, 2]
         assert consumed(shell, "replicated") == sorted(VALUES)
         assert consumed(shell, "single") == []
 

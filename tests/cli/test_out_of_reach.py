@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 
 from blumfeld.testing import Kafka
-from tests.cli.shell import PATIENCE_S, Shell, blumfeld, in_terminal
+from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, in_terminal
 
 
 @contextmanager
-def listening(behave: Callable[[socket.socket], object]) -> Iterator[str]:
+def fake_server(handler: Callable[[socket.socket], object]) -> Iterator[str]:
     """Yield the address of a fake server that passes each connection to the callback after its first bytes."""
 
     def serve() -> None:
@@ -27,7 +27,7 @@ def listening(behave: Callable[[socket.socket], object]) -> Iterator[str]:
                 connection, _ = server.accept()
                 with connection:
                     connection.recv(1000)
-                    behave(connection)
+                    handler(connection)
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(target=serve)
@@ -38,17 +38,17 @@ def listening(behave: Callable[[socket.socket], object]) -> Iterator[str]:
 
 
 def test_non_kafka_server_is_reported() -> None:
-    with listening(lambda connection: connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")) as address:
-        said = blumfeld("topics", "-b", address).stderr
-    assert said.startswith(f"Error: the server is not a Kafka broker: {address}")
-    assert f"Tried {address}. Start a broker there" in said
+    with fake_server(lambda connection: connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")) as address:
+        message = blumfeld("topics", "-b", address).stderr
+    assert message.startswith(f"Error: the server is not a Kafka broker: {address}")
+    assert f"Tried {address}. Start a broker there" in message
 
 
 def test_immediately_closed_connection_suggests_tls_or_sasl() -> None:
-    with listening(lambda connection: None) as address:
-        said = blumfeld("topics", "-b", address).stderr
-    assert "the listener may require TLS or SASL" in said
-    assert f"`blumfeld doctor {address}` to see which settings" in said
+    with fake_server(lambda connection: None) as address:
+        message = blumfeld("topics", "-b", address).stderr
+    assert "the listener may require TLS or SASL" in message
+    assert f"`blumfeld doctor {address}` to see which settings" in message
 
 
 def test_unreachable_advertised_address_is_reported(tmp_path: Path) -> None:
@@ -66,21 +66,21 @@ def test_unreachable_advertised_address_is_reported(tmp_path: Path) -> None:
     ]
     with subprocess.Popen([sys.executable, "-m", "blumfeld", *up], stdout=subprocess.DEVNULL) as broker:
         try:
-            deadline = time.monotonic() + PATIENCE_S
+            deadline = time.monotonic() + TIMEOUT_S
             while not ready.exists():
                 assert broker.poll() is None
                 assert time.monotonic() < deadline
                 time.sleep(0.01)
-            said = blumfeld("produce", "topic", "value", "-b", f"127.0.0.1:{port}").stderr
+            message = blumfeld("produce", "topic", "value", "-b", f"127.0.0.1:{port}").stderr
         finally:
             broker.terminate()
-    assert "broker 1 cannot be reached at its advertised address: 127.0.0.1:1: connection refused" in said
-    assert "advertised.listeners to an address that is reachable from here" in said
+    assert "broker 1 cannot be reached at its advertised address: 127.0.0.1:1: connection refused" in message
+    assert "advertised.listeners to an address that is reachable from here" in message
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs pseudo-terminals")
 def test_producing_to_a_misspelled_topic_suggests_the_existing_one(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", f"{topic}x", "value", bootstrap=shell.servers) as terminal:
-        assert terminal.ends() == 0
+        assert terminal.wait() == 0
         assert terminal.text.startswith(f"Topic {topic}x does not exist yet. Did you mean {topic}?\n")

@@ -9,7 +9,7 @@ import sys
 import pytest
 from rich.console import Console
 
-from blumfeld.cli.progress import AFTER_S, BYTES, EVERY_S, Bar
+from blumfeld.cli.progress import BYTES, DELAY_S, UPDATE_INTERVAL_S, ProgressBar
 from blumfeld.env.clock import ManualClock
 
 
@@ -21,8 +21,8 @@ class Screen:
         self.stream = io.StringIO()
         self.console = Console(file=self.stream, force_terminal=True, width=100, color_system=None)
 
-    def bar(self, total: int | None, unit: str, *, wanted: bool = True) -> Bar:
-        return Bar("working", total, unit, wanted=wanted, clock=self.clock.monotonic, console=self.console)
+    def bar(self, total: int | None, unit: str, *, wanted: bool = True) -> ProgressBar:
+        return ProgressBar("working", total, unit, enabled=wanted, clock=self.clock.monotonic, console=self.console)
 
     @property
     def drawn(self) -> str:
@@ -37,7 +37,7 @@ def screen() -> Screen:
 def test_no_bar_for_short_operations(screen: Screen) -> None:
     with screen.bar(10, "records") as bar:
         bar.advance(9)
-        screen.clock.advance(AFTER_S - 0.01)
+        screen.clock.advance(DELAY_S - 0.01)
         bar.advance()
     assert screen.drawn == ""
     assert bar.done == 10
@@ -46,7 +46,7 @@ def test_no_bar_for_short_operations(screen: Screen) -> None:
 def test_bar_appears_after_a_delay_with_the_progress_so_far(screen: Screen) -> None:
     with screen.bar(1000, "records") as bar:
         bar.advance(300)
-        screen.clock.advance(AFTER_S)
+        screen.clock.advance(DELAY_S)
         bar.advance(50)
     assert "working" in screen.drawn
     assert "350/1000 records" in screen.drawn
@@ -54,9 +54,9 @@ def test_bar_appears_after_a_delay_with_the_progress_so_far(screen: Screen) -> N
 
 def test_bar_updates_are_rate_limited(screen: Screen) -> None:
     with screen.bar(1000, "records") as bar:
-        screen.clock.advance(AFTER_S)
+        screen.clock.advance(DELAY_S)
         bar.advance(350)
-        screen.clock.advance(EVERY_S)
+        screen.clock.advance(UPDATE_INTERVAL_S)
         bar.advance(60)
         bar.advance(70)
     assert "410/1000 records" in screen.drawn
@@ -70,7 +70,7 @@ def test_bar_updates_are_rate_limited(screen: Screen) -> None:
 )
 def test_bar_formats_bytes_and_unknown_totals(screen: Screen, total: int | None, unit: str, shown: str) -> None:
     with screen.bar(total, unit) as bar:
-        screen.clock.advance(AFTER_S)
+        screen.clock.advance(DELAY_S)
         bar.advance(1_000_000)
     assert shown in screen.drawn
 

@@ -15,13 +15,13 @@ from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest, AddRa
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumResponse
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterResponse
 
-NOT_YET = [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_LEADER_OR_FOLLOWER]
+RETRIABLE_ERRORS = [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_LEADER_OR_FOLLOWER]
 
 
-class Quorum(ClusterClient):
+class FakeQuorum(ClusterClient):
     """A fake cluster that responds to voter changes with the given error codes, in order."""
 
-    def __init__(self, voters: list[int], answers: list[ErrorCode]) -> None:
+    def __init__(self, voters: list[int], error_codes: list[ErrorCode]) -> None:
         super().__init__(Env.in_memory(), "127.0.0.1:9092", timeout_s=30)
         partition_of = DescribeQuorumResponse.Topic.Partition
         states = [
@@ -39,11 +39,11 @@ class Quorum(ClusterClient):
         )
         topic = DescribeQuorumResponse.Topic(topic_name="__cluster_metadata", partitions=[partition])
         self.found = DescribeQuorumResponse(error_code=0, topics=[topic], nodes=[])
-        self.answers = answers
+        self.error_codes = error_codes
 
     async def any_broker(self, request: Any) -> Any:
         response = AddRaftVoterResponse if isinstance(request, AddRaftVoterRequest) else RemoveRaftVoterResponse
-        return response(error_code=self.answers.pop(0), error_message=None)
+        return response(error_code=self.error_codes.pop(0), error_message=None)
 
     async def change(self, node: int, *, joins: bool) -> None:
         if joins:
@@ -64,9 +64,9 @@ class Quorum(ClusterClient):
 async def test_voter_change_is_retried_until_it_succeeds(
     voters: list[int], node: int, joins: bool, last: ErrorCode
 ) -> None:
-    cluster = Quorum(voters, [*NOT_YET, last])
+    cluster = FakeQuorum(voters, [*RETRIABLE_ERRORS, last])
     await cluster.change(node, joins=joins)
-    assert cluster.answers == []
+    assert cluster.error_codes == []
 
 
 @pytest.mark.parametrize(
@@ -79,4 +79,4 @@ async def test_voter_change_is_retried_until_it_succeeds(
 )
 async def test_non_retriable_error_is_raised(voters: list[int], node: int, joins: bool, refusal: ErrorCode) -> None:
     with pytest.raises(RequestFailed, match=refusal.name):
-        await Quorum(voters, [refusal]).change(node, joins=joins)
+        await FakeQuorum(voters, [refusal]).change(node, joins=joins)

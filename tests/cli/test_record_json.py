@@ -11,12 +11,12 @@ import pytest
 
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.producing import Message
-from blumfeld.client.record_json import NotARecord, from_line, to_fields
+from blumfeld.client.record_json import InvalidRecordJson, from_line, to_fields
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Header, Record, build_batch
 from blumfeld.testing import Kafka
-from tests.cli.shell import PATIENCE_S, Shell, environment
+from tests.cli.shell import TIMEOUT_S, Shell, environment
 from tests.raw import Raw
 
 RECORDS = [
@@ -72,7 +72,7 @@ def test_header_name_with_invalid_utf_8_is_printed(shell: Shell, kafka: Kafka) -
     pack_into(">I", data, 17, crc32c(bytes(data[21:])))
     [partition] = [ProduceRequest.Topic.Partition(index=0, records=bytes(data))]
     with Raw(shell.servers) as raw:
-        answer = raw.ask(
+        response = raw.ask(
             ProduceRequest(
                 transactional_id=None,
                 acks=-1,
@@ -81,7 +81,7 @@ def test_header_name_with_invalid_utf_8_is_printed(shell: Shell, kafka: Kafka) -
             ),
             9,
         )
-    assert answer.responses[0].partition_responses[0].error_code == 0
+    assert response.responses[0].partition_responses[0].error_code == 0
     assert shell("consume", topic, "--from-start", "--headers") == "\ufffd\ufffd!!=1\tv\n"
     assert json.loads(shell("consume", topic, "--from-start", "--json"))["headers"] == {"\ufffd\ufffd!!": "1"}
 
@@ -91,9 +91,9 @@ def test_json_output_is_valid_in_any_terminal_encoding(shell: Shell, kafka: Kafk
     kafka.produce(topic, "Grüße 上海".encode())
     command = [sys.executable, "-m", "blumfeld", "consume", topic, "--from-start"]
     env = environment(shell.servers, PYTHONIOENCODING="latin-1")
-    as_json = subprocess.run([*command, "--json"], capture_output=True, env=env, check=True, timeout=PATIENCE_S)
+    as_json = subprocess.run([*command, "--json"], capture_output=True, env=env, check=True, timeout=TIMEOUT_S)
     assert json.loads(as_json.stdout.decode("ascii"))["value"] == "Grüße 上海"
-    as_text = subprocess.run(command, capture_output=True, env=env, check=True, timeout=PATIENCE_S)
+    as_text = subprocess.run(command, capture_output=True, env=env, check=True, timeout=TIMEOUT_S)
     assert as_text.stdout.decode("latin-1") == "Grüße \\u4e0a\\u6d77\n"
 
 
@@ -145,6 +145,6 @@ def test_json_line_needs_only_a_value() -> None:
     ],
 )
 def test_invalid_json_line_is_rejected_with_the_reason(line: bytes, said: str) -> None:
-    with pytest.raises(NotARecord) as refused:
+    with pytest.raises(InvalidRecordJson) as refused:
         from_line(line)
     assert said in str(refused.value)

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cli.run import _PassingOn
-from tests.cli.shell import PATIENCE_S, blumfeld, environment
+from blumfeld.cli.run import _SignalForwarder
+from tests.cli.shell import TIMEOUT_S, blumfeld, environment
 
 SERVICE = """
 import json, os, sys
@@ -38,7 +38,7 @@ def test_command_gets_a_broker_that_stops_when_it_exits() -> None:
     assert control.startswith("http://127.0.0.1:")
     host, port = servers.split(":")
     with pytest.raises(ConnectionRefusedError):
-        socket.create_connection((host, int(port)), PATIENCE_S)
+        socket.create_connection((host, int(port)), TIMEOUT_S)
 
 
 def test_command_gets_client_config_files_for_a_secured_cluster() -> None:
@@ -59,7 +59,7 @@ def test_signals_are_forwarded_to_the_command(on_signal: str, code: int) -> None
         assert process.stdout is not None
         assert process.stdout.readline() == b"begun\n"
         process.send_signal(signal.SIGTERM)
-        assert process.wait(PATIENCE_S) == code
+        assert process.wait(TIMEOUT_S) == code
         assert process.stdout.read() == (b"cleaned\n" if code == 5 else b"")
 
 
@@ -70,7 +70,7 @@ def test_signal_during_command_startup_is_forwarded(monkeypatch: pytest.MonkeyPa
             signal.raise_signal(signal.SIGUSR1)
 
     before = {number: signal.getsignal(number) for number in range(1, signal.SIGUSR2 + 1)}
-    passing_on = _PassingOn()
+    passing_on = _SignalForwarder()
     monkeypatch.setattr(subprocess, "Popen", Slow)
     try:
         assert passing_on.run(["sleep", "60"], os.environ) == 128 + signal.SIGUSR1

@@ -13,7 +13,7 @@ import pytest
 
 from blumfeld.cli.session import show
 from blumfeld.testing import Kafka
-from tests.cli.shell import PATIENCE_S, Shell, Terminal, commit, environment, in_terminal
+from tests.cli.shell import TIMEOUT_S, Shell, Terminal, commit, environment, in_terminal
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs pseudo-terminals")
 
@@ -21,20 +21,20 @@ ROOT = Path(__file__).parents[2]
 CTRL_C, CTRL_D = "\x03", "\x04"
 
 
-def shown(shell: Shell, *arguments: str) -> list[str]:
+def terminal_lines(shell: Shell, *arguments: str) -> list[str]:
     """Run a command on a terminal, assert that it succeeds, and return its output lines."""
     with in_terminal(*arguments, bootstrap=shell.servers) as terminal:
-        assert terminal.ends() == 0, terminal.text
+        assert terminal.wait() == 0, terminal.text
         return [line.rstrip() for line in terminal.text.splitlines()]
 
 
-def has(kafka: Kafka, topic: str, count: int) -> bool:
+def has_end_offset(kafka: Kafka, topic: str, count: int) -> bool:
     return kafka.offsets(topic)[0] == count
 
 
 def test_topics_table_has_a_header_rule_and_right_aligned_numbers(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic(partitions=3)
-    lines = shown(shell, "topics")
+    lines = terminal_lines(shell, "topics")
     assert re.fullmatch(r"topic +partitions +replication factor", lines[0])
     assert set(lines[1]) == {"─"}
     (row,) = [line for line in lines if line.startswith(topic)]
@@ -45,41 +45,41 @@ def test_topics_table_has_a_header_rule_and_right_aligned_numbers(shell: Shell, 
 
 def test_a_topic_and_a_group_are_described_in_tables(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic(partitions=2)
-    lines = shown(shell, "describe", topic)
+    lines = terminal_lines(shell, "describe", topic)
     assert lines[0].startswith(f"{topic}  id ")
     assert [line.split() for line in lines[-2:]] == [["0", "1", "0", "1", "1"], ["1", "1", "0", "1", "1"]]
     group = f"group-of-{topic}"
     kafka.produce(topic, b"1", partition=0)
     commit(shell.servers, group, topic, 0)
-    lines = shown(shell, "groups", group)
+    lines = terminal_lines(shell, "groups", group)
     assert lines[0] == f"{group}  Empty"
     assert lines[-1].split() == [topic, "0", "0", "1", "1"]
 
 
 def test_a_property_is_explained(shell: Shell) -> None:
-    assert "num.partitions (int)" in shown(shell, "config", "num.partitions")
-    lines = shown(shell, "config", "--list", "num.partitions")
+    assert "num.partitions (int)" in terminal_lines(shell, "config", "num.partitions")
+    lines = terminal_lines(shell, "config", "--list", "num.partitions")
     assert lines[0].split() == ["name", "type", "default", "description"]
 
 
 def test_empty_table_prints_a_message_only_on_a_terminal(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    show([], ("a", "b"), as_json=False, nothing="no such things")
+    show([], ("a", "b"), as_json=False, empty_message="no such things")
     assert capsys.readouterr().out == "a\tb\n"
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
-    show([], ("a", "b"), as_json=False, nothing="no such things")
+    show([], ("a", "b"), as_json=False, empty_message="no such things")
     assert capsys.readouterr().out == "no such things\n"
 
 
 def test_typed_lines_are_produced_immediately(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", topic, bootstrap=shell.servers) as terminal:
-        terminal.until(lambda: "Ctrl-D to finish" in terminal.text)
+        terminal.read_until(lambda: "Ctrl-D to finish" in terminal.text)
         terminal.type("one\n")
-        terminal.until(partial(has, kafka, topic, 1))
+        terminal.read_until(partial(has_end_offset, kafka, topic, 1))
         terminal.type("two\n" + CTRL_D)
-        assert terminal.ends() == 0
+        assert terminal.wait() == 0
         assert "Produced 2 records" in terminal.text
     assert [record.value for record in kafka.consume(topic)] == [b"one", b"two"]
 
@@ -87,12 +87,12 @@ def test_typed_lines_are_produced_immediately(shell: Shell, kafka: Kafka) -> Non
 def test_ctrl_c_stops_produce_and_reports_the_record_count(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", topic, bootstrap=shell.servers) as terminal:
-        terminal.until(lambda: "Ctrl-D to finish" in terminal.text)
+        terminal.read_until(lambda: "Ctrl-D to finish" in terminal.text)
         for count, line in enumerate(("one\n", "two\n"), 1):
             terminal.type(line)
-            terminal.until(partial(has, kafka, topic, count))
+            terminal.read_until(partial(has_end_offset, kafka, topic, count))
         terminal.type(CTRL_C)
-        assert terminal.ends() == 0
+        assert terminal.wait() == 0
         assert re.search(r"Produced [12] records? to", terminal.text), "the second may not have been acknowledged yet"
 
 
@@ -102,14 +102,14 @@ def test_long_produce_shows_a_progress_bar_and_then_a_summary(shell: Shell, kafk
         pipe = terminal.process.stdin
         assert pipe is not None
 
-        def said_more() -> bool:
+        def feed_and_check_bar() -> bool:
             pipe.write(b"line\n")
             pipe.flush()
             return "producing" in terminal.text
 
-        terminal.until(said_more)
+        terminal.read_until(feed_and_check_bar)
         pipe.close()
-        assert terminal.ends() == 0
+        assert terminal.wait() == 0
         assert re.search(r"Produced \d+ records to", terminal.text.splitlines()[-1])
 
 
@@ -120,7 +120,7 @@ def test_redirected_consume_output_contains_no_progress_bar(shell: Shell, kafka:
         open(tmp_path / "records", "wb") as file,
         in_terminal("consume", topic, "--from-start", bootstrap=shell.servers, stdout=file) as terminal,
     ):
-        assert terminal.ends() == 0
+        assert terminal.wait() == 0
     assert (tmp_path / "records").read_text() == "".join(f"{n}\n" for n in range(100))
 
 
@@ -131,10 +131,10 @@ def test_ctrl_c_stops_make_run_without_an_error(tmp_path: Path) -> None:
     (tmp_path / "blumfeld").chmod(0o755)
     clean = {name: value for name, value in environment().items() if not name.startswith("MAKE")}
     with Terminal(make, clean) as terminal:
-        terminal.until(lambda: "bootstrap" in terminal.text)
+        terminal.read_until(lambda: "bootstrap" in terminal.text)
         assert ready.exists()
         terminal.type(CTRL_C)
-        assert terminal.ends() == 0, terminal.text
+        assert terminal.wait() == 0, terminal.text
         assert "Interrupt" not in terminal.text
         assert "Error" not in terminal.text
 
@@ -150,4 +150,4 @@ def test_own_foreground_has_no_effect_without_a_terminal(tmp_path: Path) -> None
         assert up.stdout.readline().startswith("blumfeld")
         assert os.getpgid(up.pid) == os.getpgrp()
         up.terminate()
-        assert up.wait(PATIENCE_S) == 0
+        assert up.wait(TIMEOUT_S) == 0

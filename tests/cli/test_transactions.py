@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from blumfeld.testing import Kafka, unique_name
 from tests.cli.shell import Shell, in_terminal
-from tests.cli.test_completion import offered
+from tests.cli.test_completion import completions
 
 
 def test_transaction_that_blocks_a_group_is_listed_and_aborted(shell: Shell, kafka: Kafka) -> None:
@@ -29,7 +29,7 @@ def test_transaction_that_blocks_a_group_is_listed_and_aborted(shell: Shell, kaf
     assert described["timeout_ms"] == 60_000
     assert described["partitions"] == [{"topic": topic, "partition": 0, "first_offset": 2, "waiting": [group]}]
     with in_terminal("transactions", name, bootstrap=shell.servers) as terminal:
-        assert terminal.ends() == 0
+        assert terminal.wait() == 0
         assert f"{name}  Ongoing for " in terminal.text
         assert "; times out after 60 s" in terminal.text
 
@@ -45,4 +45,4 @@ def test_unknown_transaction_error_suggests_similar_names(shell: Shell, kafka: K
     assert f"Did you mean {name}" in shell.fails("transactions", f"{name}x")
     assert "Use `blumfeld transactions` to list" in shell.fails("transactions", "?")
     assert "requires a TRANSACTION" in shell.fails("transactions", "--abort")
-    assert name in offered(shell, "transactions", name[:-1])
+    assert name in completions(shell, "transactions", name[:-1])

@@ -22,16 +22,16 @@ def test_users_are_created_updated_and_removed(shell: Shell) -> None:
 
 def test_quotas_are_set_and_removed(shell: Shell) -> None:
     name = unique_name("user")
-    whose = ("--user", name, "--client-id", "*")
-    said = shell("quotas", "set", *whose, "request_percentage=20", "producer_byte_rate=1000")
-    assert said == f"Updated the quotas of user {name}, any client-id\n"
+    entity = ("--user", name, "--client-id", "*")
+    output = shell("quotas", "set", *entity, "request_percentage=20", "producer_byte_rate=1000")
+    assert output == f"Updated the quotas of user {name}, any client-id\n"
     mine = [quota for quota in shell.json("quotas") if quota["user"] == name]
     assert mine == [
         {"user": name, "client_id": "*", "address": "-", "quota": "producer_byte_rate", "value": 1000.0},
         {"user": name, "client_id": "*", "address": "-", "quota": "request_percentage", "value": 20.0},
     ]
-    assert shell("quotas", "remove", *whose, "request_percentage") == "Removed request_percentage\n"
-    assert "has no request_percentage" in shell.fails("quotas", "remove", *whose, "request_percentage")
-    assert shell("quotas", "remove", *whose) == "Removed producer_byte_rate\n"
+    assert shell("quotas", "remove", *entity, "request_percentage") == "Removed request_percentage\n"
+    assert "has no request_percentage" in shell.fails("quotas", "remove", *entity, "request_percentage")
+    assert shell("quotas", "remove", *entity) == "Removed producer_byte_rate\n"
     assert "Select a quota entity" in shell.fails("quotas", "set", "request_percentage=20")
     assert "invalid quota 'much'" in shell.fails("quotas", "set", "--user", name, "request_percentage=much")

@@ -23,9 +23,9 @@ def test_valid_addresses_are_parsed(text: str, servers: list[tuple[str, int]]) -
 
 @pytest.mark.parametrize("text", ["a:b", "a:0", "a:65536", "a:-1", ":9092", "::1", "a b:9092", "a:1;b:2", "a:1/x"])
 def test_invalid_address_error_shows_the_expected_format(text: str) -> None:
-    with pytest.raises(ValueError, match="expected host:port") as refused:
+    with pytest.raises(ValueError, match="expected host:port") as rejected:
         parse_servers(text)
-    assert repr(text) in str(refused.value)
+    assert repr(text) in str(rejected.value)
 
 
 @pytest.mark.parametrize("text", ["SSL://a:9093", "SASL_SSL://a:9093", "http://a:8080/"])

@@ -12,16 +12,16 @@ from blumfeld.client.consumer.classic_membership import ClassicMembership
 from blumfeld.client.consumer.consumer import EARLIEST, Consumed
 from blumfeld.client.consumer.group_consumer import GroupConsumer
 from blumfeld.client.errors import Rebalanced, RequestFailed
-from blumfeld.client.producer.idempotence import Fate
+from blumfeld.client.producer.idempotence import DeliveryStatus
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Producer
 from blumfeld.testing.simulation import SimulatedCluster, Universe
 
 COUNT = 300
-PATIENCE_S = 200.0
+TIMEOUT_S = 200.0
 
 
-class World:
+class Harness:
     """Three nodes that each fail once while one producer writes and two group members consume."""
 
     def __init__(self, seed: int) -> None:
@@ -29,7 +29,7 @@ class World:
         self.cluster = SimulatedCluster(self.universe, brokers=3)
         self.outcomes: list[Outcome] = []
         self.read: list[Consumed] = []
-        self.happened: list[object] = []
+        self.events: list[object] = []
         self.is_over = False
 
     def client(self, name: str) -> ClusterClient:
@@ -50,7 +50,7 @@ class World:
         await producer.flush()
         self.outcomes = [wait.result() for wait in waits]
         await breaking
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while len({record.value for record in self.read}) < COUNT:
                 await asyncio.sleep(0.1)
         self.is_over = True
@@ -76,7 +76,7 @@ class World:
         async with GroupConsumer(client, "kitchen", ["orders"], membership=membership, reset=EARLIEST) as consumer:
             while not self.is_over:
                 self.read += await consumer.poll(0.5)
-                self.happened.append((name, sorted(consumer.owned), len(self.read)))
+                self.events.append((name, sorted(consumer.owned), len(self.read)))
                 try:
                     await consumer.commit()
                 except Rebalanced:
@@ -84,8 +84,8 @@ class World:
         await client.close()
 
 
-def run(seed: int) -> World:
-    world = World(seed)
+def run(seed: int) -> Harness:
+    world = Harness(seed)
     world.universe.run(world.main(), limit_s=600)
     world.universe.close()
     return world
@@ -95,23 +95,28 @@ def run(seed: int) -> World:
 def test_every_record_is_written_once_and_read(seed: int) -> None:
     world = run(seed)
     assert world.universe.failures == []
-    assert {outcome.fate for outcome in world.outcomes} == {Fate.ACKNOWLEDGED}
-    places = {(record.partition, record.offset): record.value for record in world.read}
-    assert sorted(int(value or b"") for value in places.values()) == list(range(COUNT))
-    assert all(places[outcome.placed()] == b"%d" % number for number, outcome in enumerate(world.outcomes))
-    in_order = [int(value or b"") for place, value in sorted(places.items()) if place[0] == 0]
+    assert {outcome.status for outcome in world.outcomes} == {DeliveryStatus.ACKNOWLEDGED}
+    topic_partitions = {(record.partition, record.offset): record.value for record in world.read}
+    assert sorted(int(value or b"") for value in topic_partitions.values()) == list(range(COUNT))
+    assert all(
+        topic_partitions[outcome.partition_and_offset()] == b"%d" % number
+        for number, outcome in enumerate(world.outcomes)
+    )
+    in_order = [
+        int(value or b"") for topic_partition, value in sorted(topic_partitions.items()) if topic_partition[0] == 0
+    ]
     assert in_order == sorted(in_order)
 
 
 def test_same_seed_gives_the_same_run() -> None:
     first, second = run(9), run(9)
-    assert first.happened == second.happened
+    assert first.events == second.events
     assert first.universe.fingerprint == second.universe.fingerprint
 
 
 def test_expired_member_cannot_commit_offsets_in_a_transaction() -> None:
     """Another member may have consumed the same records by then, so they would be processed twice."""
-    world = World(1)
+    world = Harness(1)
 
     async def main() -> None:
         await world.cluster.start()

@@ -10,8 +10,8 @@ import pytest
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.errors import RequestFailed
-from blumfeld.client.producer.idempotence import Fate
-from blumfeld.client.producer.sender import Delivery
+from blumfeld.client.producer.idempotence import DeliveryStatus
+from blumfeld.client.producer.sender import Sender
 from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Producer
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
@@ -49,15 +49,15 @@ async def leader_of(cluster: ClusterClient, topic: str) -> int:
     return int((await cluster.topic(topic)).partitions[0].leader_id)
 
 
-def assert_as_told(records: list[Consumed], outcomes: list[Outcome]) -> None:
+def assert_log_matches_outcomes(records: list[Consumed], outcomes: list[Outcome]) -> None:
     """Assert that acknowledged records are at their reported offsets, in order and without duplicates."""
     values = [int(record.value or b"") for record in records]
     assert values == sorted(set(values))
-    places = {(record.partition, record.offset): int(record.value or b"") for record in records}
+    topic_partitions = {(record.partition, record.offset): int(record.value or b"") for record in records}
     for number, outcome in enumerate(outcomes):
-        if outcome.fate is Fate.ACKNOWLEDGED:
-            assert places[outcome.placed()] == number
-        elif outcome.fate is Fate.REFUSED:
+        if outcome.status is DeliveryStatus.ACKNOWLEDGED:
+            assert topic_partitions[outcome.partition_and_offset()] == number
+        elif outcome.status is DeliveryStatus.REJECTED:
             assert number not in values
 
 
@@ -67,7 +67,7 @@ async def test_records_with_the_same_key_stay_in_order(cluster: ClusterClient) -
     producer = IdempotentProducer(cluster, batch_bytes=1000)
     waits = [await producer.post(topic, Message(str(n).encode(), key=str(n % 7).encode())) for n in range(COUNT)]
     await producer.flush()
-    assert {wait.result().fate for wait in waits} == {Fate.ACKNOWLEDGED}
+    assert {wait.result().status for wait in waits} == {DeliveryStatus.ACKNOWLEDGED}
     records = await read(cluster, topic)
     assert len(records) == COUNT
     for key in {record.key for record in records}:
@@ -98,10 +98,10 @@ async def test_leader_failure_causes_no_loss_or_duplicates(brokers: Cluster, clu
         await asyncio.to_thread(leader.restart)
     await asyncio.to_thread(wait_for_isr, brokers, topic)  # until then the old leader may act as leader
     outcomes = [wait.result() for wait in waits]
-    assert {outcome.fate for outcome in outcomes} == {Fate.ACKNOWLEDGED}
+    assert {outcome.status for outcome in outcomes} == {DeliveryStatus.ACKNOWLEDGED}
     records = await read(cluster, topic)
     assert len(records) == COUNT
-    assert_as_told(records, outcomes)
+    assert_log_matches_outcomes(records, outcomes)
     await producer.close()
 
 
@@ -116,14 +116,16 @@ async def test_delivery_timeout_completes_futures_and_the_producer_recovers(
     leader.pause()
     waits = [await producer.post(topic, Message(str(number).encode(), partition=0)) for number in range(1, 20)]
     outcomes = [first, *await asyncio.wait_for(asyncio.gather(*waits), 30)]
-    assert outcomes[1].fate is Fate.UNKNOWN
-    assert Fate.ACKNOWLEDGED not in {outcome.fate for outcome in outcomes[1:]}
+    assert outcomes[1].status is DeliveryStatus.UNKNOWN
+    assert DeliveryStatus.ACKNOWLEDGED not in {outcome.status for outcome in outcomes[1:]}
     with pytest.raises(RequestFailed, match="the delivery timeout expired"):
-        outcomes[-1].placed()
+        outcomes[-1].partition_and_offset()
     leader.resume()
-    while (last := await (await producer.post(topic, Message(b"20", partition=0)))).fate is not Fate.ACKNOWLEDGED:
-        assert last.fate is Fate.REFUSED
-    assert_as_told(await read(cluster, topic), [*outcomes, last])
+    while (
+        last := await (await producer.post(topic, Message(b"20", partition=0)))
+    ).status is not DeliveryStatus.ACKNOWLEDGED:
+        assert last.status is DeliveryStatus.REJECTED
+    assert_log_matches_outcomes(await read(cluster, topic), [*outcomes, last])
     await producer.close()
 
 
@@ -137,8 +139,8 @@ async def test_rejected_record_does_not_affect_other_records(cluster: ClusterCli
         for number in range(1, 20)
     ]
     outcomes = await asyncio.wait_for(asyncio.gather(*waits), 30)
-    refused = [outcome.error for outcome in outcomes if outcome.fate is Fate.REFUSED]
-    assert [error.code for error in refused if isinstance(error, RequestFailed)] == [ErrorCode.MESSAGE_TOO_LARGE] * 5
+    rejected = [outcome.error for outcome in outcomes if outcome.status is DeliveryStatus.REJECTED]
+    assert [error.code for error in rejected if isinstance(error, RequestFailed)] == [ErrorCode.MESSAGE_TOO_LARGE] * 5
     records = await read(cluster, topic)
     assert [int(record.value or b"") for record in records] == [0, *(n for n in range(1, 20) if n % 4 != 2)]
     await producer.close()
@@ -149,15 +151,15 @@ async def test_unencodable_record_is_rejected_immediately(cluster: ClusterClient
     topic = unique_name("topic")
     await cluster.create_topic(topic, 1, 1)
     message.partition = 0
-    with pytest.raises(Exception) as refused:
+    with pytest.raises(Exception) as rejected:
         await asyncio.wait_for(Producer(cluster).append(topic, 0, [message], now_ms=1), 30)
-    assert not isinstance(refused.value, TimeoutError)
+    assert not isinstance(rejected.value, TimeoutError)
     producer = IdempotentProducer(cluster)
     waits = [await producer.post(topic, one) for one in (message, Message(b"good", partition=0))]
     await asyncio.wait_for(producer.flush(), 30)
-    assert waits[0].result().fate is Fate.REFUSED
+    assert waits[0].result().status is DeliveryStatus.REJECTED
     last = await (await producer.post(topic, Message(b"good", partition=0)))
-    assert last.fate is Fate.ACKNOWLEDGED
+    assert last.status is DeliveryStatus.ACKNOWLEDGED
     await producer.close()
 
 
@@ -170,15 +172,15 @@ async def test_buffer_is_bounded_and_close_completes_pending_futures(brokers: Cl
     leader.pause()
     waits: list[asyncio.Future[Outcome]] = []
 
-    async def post_for_ever() -> None:
+    async def produce_forever() -> None:
         while True:
             waits.append(await producer.post(topic, Message(b"x" * 100, partition=0)))
 
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(post_for_ever(), 1)
+        await asyncio.wait_for(produce_forever(), 1)
     assert 3 < len(waits) < 10
     await producer.close()
-    assert all(wait.result().fate is not Fate.ACKNOWLEDGED for wait in waits)
+    assert all(wait.result().status is not DeliveryStatus.ACKNOWLEDGED for wait in waits)
     leader.resume()
 
 
@@ -187,10 +189,10 @@ async def test_cancelled_append_stops_the_sender(brokers: Cluster, cluster: Clus
     await cluster.create_topic(topic, 1, 1)
     leader = brokers.brokers[await leader_of(cluster, topic)]
     leader.pause()
-    delivery = Delivery(cluster)
+    delivery = Sender(cluster)
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(Producer(cluster, delivery).append(topic, 0, [Message(b"x")], now_ms=1), 0.3)
     await asyncio.sleep(0.05)
     assert not delivery._tasks
-    assert not delivery._routes
+    assert not delivery._states
     leader.resume()

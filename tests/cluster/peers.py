@@ -13,7 +13,7 @@ from blumfeld.protocol.frame import FrameReader, decode_request_header, encode_r
 from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
 
-Answer = Callable[[Any], Any]
+Handler = Callable[[Any], Any]
 """A request handler. Returns a response or a future of one, None for no response, or `CUT` to disconnect."""
 
 CUT = object()
@@ -22,9 +22,9 @@ CUT = object()
 class Peer:
     """A listening node with the API versions that it advertises and one handler per API key."""
 
-    def __init__(self, versions: Mapping[ApiKey, tuple[int, int]], answers: Mapping[ApiKey, Answer]) -> None:
+    def __init__(self, versions: Mapping[ApiKey, tuple[int, int]], handlers: Mapping[ApiKey, Handler]) -> None:
         self.versions = {ApiKey.API_VERSIONS: (0, 4), **versions}
-        self.answers = dict(answers)
+        self.handlers = dict(handlers)
         self.seen: list[tuple[ApiKey, int]] = []
         self.requests: list[Any] = []
         self.transports: list[asyncio.Transport] = []
@@ -80,13 +80,13 @@ class _Connection(asyncio.Protocol):
         else:
             request = request_class(key).decode(body, version)
             self._peer.requests.append(request)
-            response = self._peer.answers[key](request)
+            response = self._peer.handlers[key](request)
         if asyncio.isfuture(response):
-            response.add_done_callback(lambda done: self._answer(header.correlation_id, version, done.result()))
+            response.add_done_callback(lambda done: self._respond(header.correlation_id, version, done.result()))
         else:
-            self._answer(header.correlation_id, version, response)
+            self._respond(header.correlation_id, version, response)
 
-    def _answer(self, correlation_id: int, version: int, response: Any) -> None:
+    def _respond(self, correlation_id: int, version: int, response: Any) -> None:
         if response is CUT:
             self._transport.abort()
         elif response is not None:

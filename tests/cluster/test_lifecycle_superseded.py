@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from blumfeld.cluster.membership.broker_lifecycle import State
+from blumfeld.cluster.membership.broker_lifecycle import BrokerState
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage, ControllerRegistration, Endpoint
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ErrorCode
-from tests.cluster.membership.test_broker_lifecycle import EPOCH, LISTENERS, Life, harness, until
+from tests.cluster.membership.test_broker_lifecycle import EPOCH, LISTENERS, Harness, harness, until
 
 __all__ = ["harness"]
 
@@ -23,7 +23,7 @@ def listing(epoch: int, incarnation_id: bytes, *, fenced: bool = True) -> Cluste
     return ClusterImage({3: broker}, {9: ControllerRegistration(9, b"c" * 16, {}, {})})
 
 
-async def catch_up(harness: Life) -> None:
+async def catch_up(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     assert not harness.lifecycle.check_superseded(listing(EPOCH, harness.lifecycle.incarnation_id))
@@ -31,23 +31,23 @@ async def catch_up(harness: Life) -> None:
     await harness.lifecycle.caught_up()
 
 
-async def reject_two_heartbeats(harness: Life) -> None:
+async def reject_two_heartbeats(harness: Harness) -> None:
     harness.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH] * 1000
     await until(lambda: len(harness.controller.heartbeat_errors) <= 998)
 
 
-async def test_a_superseded_broker_never_registers_again(harness: Life, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_superseded_broker_never_registers_again(harness: Harness, caplog: pytest.LogCaptureFixture) -> None:
     await catch_up(harness)
     await reject_two_heartbeats(harness)
     assert harness.lifecycle.check_superseded(listing(EPOCH + 5, OTHER_PROCESS))
     assert harness.lifecycle.check_superseded(ClusterImage())
-    assert harness.lifecycle.state is State.SHUTTING_DOWN
+    assert harness.lifecycle.state is BrokerState.SHUTTING_DOWN
     assert not await harness.lifecycle.controlled_shutdown(30)
     assert len(harness.controller.registrations) == 1
     assert caplog.text.count("Another process (other:1) has registered as broker 3") == 1
 
 
-async def test_an_unregistered_broker_registers_again_once_the_metadata_shows_it(harness: Life) -> None:
+async def test_an_unregistered_broker_registers_again_once_the_metadata_shows_it(harness: Harness) -> None:
     await catch_up(harness)
     await reject_two_heartbeats(harness)
     assert len(harness.controller.registrations) == 1
@@ -55,7 +55,7 @@ async def test_an_unregistered_broker_registers_again_once_the_metadata_shows_it
     await until(lambda: len(harness.controller.registrations) > 1)
 
 
-async def test_a_starting_broker_is_not_superseded_by_a_late_request_of_its_predecessor(harness: Life) -> None:
+async def test_a_starting_broker_is_not_superseded_by_a_late_request_of_its_predecessor(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     assert not harness.lifecycle.check_superseded(listing(EPOCH + 1, OTHER_PROCESS))
@@ -64,9 +64,9 @@ async def test_a_starting_broker_is_not_superseded_by_a_late_request_of_its_pred
     await until(lambda: len(harness.controller.registrations) == 2)
 
 
-async def test_new_listeners_are_registered_before_the_broker_is_unfenced(harness: Life) -> None:
+async def test_new_listeners_are_registered_before_the_broker_is_unfenced(harness: Harness) -> None:
     await catch_up(harness)
-    harness.controller.refusals = [ErrorCode.UNKNOWN_SERVER_ERROR]
+    harness.controller.errors = [ErrorCode.UNKNOWN_SERVER_ERROR]
     harness.lifecycle.update_listeners([Endpoint("NEW", "host", 7)])
     harness.lifecycle.ready()
     await asyncio.wait_for(harness.lifecycle.unfenced(), 30)
@@ -75,7 +75,7 @@ async def test_new_listeners_are_registered_before_the_broker_is_unfenced(harnes
     assert harness.epochs == [EPOCH]
 
 
-async def test_of_two_processes_that_start_together_the_displaced_one_gives_up(harness: Life) -> None:
+async def test_of_two_processes_that_start_together_the_displaced_one_gives_up(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     assert harness.lifecycle.check_superseded(listing(EPOCH + 1, OTHER_PROCESS, fenced=False))
@@ -83,7 +83,7 @@ async def test_of_two_processes_that_start_together_the_displaced_one_gives_up(h
         await harness.lifecycle.caught_up()
 
 
-async def test_writes_pause_after_a_freeze_but_not_while_the_controller_is_unreachable(harness: Life) -> None:
+async def test_writes_pause_after_a_freeze_but_not_while_the_controller_is_unreachable(harness: Harness) -> None:
     clock, controller = ManualClock(), harness.controller
     harness.lifecycle._clock = clock
     await catch_up(harness)

@@ -11,7 +11,7 @@ import pytest
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionChangeRecord, RemoveTopicRecord
-from blumfeld.storage.cleaner.compaction import Interrupted
+from blumfeld.storage.cleaner.compaction import CompactionAborted
 from tests.cluster.replica.test_replica_logs import Broker
 from tests.storage.builders import batch
 
@@ -23,7 +23,7 @@ class InlineThread(Executor):
         future: Future[Any] = Future()
         try:
             future.set_result(fn(*args, **kwargs))
-        except (Interrupted, OSError) as error:
+        except (CompactionAborted, OSError) as error:
             future.set_exception(error)
         return future
 
@@ -82,7 +82,7 @@ class History:
             lambda: log.advance_log_start_offset(random.randint(0, log.high_watermark)): 3,
             lambda: log.truncate_to(random.randint(log.high_watermark, log.log_end_offset)): 3,
             lambda: log.truncate_and_start_at(log.log_end_offset + random.randint(1, 9)): 1,
-            lambda: self.broker.office.turn(ms=random.choice([1, 6_000, 61_000, 301_000])): 12,
+            lambda: self.broker.office.advance(ms=random.choice([1, 6_000, 61_000, 301_000])): 12,
         }
         random.choices(list(choices), list(choices.values()))[0]()
 

@@ -13,19 +13,19 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.records import end_transaction_batch
-from tests.cluster.world import Member, World, context
+from tests.cluster.world import FakeBroker, FakeCluster, context
 
 READ_COMMITTED = 1
 
 
 @pytest.fixture
-def world() -> World:
-    world = World(3)
+def world() -> FakeCluster:
+    world = FakeCluster(3)
     world.create_topic([1, 2, 3])
     return world
 
 
-def write(leader: Member, producer_id: int, sequence: int = 0) -> None:
+def write(leader: FakeBroker, producer_id: int, sequence: int = 0) -> None:
     leader.produce(
         f"{producer_id}-{sequence}",
         producer_id=producer_id,
@@ -35,7 +35,7 @@ def write(leader: Member, producer_id: int, sequence: int = 0) -> None:
     )
 
 
-def end(leader: Member, producer_id: int, *, commit: bool) -> None:
+def end(leader: FakeBroker, producer_id: int, *, commit: bool) -> None:
     marker = end_transaction_batch(
         commit=commit,
         base_offset=0,
@@ -55,20 +55,20 @@ def end(leader: Member, producer_id: int, *, commit: bool) -> None:
         transaction_version=2,
     )
     assert result.error is ErrorCode.NONE
-    leader.replicas.settle(partition)
+    leader.replicas.notify_waiters(partition)
 
 
-def aborted(broker: Member) -> list[tuple[int, int]]:
+def aborted(broker: FakeBroker) -> list[tuple[int, int]]:
     """Return the (producer ID, first offset) of the aborted transactions in a read_committed fetch."""
     part = FetchRequest.Topic.Partition(partition=0, fetch_offset=0, partition_max_bytes=1 << 20)
     topics = [FetchRequest.Topic(topic="t", partitions=[part])]
-    asked = FetchRequest(max_wait_ms=0, min_bytes=0, isolation_level=READ_COMMITTED, topics=topics)
-    response: Any = fetch(broker.broker, context(ApiKey.FETCH, 12), asked)
+    request = FetchRequest(max_wait_ms=0, min_bytes=0, isolation_level=READ_COMMITTED, topics=topics)
+    response: Any = fetch(broker.broker, context(ApiKey.FETCH, 12), request)
     found = response.responses[0].partitions[0].aborted_transactions or []
     return [(transaction.producer_id, transaction.first_offset) for transaction in found]
 
 
-def latest(broker: Member, isolation: int) -> int:
+def latest(broker: FakeBroker, isolation: int) -> int:
     asked = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=LATEST, current_leader_epoch=-1)
     topics = [ListOffsetsRequest.Topic(name="t", partitions=[asked])]
     request = ListOffsetsRequest(replica_id=-1, isolation_level=isolation, topics=topics)
@@ -77,7 +77,7 @@ def latest(broker: Member, isolation: int) -> int:
     return offset
 
 
-def test_new_leader_keeps_the_last_stable_offset(world: World) -> None:
+def test_new_leader_keeps_the_last_stable_offset(world: FakeCluster) -> None:
     write(world[1], 7)
     write(world[1], 8)
     end(world[1], 8, commit=False)
@@ -93,7 +93,7 @@ def test_new_leader_keeps_the_last_stable_offset(world: World) -> None:
     assert world[3].partition().last_stable_offset == 5
 
 
-def test_a_marker_that_was_lost_with_its_leader_is_written_again(world: World) -> None:
+def test_a_marker_that_was_lost_with_its_leader_is_written_again(world: FakeCluster) -> None:
     write(world[1], 7)
     world.replicate()
     end(world[1], 7, commit=False)  # not replicated

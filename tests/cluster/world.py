@@ -13,12 +13,12 @@ from typing import Any, cast
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.context import Broker, Context
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
+from blumfeld.broker.fetch.fetch_session_cache import FetchSessionCache
 from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
-from blumfeld.cluster.replica.alter_partition_manager import IsrQueue
-from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, Replication
+from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionQueue
+from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, FollowerFetchState
 from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.cluster.replica.isr import IsrProposal
 from blumfeld.cluster.replica.partition import Partition
@@ -72,7 +72,7 @@ def batch(*values: str, **options: Any) -> bytearray:
     return bytearray(build_batch(records, **options))
 
 
-class Logs:
+class FakeLogManager:
     """A fake log manager on one disk."""
 
     has_futures = False
@@ -112,7 +112,7 @@ class Logs:
     def get(self, topic: str, partition: int) -> Log | None:
         return self.by_name.get((topic, partition))
 
-    def flushed(self, log: Log, offset: int) -> Future[int]:
+    def request_flush(self, log: Log, offset: int) -> Future[int]:
         """Return a future that `flush` completes."""
         self.flushes.append((log, Future()))
         return self.flushes[-1][1]
@@ -169,10 +169,10 @@ class Logs:
         yield from list(self.by_name.values())
 
 
-class Follows:
+class FakeFetcherManager:
     """A fake fetcher manager that tracks the leader of each followed partition."""
 
-    def __init__(self, broker: Member) -> None:
+    def __init__(self, broker: FakeBroker) -> None:
         self._broker = broker
         self.leaders: dict[Partition, int] = {}
 
@@ -193,22 +193,22 @@ class Follows:
         pass
 
 
-class Member:
+class FakeBroker:
     """One broker of the test cluster."""
 
-    def __init__(self, world: World, node_id: int, disk: Disk) -> None:
+    def __init__(self, world: FakeCluster, node_id: int, disk: Disk) -> None:
         self.world = world
         self.node_id = node_id
         self.disk = disk
-        self.logs = Logs(disk, world.clock)
+        self.logs = FakeLogManager(disk, world.clock)
         self.image: MetadataImage = EMPTY_IMAGE
         self.woken: list[Signal] = []
         self.membership = Membership(node_id, EMPTY_IMAGE.cluster)
-        self.isr_queue = IsrQueue(self.membership)
+        self.isr_queue = AlterPartitionQueue(self.membership)
         self.proposals: list[IsrProposal] = []
         self.directories: dict[tuple[bytes, int], bytes] = {}
-        self.follows = Follows(self)
-        self._replications: dict[int, Replication] = {}
+        self.follows = FakeFetcherManager(self)
+        self._replications: dict[int, FollowerFetchState] = {}
         self.purgatory: Purgatory | None = None
         config = Config([Layer("test", {"replica.lag.time.max.ms": "30000"})])
         self.replicas = ReplicaManager(
@@ -217,13 +217,13 @@ class Member:
             world.clock,
             config,
             wake=self._wake,
-            followed=self.follows,
+            fetchers=self.follows,
             propose=self._propose,
-            note_directory=lambda topic_id, index, directory_id: self.directories.update(
+            report_directory=lambda topic_id, index, directory_id: self.directories.update(
                 {(topic_id, index): directory_id}
             ),
         )
-        self.replicas.begin()
+        self.replicas.start()
         env = Env(world.clock, SeededEntropy(node_id), disk, RealNetwork())
         self.broker = Broker(
             env=env,
@@ -235,7 +235,7 @@ class Member:
             groups=cast(Any, None),
             controller=cast(Any, None),
             purgatory=cast(Any, None),
-            fetch_sessions=FetchSessions(),
+            fetch_sessions=FetchSessionCache(),
             recently_fenced=RecentlyFenced(world.clock),
         )
 
@@ -253,10 +253,12 @@ class Member:
         self.purgatory = self.broker.purgatory = Purgatory(self.world.clock)
         return self.purgatory
 
-    def replication(self, leader: int) -> Replication:
+    def replication(self, leader: int) -> FollowerFetchState:
         found = self._replications.get(leader)
         if found is None:
-            found = self._replications[leader] = Replication(self.node_id, FetchOptions(max_wait_ms=0, min_bytes=0))
+            found = self._replications[leader] = FollowerFetchState(
+                self.node_id, FetchOptions(max_wait_ms=0, min_bytes=0)
+            )
         return found
 
     def partition(self, index: int = 0, topic: str = TOPIC) -> Partition:
@@ -283,35 +285,35 @@ class Member:
             now_ms=clock.time_ms(),
             leader_epoch=leader_epoch,
         )
-        self.replicas.settle(partition)
+        self.replicas.notify_waiters(partition)
         return result
 
-    def fetch(self, leader: Member, *, times: int = 1) -> FetchResponse | None:
+    def fetch(self, leader: FakeBroker, *, times: int = 1) -> FetchResponse | None:
         """Fetch from `leader` and apply the response, `times` times."""
-        answer = None
+        response = None
         for _ in range(times):
-            request = self.ask(leader)
+            request = self.next_fetch_request(leader)
             if request is None:
                 return None
             number = self.replication(leader.node_id).request_number
-            answer = leader.serve(request)
-            self.take(leader, number, answer)
-        return answer
+            response = leader.serve(request)
+            self.apply_fetch_response(leader, number, response)
+        return response
 
-    def ask(self, leader: Member) -> FetchRequest | None:
+    def next_fetch_request(self, leader: FakeBroker) -> FetchRequest | None:
         return self.replication(leader.node_id).next_request(self.membership.broker_epoch, self.world.clock.monotonic())
 
     def serve(self, request: FetchRequest) -> FetchResponse:
         """Handle a follower's fetch, serializing both request and response."""
         decoded = FetchRequest.decode(request.encode(FETCH_VERSION), FETCH_VERSION)
-        answer = fetch(self.broker, context(ApiKey.FETCH, FETCH_VERSION, "replica"), decoded)
-        assert isinstance(answer, FetchResponse)
-        return FetchResponse.decode(answer.encode(FETCH_VERSION), FETCH_VERSION)
+        response = fetch(self.broker, context(ApiKey.FETCH, FETCH_VERSION, "replica"), decoded)
+        assert isinstance(response, FetchResponse)
+        return FetchResponse.decode(response.encode(FETCH_VERSION), FETCH_VERSION)
 
-    def take(self, leader: Member, number: int, answer: FetchResponse) -> None:
+    def apply_fetch_response(self, leader: FakeBroker, number: int, response: FetchResponse) -> None:
         now = self.world.clock.monotonic()
-        for partition in self.replication(leader.node_id).answered(number, answer, now):
-            self.replicas.settle(partition)
+        for partition in self.replication(leader.node_id).handle_response(number, response, now):
+            self.replicas.notify_waiters(partition)
 
     def values(self, index: int = 0) -> list[str]:
         """Return all record values in this broker's log."""
@@ -326,7 +328,7 @@ class Member:
         return found
 
 
-class World:
+class FakeCluster:
     """A few brokers with a fake controller, network and clock."""
 
     def __init__(self, brokers: int = 3) -> None:
@@ -334,14 +336,14 @@ class World:
         self.image: MetadataImage = EMPTY_IMAGE
         self.offset = -1
         self.next_topic = 1
-        self.members: dict[int, Member] = {}
-        self.deaf: set[int] = set()
+        self.members: dict[int, FakeBroker] = {}
+        self.metadata_blocked: set[int] = set()
         """Brokers that currently receive no metadata updates."""
         for node_id in range(1, brokers + 1):
-            self.members[node_id] = Member(self, node_id, MemoryDisk())
+            self.members[node_id] = FakeBroker(self, node_id, MemoryDisk())
             self.register(node_id)
 
-    def __getitem__(self, node_id: int) -> Member:
+    def __getitem__(self, node_id: int) -> FakeBroker:
         return self.members[node_id]
 
     # Controller actions.
@@ -352,7 +354,7 @@ class World:
         self.offset += len(records)
         self.image = delta.apply(self.offset, 1)
         for node_id in self.members:
-            if node_id not in self.deaf:
+            if node_id not in self.metadata_blocked:
                 self.publish(node_id)
 
     def publish(self, node_id: int) -> None:
@@ -431,56 +433,56 @@ class World:
     def elect(self, leader: int, isr: Iterable[int], index: int = 0) -> None:
         self.change(index, leader=leader, isr=list(isr))
 
-    def decide_isr(self, member: Member, *, publish: bool = True) -> AlterPartitionResponse | None:
+    def complete_isr_change(self, member: FakeBroker, *, publish: bool = True) -> AlterPartitionResponse | None:
         """Handle the broker's next AlterPartition request and deliver the response and, by default, the metadata."""
         request = member.isr_queue.next_request()
         if request is None:
             return None
-        answer = self.answer_to(request)
+        response = self.handle_alter_partition(request)
         if publish:
             for node_id in self.members:
-                if node_id not in self.deaf:
+                if node_id not in self.metadata_blocked:
                     self.publish(node_id)
-        for partition in member.isr_queue.answered(answer, self.clock.monotonic()):
-            member.replicas.settle(partition)
-        return answer
+        for partition in member.isr_queue.handle_response(response, self.clock.monotonic()):
+            member.replicas.notify_waiters(partition)
+        return response
 
-    def answer_to(self, request: AlterPartitionRequest) -> AlterPartitionResponse:
+    def handle_alter_partition(self, request: AlterPartitionRequest) -> AlterPartitionResponse:
         """Commit the valid ISR changes without publishing them, and return the response."""
         topics = []
         for topic in request.topics:
-            answers = []
-            for asked in topic.partitions:
-                standing = self.image.topics.partition(topic.topic_id, asked.partition_index)
-                assert standing is not None
+            responses = []
+            for requested in topic.partitions:
+                current = self.image.topics.partition(topic.topic_id, requested.partition_index)
+                assert current is not None
                 error = ErrorCode.NONE
-                if asked.leader_epoch != standing.leader_epoch:
+                if requested.leader_epoch != current.leader_epoch:
                     error = ErrorCode.FENCED_LEADER_EPOCH
-                elif asked.partition_epoch != standing.partition_epoch:
+                elif requested.partition_epoch != current.partition_epoch:
                     error = ErrorCode.INVALID_UPDATE_VERSION
                 else:
-                    deaf, self.deaf = self.deaf, set(self.members)
+                    metadata_blocked, self.metadata_blocked = self.metadata_blocked, set(self.members)
                     self.commit(
                         PartitionChangeRecord(
-                            partition_id=asked.partition_index,
+                            partition_id=requested.partition_index,
                             topic_id=topic.topic_id,
-                            isr=[state.broker_id for state in asked.new_isr_with_epochs],
+                            isr=[state.broker_id for state in requested.new_isr_with_epochs],
                         )
                     )
-                    self.deaf = deaf
-                    standing = self.image.topics.partition(topic.topic_id, asked.partition_index)
-                    assert standing is not None
-                answers.append(
+                    self.metadata_blocked = metadata_blocked
+                    current = self.image.topics.partition(topic.topic_id, requested.partition_index)
+                    assert current is not None
+                responses.append(
                     AlterPartitionResponse.Topic.Partition(
-                        partition_index=asked.partition_index,
+                        partition_index=requested.partition_index,
                         error_code=error,
-                        leader_id=standing.leader,
-                        leader_epoch=standing.leader_epoch,
-                        isr=list(standing.isr),
-                        partition_epoch=standing.partition_epoch,
+                        leader_id=current.leader,
+                        leader_epoch=current.leader_epoch,
+                        isr=list(current.isr),
+                        partition_epoch=current.partition_epoch,
                     )
                 )
-            topics.append(AlterPartitionResponse.Topic(topic_id=topic.topic_id, partitions=answers))
+            topics.append(AlterPartitionResponse.Topic(topic_id=topic.topic_id, partitions=responses))
         return AlterPartitionResponse(error_code=0, topics=topics)
 
     # --- conveniences ------------------------------------------------------------------------------------------
@@ -492,13 +494,13 @@ class World:
                 for leader in set(follower.follows.leaders.values()):
                     follower.fetch(self.members[leader])
 
-    def restart(self, node_id: int, *, lose_unsynced: bool = False) -> Member:
+    def restart(self, node_id: int, *, lose_unsynced: bool = False) -> FakeBroker:
         """Restart a broker on the same disk. It has no metadata until the next publication."""
         old = self.members[node_id]
         high_watermarks = {(log.topic, log.partition): log.high_watermark for log in old.logs.by_name.values()}
         for log in old.logs.by_name.values():
             log.close()
-        member = self.members[node_id] = Member(self, node_id, old.disk)
+        member = self.members[node_id] = FakeBroker(self, node_id, old.disk)
         member.logs.high_watermarks = high_watermarks
         for log in old.logs.by_name.values():
             assert log.topic_id is not None

@@ -10,20 +10,20 @@ from bench.steady import SteadyProducer
 from blumfeld.env.environment import Env
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
-from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.testing import Cluster, Kafka
 
 METADATA_TOPIC = "__cluster_metadata"
-EVERYBODY = [1, 2, 3]
-BACK_S = 60.0
+ALL_BROKERS = [1, 2, 3]
+REJOIN_TIMEOUT_S = 60.0
 """The time allowed for a broker to rejoin every ISR on a busy machine."""
 
 
-def wait_until(condition: Callable[[], bool], what: str, timeout_s: float = BACK_S) -> None:
+def wait_until(condition: Callable[[], bool], description: str, timeout_s: float = REJOIN_TIMEOUT_S) -> None:
     """Poll until `condition` holds."""
     deadline = time.monotonic() + timeout_s
     while not condition():
-        assert time.monotonic() < deadline, f"Timed out after {timeout_s:g} s waiting until {what}"
+        assert time.monotonic() < deadline, f"Timed out after {timeout_s:g} s waiting until {description}"
         time.sleep(0.01)
 
 
@@ -36,7 +36,7 @@ async def _quorum(cluster: Cluster) -> DescribeQuorumResponse:
     for broker in cluster.brokers.values():
         if not broker.is_running:
             continue
-        link = Link(Env.real(), broker.host, broker.port, client_id="story")
+        link = NodeClient(Env.real(), broker.host, broker.port, client_id="story")
         try:
             response: DescribeQuorumResponse = await link.send(request, timeout_ms=10_000)
         except LinkError as error:
@@ -52,7 +52,7 @@ def active_controller(cluster: Cluster) -> int:
     """Wait for an active controller and return its node ID."""
     found = -1
 
-    def look() -> bool:
+    def check() -> bool:
         nonlocal found
         try:
             partition = asyncio.run(_quorum(cluster)).topics[0].partitions[0]
@@ -61,7 +61,7 @@ def active_controller(cluster: Cluster) -> int:
         found = partition.leader_id if not partition.error_code else -1
         return found >= 0
 
-    wait_until(look, "a controller is active")
+    wait_until(check, "a controller is active")
     return found
 
 
@@ -70,7 +70,7 @@ def elect_preferred_leaders(cluster: Cluster) -> int:
 
     async def ask() -> int:
         broker = next(b for b in cluster.brokers.values() if b.is_running)
-        link = Link(Env.real(), broker.host, broker.port, client_id="story")
+        link = NodeClient(Env.real(), broker.host, broker.port, client_id="story")
         try:
             response = await link.send(ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=30_000))
         finally:
@@ -85,12 +85,12 @@ def leader(cluster: Cluster, topic: str, partition: int = 0) -> int:
     """Wait until the partition has a leader and return its ID."""
     found = -1
 
-    def look() -> bool:
+    def check() -> bool:
         nonlocal found
         found = cluster.kafka.leaders(topic)[partition]
         return found >= 0
 
-    wait_until(look, f"{topic}-{partition} has a leader")
+    wait_until(check, f"{topic}-{partition} has a leader")
     return found
 
 
@@ -98,14 +98,14 @@ def wait_for_isr(
     cluster: Cluster, topic: str, isr: list[int] | None = None, partition: int = 0, *, at: int | None = None
 ) -> None:
     """Wait until the ISR equals `isr` (default: all brokers), as reported by broker `at` or by any broker."""
-    wanted = EVERYBODY if isr is None else isr
-    what = f"the ISR of {topic}-{partition} is {wanted}"
+    wanted = ALL_BROKERS if isr is None else isr
+    description = f"the ISR of {topic}-{partition} is {wanted}"
     if at is None:
-        wait_until(lambda: cluster.kafka.isr(topic, partition) == wanted, what)
+        wait_until(lambda: cluster.kafka.isr(topic, partition) == wanted, description)
     else:
         broker = cluster.brokers[at]
         with Kafka(f"{broker.host}:{broker.port}") as kafka:  # this client queries only that broker
-            wait_until(lambda: kafka.isr(topic, partition) == wanted, f"{what} at broker {at}")
+            wait_until(lambda: kafka.isr(topic, partition) == wanted, f"{description} at broker {at}")
 
 
 def wait_until_all_in_sync(cluster: Cluster) -> None:

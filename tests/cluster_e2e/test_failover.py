@@ -11,7 +11,7 @@ from bench.steady import SteadyProducer
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.conftest import CONFIG
-from tests.cluster_e2e.conftest import PATIENCE_S as START_S
+from tests.cluster_e2e.conftest import TIMEOUT_S as START_S
 from tests.cluster_e2e.story import (
     active_controller,
     assert_exact,
@@ -23,7 +23,7 @@ from tests.cluster_e2e.story import (
 from tests.raw import Raw
 
 SESSION_S = 30
-PATIENCE_S = 25.0
+TIMEOUT_S = 25.0
 """Shorter than the broker session, which failover must not wait for. `bench.cluster` measures the actual time."""
 
 
@@ -59,7 +59,7 @@ def a_follower(cluster: Cluster) -> tuple[int, str]:
 
 
 VICTIMS = [a_leader, a_leader_and_controller, a_controller, a_follower]
-MOST_IN_ONE = [
+VICTIMS_WITH_FULL_MARKS = [
     a_leader_and_controller,
     *(pytest.param(one, marks=pytest.mark.full) for one in VICTIMS if one is not a_leader_and_controller),
 ]
@@ -78,7 +78,7 @@ def test_kill_9_fails_over_quickly_without_losing_records(
         wait_until(lambda: leader(cluster, topic) != victim, "another broker leads")
         wait_until(lambda: victim not in cluster.kafka.isr(topic), "the killed broker has left the ISR")
         producer.wait_for_acks(50)
-        assert producer.longest_gap(killed) < PATIENCE_S
+        assert producer.longest_gap(killed) < TIMEOUT_S
         cluster.brokers[victim].restart()
         wait_for_isr(cluster, topic)
         producer.wait_for_acks(20)
@@ -90,26 +90,26 @@ def test_dead_leader_stays_in_metadata_until_after_the_leader_change(cluster: Cl
     wait_for_isr(cluster, topic)
     survivor = next(n for n in cluster.brokers if n != victim)
     request = MetadataRequest(topics=[MetadataRequest.Topic(name=topic)])
-    told: list[tuple[bool, bool]] = []
+    observed: list[tuple[bool, bool]] = []
     with Raw(f"{cluster.brokers[survivor].host}:{cluster.brokers[survivor].port}") as raw:
 
         def names_victim() -> bool:
             response = raw.ask(request, 12)
-            told.append(
+            observed.append(
                 (response.topics[0].partitions[0].leader_id == victim, victim in {b.node_id for b in response.brokers})
             )
-            return told[-1][1]
+            return observed[-1][1]
 
         assert names_victim()
         cluster.brokers[victim].kill()
         wait_until(lambda: not names_victim(), "Metadata no longer lists the killed broker")
-    assert (False, True) in told, "Metadata must list the dead broker for a while after the leader change"
-    assert (True, False) not in told
+    assert (False, True) in observed, "Metadata must list the dead broker for a while after the leader change"
+    assert (True, False) not in observed
     cluster.brokers[victim].restart()
     wait_for_isr(cluster, topic)
 
 
-@pytest.mark.parametrize("choose", MOST_IN_ONE)
+@pytest.mark.parametrize("choose", VICTIMS_WITH_FULL_MARKS)
 def test_controlled_shutdown_is_quick_and_loses_no_records(
     cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]
 ) -> None:
@@ -117,12 +117,12 @@ def test_controlled_shutdown_is_quick_and_loses_no_records(
     wait_for_isr(cluster, topic)
     with SteadyProducer(cluster.bootstrap_servers, topic) as producer:
         producer.wait_for_acks(50)
-        told = time.monotonic()
+        observed = time.monotonic()
         assert cluster.brokers[victim].stop() == 0
-        stopped_after = time.monotonic() - told
+        stopped_after = time.monotonic() - observed
         producer.wait_for_acks(50)
-        assert producer.longest_gap(told) < PATIENCE_S
-        assert stopped_after < PATIENCE_S
+        assert producer.longest_gap(observed) < TIMEOUT_S
+        assert stopped_after < TIMEOUT_S
         wait_for_isr(cluster, topic, [n for n in cluster.brokers if n != victim])
         cluster.brokers[victim].restart()
         wait_for_isr(cluster, topic)
@@ -130,7 +130,7 @@ def test_controlled_shutdown_is_quick_and_loses_no_records(
     assert_exact(cluster, topic, producer)
 
 
-@pytest.mark.parametrize("choose", MOST_IN_ONE)
+@pytest.mark.parametrize("choose", VICTIMS_WITH_FULL_MARKS)
 def test_briefly_paused_broker_loses_no_records(cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]) -> None:
     victim, topic = choose(cluster)
     wait_for_isr(cluster, topic)
@@ -154,4 +154,4 @@ def test_a_killed_broker_is_back_in_the_isr_soon(cluster: Cluster) -> None:
         started = time.monotonic()
         cluster.brokers[victim].restart()
         wait_for_isr(cluster, topic)
-        assert time.monotonic() - started < 2 * PATIENCE_S
+        assert time.monotonic() - started < 2 * TIMEOUT_S

@@ -16,12 +16,12 @@ ACLS = {
 
 
 def produce(config: dict[str, Any], topic: str, *values: str) -> None:
-    told: list[Any] = []
+    observed: list[Any] = []
     producer = Producer({**config, "retry.backoff.ms": 10})
     for value in values:
-        producer.produce(topic, value, on_delivery=lambda error, _: told.append(error))
+        producer.produce(topic, value, on_delivery=lambda error, _: observed.append(error))
         assert producer.flush(30) == 0
-    assert told == [None] * len(values)
+    assert observed == [None] * len(values)
 
 
 def consume(config: dict[str, Any], topic: str, count: int) -> list[bytes | None]:
@@ -38,9 +38,9 @@ def test_faults_do_not_affect_replication(cluster: Cluster) -> None:
     config = {"bootstrap.servers": cluster.bootstrap_servers, "client.id": "waiter"}
     cluster.requests()
     with cluster.fault("fetch", error="KAFKA_STORAGE_ERROR") as unread:  # acks=all waits for followers' fetches
-        with cluster.fault("produce", error="NOT_ENOUGH_REPLICAS", broker=leader, nth=2) as refused:
+        with cluster.fault("produce", error="NOT_ENOUGH_REPLICAS", broker=leader, nth=2) as rejected:
             produce(config, orders, "two coffees", "a tea")
-        assert (refused.times, unread.times) == (1, 0)
+        assert (rejected.times, unread.times) == (1, 0)
         assert {fault["broker"] for fault in cluster.faults()} == {1, 2, 3}
         assert cluster.kafka.isr(orders) == [1, 2, 3]
     produced = cluster.requests(api="produce", client_id="waiter")

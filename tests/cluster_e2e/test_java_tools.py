@@ -12,7 +12,7 @@ import pytest
 from blumfeld.launch.plan import PLAN_FILE, Plan
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.testing import Cluster, Kafka
-from tests.cluster_e2e.conftest import PATIENCE_S
+from tests.cluster_e2e.conftest import TIMEOUT_S
 from tests.cluster_e2e.story import (
     active_controller,
     leader,
@@ -44,14 +44,14 @@ def data(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def _cluster(data: Path) -> Iterator[Cluster]:
     config = {"min.insync.replicas": "2", "metadata.log.max.record.bytes.between.snapshots": "4096"}
-    with Cluster(brokers=3, data=data, config=config, timeout_s=PATIENCE_S) as cluster:
+    with Cluster(brokers=3, data=data, config=config, timeout_s=TIMEOUT_S) as cluster:
         yield cluster
 
 
 def test_topics(cluster: Cluster, tools: JavaTools) -> None:
     servers = ("--bootstrap-server", cluster.bootstrap_servers)
     tools.run("TopicCommand", *servers, "--create", "--topic", "spread", "--partitions", "6")
-    wait_until_everybody_knows(cluster, "spread", 6)
+    wait_for_metadata(cluster, "spread", 6)
     described = tools.run("TopicCommand", *servers, "--describe", "--topic", "spread")
     assert "PartitionCount: 6\tReplicationFactor: 3" in described
     rows = [row for row in described.splitlines() if row.startswith("\tTopic: spread")]
@@ -59,10 +59,10 @@ def test_topics(cluster: Cluster, tools: JavaTools) -> None:
     assert {row.split("Leader: ")[1][0] for row in rows} == {"1", "2", "3"}
     placed = "1:2:3,3:2:1"
     tools.run("TopicCommand", *servers, "--create", "--topic", "placed", "--replica-assignment", placed)
-    wait_until_everybody_knows(cluster, "placed", 2)
+    wait_for_metadata(cluster, "placed", 2)
     assert cluster.kafka.leaders("placed") == {0: 1, 1: 3}
     tools.run("TopicCommand", *servers, "--alter", "--topic", "placed", "--partitions", "5")
-    wait_until_everybody_knows(cluster, "placed", 5)
+    wait_for_metadata(cluster, "placed", 5)
     cluster.brokers[3].kill()
     for node in (1, 2):
         for partition in range(6):
@@ -72,11 +72,11 @@ def test_topics(cluster: Cluster, tools: JavaTools) -> None:
     cluster.brokers[3].restart()
     wait_for_isr(cluster, "spread")
     tools.run("TopicCommand", *servers, "--delete", "--topic", "spread")
-    wait_until_everybody_knows(cluster, "spread", 0)
+    wait_for_metadata(cluster, "spread", 0)
     assert "spread" not in tools.run("TopicCommand", *servers, "--list").split()
 
 
-def wait_until_everybody_knows(cluster: Cluster, topic: str, partitions: int) -> None:
+def wait_for_metadata(cluster: Cluster, topic: str, partitions: int) -> None:
     """Wait until every broker reports this partition count for the topic; 0 means that the topic is absent.
 
     The response to a change comes when one broker has applied it, but the tools may query any broker.
@@ -94,7 +94,8 @@ def test_metadata_quorum_describe(cluster: Cluster, tools: JavaTools) -> None:
     controller = active_controller(cluster)
     described = ("describe", "--status"), ("describe", "--replication")
     status, replication = (
-        tools.run("MetadataQuorumCommand", "--bootstrap-server", cluster.bootstrap_servers, *what) for what in described
+        tools.run("MetadataQuorumCommand", "--bootstrap-server", cluster.bootstrap_servers, *description)
+        for description in described
     )
     lines = {name: text.strip() for name, _, text in (line.partition(":") for line in status.splitlines())}
     assert int(lines["LeaderId"]) == controller
@@ -142,8 +143,8 @@ def test_elections(cluster: Cluster, tools: JavaTools) -> None:
     wait_until(lambda: leader(cluster, topic) != 2, "another broker leads")
     cluster.brokers[2].restart()
     wait_for_isr(cluster, topic)
-    what = ("--election-type", "preferred", "--topic", topic, "--partition", "0")
-    done = tools.run("LeaderElectionCommand", "--bootstrap-server", cluster.bootstrap_servers, *what)
+    description = ("--election-type", "preferred", "--topic", topic, "--partition", "0")
+    done = tools.run("LeaderElectionCommand", "--bootstrap-server", cluster.bootstrap_servers, *description)
     assert f"Successfully completed leader election (PREFERRED) for partitions {topic}-0" in done
     wait_until(lambda: leader(cluster, topic) == 2, "the preferred leader leads")
     wait_until_all_in_sync(cluster)  # preferred leaders must be in the ISR
@@ -167,7 +168,7 @@ def test_the_cluster_and_its_features(cluster: Cluster, tools: JavaTools) -> Non
 def test_reassignment_is_generated_executed_and_cancelled(cluster: Cluster, tools: JavaTools, tmp_path: Path) -> None:
     topic, servers = "to-move", ("--bootstrap-server", cluster.bootstrap_servers)
     tools.run("TopicCommand", *servers, "--create", "--topic", topic, "--replica-assignment", "1")
-    wait_until_everybody_knows(cluster, topic, 1)
+    wait_for_metadata(cluster, topic, 1)
     topics, plan = tmp_path / "topics.json", tmp_path / "plan.json"
     topics.write_text(json.dumps({"version": 1, "topics": [{"topic": topic}]}))
     wanted = ("--topics-to-move-json-file", str(topics), "--broker-list", "3", "--generate")
@@ -200,11 +201,11 @@ def test_dead_broker_can_be_unregistered(cluster: Cluster, tools: JavaTools) -> 
 def test_api_versions_offsets_and_client_metrics_tools(cluster: Cluster, tools: JavaTools, tmp_path: Path) -> None:
     topic = cluster.kafka.topic()
     cluster.kafka.produce(topic, *map(str, range(10)))
-    wait_until_everybody_knows(cluster, topic, 1)
+    wait_for_metadata(cluster, topic, 1)
     offsets = tmp_path / "offsets.json"
     offsets.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": 0, "offset": 4}]}))
     metrics = ("--name", "all", "--metrics", "org.apache.kafka.", "--interval", "30000")
-    for tool, arguments, answer in (
+    for tool, arguments, expected in (
         ("BrokerApiVersionsCommand", (), "Produce(0): 0 to 13 [usable: 13]"),
         ("DeleteRecordsCommand", ("--offset-json-file", str(offsets)), f"partition: {topic}-0\tlow_watermark: 4"),
         ("GetOffsetShell", ("--topic", topic, "--time", "earliest"), f"{topic}:0:4\n"),
@@ -213,8 +214,8 @@ def test_api_versions_offsets_and_client_metrics_tools(cluster: Cluster, tools: 
         ("ClientMetricsCommand", ("--describe",), "metrics=org.apache.kafka."),
         ("ClientMetricsCommand", ("--delete", "--name", "all"), "Deleted client metrics config for all."),
     ):
-        said = tools.run(tool, "--bootstrap-server", cluster.bootstrap_servers, *arguments)
-        assert answer in said, f"{tool} {arguments}: {said}"
+        output = tools.run(tool, "--bootstrap-server", cluster.bootstrap_servers, *arguments)
+        assert expected in output, f"{tool} {arguments}: {output}"
 
 
 def test_the_metadata_log_and_its_snapshots(cluster: Cluster, tools: JavaTools, data: Path) -> None:
@@ -229,7 +230,9 @@ def test_the_metadata_log_and_its_snapshots(cluster: Cluster, tools: JavaTools, 
 
     for broker in cluster.brokers.values():
         home = data / str(broker.id) / "__cluster_metadata-0"
-        wait_until(partial(_tells_of_all, home, dump), f"every kind of record is in the log of broker {broker.id}")
+        wait_until(
+            partial(_has_all_record_types, home, dump), f"every kind of record is in the log of broker {broker.id}"
+        )
         wait_until(
             partial(_has_snapshot_of, "many-0", home, dump),
             f"broker {broker.id} has a snapshot that contains the new topics",
@@ -248,7 +251,7 @@ def test_the_metadata_log_and_its_snapshots(cluster: Cluster, tools: JavaTools, 
 KINDS = ("LeaderChange", "REGISTER_BROKER_RECORD", "REGISTER_CONTROLLER_RECORD", "TOPIC_RECORD", "NO_OP")
 
 
-def _tells_of_all(home: Path, dump: Callable[..., str]) -> bool:
+def _has_all_record_types(home: Path, dump: Callable[..., str]) -> bool:
     dumped = dump(*sorted(home.glob("*.log")))
     return all(kind in dumped for kind in KINDS)
 

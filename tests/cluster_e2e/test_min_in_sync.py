@@ -30,9 +30,9 @@ def test_acks_all_is_rejected_below_the_topics_min_isr(cluster: Cluster) -> None
     cluster.brokers[3].kill()
     wait_for_isr(cluster, topic, [1, 2], at=1)  # before that, the error would be NOT_ENOUGH_REPLICAS_AFTER_APPEND
     with Kafka(cluster.bootstrap_servers, timeout_s=3.0) as kafka:
-        with pytest.raises(RequestFailed) as refused:
+        with pytest.raises(RequestFailed) as rejected:
             kafka.produce(topic, b"never")
-        assert refused.value.code == ErrorCode.NOT_ENOUGH_REPLICAS
+        assert rejected.value.code == ErrorCode.NOT_ENOUGH_REPLICAS
     cluster.kafka.produce(topic, b"one is enough", acks=1)
     # Below min.insync.replicas the high watermark does not advance, so consumers cannot read the acks=1 record.
     assert [r.value for r in cluster.kafka.consume(topic)] == [b"three in sync"]
@@ -72,8 +72,8 @@ def test_eligible_leader_replica_leads_after_the_last_isr_member_dies(cluster: C
     cluster.brokers[2].stop()
     wait_for_isr(cluster, "of-two", [1], at=1)
     with Raw(f"{cluster.brokers[1].host}:{cluster.brokers[1].port}") as raw:
-        asked = DescribeTopicPartitionsRequest.Topic(name="of-two")
-        described = raw.ask(DescribeTopicPartitionsRequest(topics=[asked], cursor=None), 0)
+        requested = DescribeTopicPartitionsRequest.Topic(name="of-two")
+        described = raw.ask(DescribeTopicPartitionsRequest(topics=[requested], cursor=None), 0)
     assert described.topics[0].partitions[0].eligible_leader_replicas == [2]
     cluster.brokers[1].kill()
     cluster.brokers[2].restart()

@@ -10,7 +10,7 @@ from confluent_kafka import Consumer
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.cluster import BrokerHandle
-from tests.cluster_e2e.conftest import PATIENCE_S
+from tests.cluster_e2e.conftest import TIMEOUT_S
 from tests.cluster_e2e.story import leader, put_leader_on, wait_for_isr, wait_until
 
 CONFIG = {
@@ -19,7 +19,7 @@ CONFIG = {
 }
 
 
-class InRacks(Cluster):
+class RackAwareCluster(Cluster):
     """A cluster in which broker N is in rack rN."""
 
     def _handle(self, node_id: int) -> BrokerHandle:
@@ -32,7 +32,7 @@ class InRacks(Cluster):
 
 @pytest.fixture(scope="module")
 def _cluster() -> Iterator[Cluster]:
-    with InRacks(brokers=3, config=CONFIG, timeout_s=PATIENCE_S, requests=True) as cluster:
+    with RackAwareCluster(brokers=3, config=CONFIG, timeout_s=TIMEOUT_S, requests=True) as cluster:
         yield cluster
 
 
@@ -55,7 +55,7 @@ def consumer(cluster: Cluster, topic: str, name: str, rack: str) -> Consumer:
 
 def read(reader: Consumer, count: int) -> list[str]:
     found: list[str] = []
-    ends = time.monotonic() + PATIENCE_S
+    ends = time.monotonic() + TIMEOUT_S
     while len(found) < count and time.monotonic() < ends:
         message = reader.poll(0.2)
         if message is not None and message.error() is None:

@@ -11,7 +11,7 @@ from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.story import assert_exact, wait_for_isr
 
-PATIENCE_S = 20.0
+TIMEOUT_S = 20.0
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=["kill -9", "stop"])
@@ -26,14 +26,14 @@ def test_the_whole_cluster_restarts(cluster: Cluster, number: signal.Signals) ->
                 broker.process.signal(number)
             codes = [broker.process.wait(60) for broker in cluster.brokers.values()]
             assert codes == [0 if number == signal.SIGTERM else -number] * 3
-            assert time.monotonic() - started < PATIENCE_S
+            assert time.monotonic() - started < TIMEOUT_S
             started = time.monotonic()
             for broker in cluster.brokers.values():
                 broker.start()
             for broker in cluster.brokers.values():
                 broker.wait_ready()
             wait_for_isr(cluster, topic)
-            assert time.monotonic() - started < PATIENCE_S
+            assert time.monotonic() - started < TIMEOUT_S
             print(f"up again after {time.monotonic() - started:.2f} s")
         producer.wait_for_acks(50)
     assert_exact(cluster, topic, producer)

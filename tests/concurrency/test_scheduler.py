@@ -4,36 +4,45 @@ from __future__ import annotations
 
 import asyncio
 
-from blumfeld.concurrency.scheduler import BURST_S, LONG, LOOK_S, OFTEN, OTHERS, RECORDS, Stalls, Turns
+from blumfeld.concurrency.scheduler import (
+    BURST_S,
+    FREQUENT_LAG_COUNT,
+    LONG,
+    OTHERS,
+    RECORDS,
+    SAMPLE_INTERVAL_S,
+    LoopLagHistogram,
+    Scheduler,
+)
 from blumfeld.env.clock import ManualClock
 
 
 class Worker:
     """A worker that records each call and advances the clock by `each_s`."""
 
-    def __init__(self, office: Office, name: str, each_s: float, times: int = 1, errand: int = OTHERS) -> None:
-        self.office, self.name, self.each_s, self.left, self.errand = office, name, each_s, times, errand
+    def __init__(self, harness: Harness, name: str, each_s: float, times: int = 1, errand: int = OTHERS) -> None:
+        self.harness, self.name, self.each_s, self.left, self.queue_class = harness, name, each_s, times, errand
 
     def take_turn(self) -> None:
-        clock, turns = self.office.clock, self.office.turns
+        clock, turns = self.harness.clock, self.harness.turns
         since = clock.monotonic()
         clock.advance(self.each_s)
-        self.office.called.append(self.name)
+        self.harness.called.append(self.name)
         self.left -= 1
-        turns.worked(since, clock.monotonic())
+        turns.record_turn(since, clock.monotonic())
         if self.left:
-            turns.stand_in_line(self)
+            turns.enqueue(self)
 
 
-class Office:
+class Harness:
     def __init__(self) -> None:
         self.clock = ManualClock()
-        self.turns = Turns(self.clock.monotonic)
+        self.turns = Scheduler(self.clock.monotonic)
         self.called: list[str] = []
 
     def with_worker(self, name: str, each_s: float, times: int = 1, errand: int = OTHERS) -> Worker:
         worker = Worker(self, name, each_s, times, errand)
-        self.turns.stand_in_line(worker)
+        self.turns.enqueue(worker)
         return worker
 
     async def until_called(self, times: int) -> None:
@@ -43,13 +52,13 @@ class Office:
 
 
 async def test_idle_loop_runs_work_inline_until_the_burst_is_used_up() -> None:
-    office = Office()
-    turns, clock = office.turns, office.clock
-    worker = Worker(office, "one", 0.0)
+    harness = Harness()
+    turns, clock = harness.turns, harness.clock
+    worker = Worker(harness, "one", 0.0)
     assert turns.may_work(worker, clock.monotonic())
     began = clock.monotonic()
     clock.advance(BURST_S + 0.001)
-    turns.worked(began, clock.monotonic())
+    turns.record_turn(began, clock.monotonic())
     clock.advance(BURST_S * 10)  # The process was descheduled, or the loop did other work.
     assert not turns.may_work(worker, clock.monotonic())
     await asyncio.sleep(0)
@@ -57,81 +66,81 @@ async def test_idle_loop_runs_work_inline_until_the_burst_is_used_up() -> None:
 
 
 async def test_produce_may_run_inline_after_the_burst_is_used_up() -> None:
-    office = Office()
-    turns, clock = office.turns, office.clock
-    member, producer = Worker(office, "member", 0.0), Worker(office, "producer", 0.0, errand=RECORDS)
-    reader = Worker(office, "reader", 0.0, errand=LONG)
+    harness = Harness()
+    turns, clock = harness.turns, harness.clock
+    member, producer = Worker(harness, "member", 0.0), Worker(harness, "producer", 0.0, errand=RECORDS)
+    reader = Worker(harness, "reader", 0.0, errand=LONG)
     turns.may_work(member, clock.monotonic())
     began = clock.monotonic()
     clock.advance(BURST_S + 0.001)
-    turns.worked(began, clock.monotonic())
+    turns.record_turn(began, clock.monotonic())
     assert not turns.may_work(member, clock.monotonic())
     assert not turns.may_work(reader, clock.monotonic())
     assert turns.may_work(producer, clock.monotonic())
     began = clock.monotonic()
     clock.advance(BURST_S)
-    turns.worked(began, clock.monotonic())
+    turns.record_turn(began, clock.monotonic())
     assert not turns.may_work(producer, clock.monotonic())  # Produce gets an extra half burst.
 
 
 async def test_new_work_never_overtakes_queued_workers() -> None:
-    office = Office()
-    turns, clock = office.turns, office.clock
-    other = Worker(office, "other", 0.0)
+    harness = Harness()
+    turns, clock = harness.turns, harness.clock
+    other = Worker(harness, "other", 0.0)
     turns.may_work(other, clock.monotonic())
     clock.advance(BURST_S + 0.001)
-    office.with_worker("one", 0.0)
+    harness.with_worker("one", 0.0)
     clock.advance(BURST_S)
     assert not turns.may_work(other, clock.monotonic())
-    await office.until_called(1)
+    await harness.until_called(1)
     clock.advance(BURST_S + 0.001)
     assert turns.may_work(other, clock.monotonic())
 
 
 async def test_short_requests_are_interleaved_with_long_ones() -> None:
-    office = Office()
+    harness = Harness()
     for _ in range(50):
-        office.with_worker("reader", BURST_S * 2, errand=LONG)
-    office.with_worker("producer", BURST_S / 10, times=20, errand=RECORDS)
-    office.with_worker("member", BURST_S / 10, times=20)
-    await office.until_called(90)
-    assert office.called[:60] == ["producer", "member", "reader"] * 20
+        harness.with_worker("reader", BURST_S * 2, errand=LONG)
+    harness.with_worker("producer", BURST_S / 10, times=20, errand=RECORDS)
+    harness.with_worker("member", BURST_S / 10, times=20)
+    await harness.until_called(90)
+    assert harness.called[:60] == ["producer", "member", "reader"] * 20
 
 
 async def test_produce_does_not_wait_behind_a_thousand_short_requests() -> None:
-    office = Office()
+    harness = Harness()
     for _ in range(1000):
-        office.with_worker("member", BURST_S / 10)
-    office.with_worker("producer", BURST_S / 10, errand=RECORDS)
-    await office.until_called(1001)
-    assert office.called[0] == "producer"
+        harness.with_worker("member", BURST_S / 10)
+    harness.with_worker("producer", BURST_S / 10, errand=RECORDS)
+    await harness.until_called(1001)
+    assert harness.called[0] == "producer"
 
 
 async def test_event_loop_runs_between_bursts() -> None:
-    office = Office()
+    harness = Harness()
     looks: list[int] = []
     for name in ("first", "second"):
-        office.with_worker(name, BURST_S * 2)
-    asyncio.get_running_loop().call_soon(lambda: looks.append(len(office.called)))
-    await office.until_called(2)
+        harness.with_worker(name, BURST_S * 2)
+    asyncio.get_running_loop().call_soon(lambda: looks.append(len(harness.called)))
+    await harness.until_called(2)
     assert looks == [1]
 
 
 async def test_new_workers_do_not_starve_old_ones() -> None:
-    office = Office()
-    old = office.with_worker("old", BURST_S * 2, times=100, errand=LONG)
+    harness = Harness()
+    old = harness.with_worker("old", BURST_S * 2, times=100, errand=LONG)
     for times in range(1, 10):
-        office.with_worker("new", BURST_S * 2, errand=LONG)
-        office.with_worker("new", BURST_S * 2, errand=LONG)
-        await office.until_called(3 * times)
+        harness.with_worker("new", BURST_S * 2, errand=LONG)
+        harness.with_worker("new", BURST_S * 2, errand=LONG)
+        await harness.until_called(3 * times)
         assert old.left == 100 - times
 
 
 async def test_event_loop_stall_is_recorded_with_its_duration() -> None:
     clock = ManualClock()
-    stalls = Stalls(clock.monotonic)
+    stalls = LoopLagHistogram(clock.monotonic)
     stalls.watch(clock.monotonic())
-    clock.advance(LOOK_S + 0.007)
+    clock.advance(SAMPLE_INTERVAL_S + 0.007)
     async with asyncio.timeout(60):
         while not sum(stalls.counts):
             await asyncio.sleep(0.001)
@@ -140,11 +149,11 @@ async def test_event_loop_stall_is_recorded_with_its_duration() -> None:
 
 async def test_frequent_stalls_are_reported_once() -> None:
     clock, said = ManualClock(), []
-    stalls = Stalls(clock.monotonic, lambda: said.append(sum(stalls.counts)))
+    stalls = LoopLagHistogram(clock.monotonic, lambda: said.append(sum(stalls.counts)))
     async with asyncio.timeout(60):
-        for times in range(1, OFTEN + 3):
+        for times in range(1, FREQUENT_LAG_COUNT + 3):
             stalls.watch(clock.monotonic())
-            clock.advance(LOOK_S + 0.003)
+            clock.advance(SAMPLE_INTERVAL_S + 0.003)
             while sum(stalls.counts) < times:
                 await asyncio.sleep(0.001)
-    assert said == [OFTEN]
+    assert said == [FREQUENT_LAG_COUNT]

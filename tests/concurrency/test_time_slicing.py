@@ -8,14 +8,14 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from blumfeld.concurrency import budgets
-from blumfeld.concurrency.time_slicing import Pace
+from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.env.clock import ManualClock
 
 
-class Office:
+class Harness:
     def __init__(self) -> None:
         self.clock = ManualClock()
-        self.pace = Pace(self.clock.monotonic)
+        self.pace = TimeSlicer(self.clock.monotonic)
         self.done: list[str] = []
 
     def work(self, name: str, steps: int, step_s: float = 0.0) -> Iterator[None]:
@@ -31,86 +31,86 @@ class Office:
 
 
 async def test_short_work_completes_synchronously() -> None:
-    office = Office()
-    office.pace.do(office.work("a", 100))
-    assert len(office.done) == 100
+    harness = Harness()
+    harness.pace.do(harness.work("a", 100))
+    assert len(harness.done) == 100
 
 
 async def test_long_work_is_sliced_and_later_work_waits_for_it() -> None:
-    office = Office()
-    office.pace.do(office.work("long", 3, budgets.DEFAULT_SLICE_S * 2))
-    office.pace.do(office.work("short", 1))
-    assert office.done == ["long0"]
+    harness = Harness()
+    harness.pace.do(harness.work("long", 3, budgets.DEFAULT_SLICE_S * 2))
+    harness.pace.do(harness.work("short", 1))
+    assert harness.done == ["long0"]
     meanwhile: list[int] = []
-    asyncio.get_running_loop().call_soon(lambda: meanwhile.append(len(office.done)))
-    await office.until_done(4)
-    assert office.done == ["long0", "long1", "long2", "short0"]
+    asyncio.get_running_loop().call_soon(lambda: meanwhile.append(len(harness.done)))
+    await harness.until_done(4)
+    assert harness.done == ["long0", "long1", "long2", "short0"]
     assert meanwhile == [2]
 
 
 async def test_failed_work_does_not_block_later_work() -> None:
-    office = Office()
+    harness = Harness()
 
     def failing() -> Iterator[None]:
         yield
         raise ZeroDivisionError
 
     with pytest.raises(ZeroDivisionError):
-        office.pace.do(failing())
-    office.pace.do(office.work("next", 1))
-    assert office.done == ["next0"]
+        harness.pace.do(failing())
+    harness.pace.do(harness.work("next", 1))
+    assert harness.done == ["next0"]
 
 
 async def test_no_work_runs_after_stop() -> None:
-    office = Office()
-    office.pace.do(office.work("long", 3, budgets.DEFAULT_SLICE_S * 2))
-    await office.pace.stop()
+    harness = Harness()
+    harness.pace.do(harness.work("long", 3, budgets.DEFAULT_SLICE_S * 2))
+    await harness.pace.stop()
     await asyncio.sleep(0.01)
-    office.pace.do(office.work("late", 1))
-    assert office.done == ["long0"]
+    harness.pace.do(harness.work("late", 1))
+    assert harness.done == ["long0"]
 
 
 async def test_result_is_immediate_or_a_future_and_cancellation_stops_the_work() -> None:
-    office = Office()
+    harness = Harness()
 
     def counting(name: str, steps: int, step_s: float) -> Generator[None, None, str]:
-        yield from office.work(name, steps, step_s)
+        yield from harness.work(name, steps, step_s)
         return name
 
-    assert office.pace.result_of(counting("short", 3, 0.0)) == "short"
-    long, given_up = [office.pace.result_of(counting(name, 4, budgets.DEFAULT_SLICE_S)) for name in ("long", "gone")]
-    assert office.pace.result_of(counting("late", 1, 0.0)) == "late"
+    assert harness.pace.result_of(counting("short", 3, 0.0)) == "short"
+    long, given_up = [harness.pace.result_of(counting(name, 4, budgets.DEFAULT_SLICE_S)) for name in ("long", "gone")]
+    assert harness.pace.result_of(counting("late", 1, 0.0)) == "late"
     assert isinstance(long, asyncio.Future)
     assert isinstance(given_up, asyncio.Future)
     given_up.cancel()
     assert await long == "long"
-    office.pace.do(office.work("last", 1))
-    await office.until_done(10)
-    assert [name for name in office.done if name.startswith("gone")] == ["gone0"]
+    harness.pace.do(harness.work("last", 1))
+    await harness.until_done(10)
+    assert [name for name in harness.done if name.startswith("gone")] == ["gone0"]
 
 
 async def test_result_future_propagates_the_exception() -> None:
-    office = Office()
+    harness = Harness()
 
     def failing() -> Generator[None, None, None]:
-        yield from office.work("long", 2, budgets.DEFAULT_SLICE_S)
+        yield from harness.work("long", 2, budgets.DEFAULT_SLICE_S)
         raise ZeroDivisionError
 
-    waiting = office.pace.result_of(failing())
+    waiting = harness.pace.result_of(failing())
     assert isinstance(waiting, asyncio.Future)
     with pytest.raises(ZeroDivisionError):
         await waiting
 
 
 async def test_ordered_work_returns_its_result_or_exception() -> None:
-    office = Office()
+    harness = Harness()
 
     def counting(name: str, steps: int) -> Generator[None, None, str]:
-        yield from office.work(name, steps, budgets.DEFAULT_SLICE_S)
+        yield from harness.work(name, steps, budgets.DEFAULT_SLICE_S)
         return name if steps else str(1 // steps)
 
-    office.pace.do(office.work("first", 3, budgets.DEFAULT_SLICE_S))
-    assert await office.pace.done(counting("next", 2)) == "next"
-    assert office.done == ["first0", "first1", "first2", "next0", "next1"]
+    harness.pace.do(harness.work("first", 3, budgets.DEFAULT_SLICE_S))
+    assert await harness.pace.done(counting("next", 2)) == "next"
+    assert harness.done == ["first0", "first1", "first2", "next0", "next1"]
     with pytest.raises(ZeroDivisionError):
-        await office.pace.done(counting("failing", 0))
+        await harness.pace.done(counting("failing", 0))

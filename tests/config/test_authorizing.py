@@ -6,7 +6,7 @@ import pytest
 
 from blumfeld.config.authorizing import STANDARD, Authorization, authorization
 from blumfeld.config.sources import Config, load
-from blumfeld.config.unserved import advice, check_served
+from blumfeld.config.unserved import check_supported, config_warnings
 from blumfeld.config.values import ConfigError
 
 LISTENERS = ["listeners=PLAINTEXT://:0,CONTROLLER://:0", "controller.listener.names=CONTROLLER"]
@@ -19,9 +19,9 @@ def config(*settings: str, authorizer: str = STANDARD) -> Config:
 def test_super_users_and_allow_everyone_are_parsed() -> None:
     assert authorization(load()) is None
     assert authorization(config(authorizer="")) is None
-    assert authorization(config()) == Authorization(frozenset(), everybody=False)
+    assert authorization(config()) == Authorization(frozenset(), allow_everyone=False)
     found = authorization(config("super.users=User:admin; User:CN=a,OU=b ;", "allow.everyone.if.no.acl.found=TRUE"))
-    assert found == Authorization(frozenset({"User:admin", "User:CN=a,OU=b"}), everybody=True)
+    assert found == Authorization(frozenset({"User:admin", "User:CN=a,OU=b"}), allow_everyone=True)
 
 
 @pytest.mark.parametrize(
@@ -34,20 +34,22 @@ def test_super_users_and_allow_everyone_are_parsed() -> None:
 )
 def test_invalid_authorizer_config_is_rejected_with_a_fix(given: Config, error: str) -> None:
     with pytest.raises(ConfigError, match=error):
-        check_served(given)
+        check_supported(given)
 
 
 def test_quorum_is_rejected_if_controllers_are_not_authorized() -> None:
     with pytest.raises(ConfigError, match="until they have formed a quorum"):
-        check_served(config(), alone=False)
+        check_supported(config(), alone=False)
     for cure in ("super.users=User:ANONYMOUS", "allow.everyone.if.no.acl.found=true"):
-        check_served(config(cure), alone=False)
-    check_served(config())
+        check_supported(config(cure), alone=False)
+    check_supported(config())
 
 
 def test_questionable_authorizer_config_causes_warnings() -> None:
     everybody = "allow.everyone.if.no.acl.found=true"
-    assert not [*advice(config()), *config("super.users=User:a").warnings]
-    assert "enforced as by" in next(advice(config(everybody, authorizer="kafka.security.authorizer.AclAuthorizer")))
-    assert "a single principal" in next(advice(config("super.users=User:a,User:b")))
-    assert "no effect without authorizer.class.name" in next(advice(load(settings=["super.users=User:a"])))
+    assert not [*config_warnings(config()), *config("super.users=User:a").warnings]
+    assert "enforced as by" in next(
+        config_warnings(config(everybody, authorizer="kafka.security.authorizer.AclAuthorizer"))
+    )
+    assert "a single principal" in next(config_warnings(config("super.users=User:a,User:b")))
+    assert "no effect without authorizer.class.name" in next(config_warnings(load(settings=["super.users=User:a"])))

@@ -9,7 +9,7 @@ import pytest
 from blumfeld.config.java_patterns import compile_java_pattern
 from blumfeld.config.sources import load
 from blumfeld.config.values import ConfigError
-from blumfeld.security.tls.users import Users
+from blumfeld.security.tls.users import PrincipalMapper
 
 CASES = [
     (r"(?<name>a+)-\k<name>", "aa-aa", "aa-a"),
@@ -50,8 +50,8 @@ def test_invalid_and_unsupported_patterns_are_rejected(pattern: str) -> None:
         compile_java_pattern(pattern)
 
 
-def users(rules: str) -> Users:
-    return Users(load(file=("server.properties", f"ssl.principal.mapping.rules={rules}".encode())))
+def users(rules: str) -> PrincipalMapper:
+    return PrincipalMapper(load(file=("server.properties", f"ssl.principal.mapping.rules={rules}".encode())))
 
 
 NAMED, POSIX = "RULE:^CN=(?<name>[^,]+).*$/$1/", r"RULE:^CN=(\\p{Alnum}+),.*$/$1/"
@@ -59,7 +59,7 @@ NAMED, POSIX = "RULE:^CN=(?<name>[^,]+).*$/$1/", r"RULE:^CN=(\\p{Alnum}+),.*$/$1
 
 @pytest.mark.parametrize("rules", [NAMED, POSIX, f"{NAMED},{POSIX}", NAMED.replace("$1", "${name}")])
 def test_principal_mapping_rules_accept_java_syntax(rules: str) -> None:
-    assert users(rules).named("CN=sam,O=Shop").name == "sam"
+    assert users(rules).from_subject("CN=sam,O=Shop").name == "sam"
 
 
 def test_a_replacement_must_name_a_group_of_its_pattern() -> None:

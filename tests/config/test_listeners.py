@@ -138,10 +138,10 @@ def test_first_controller_listener_is_used_to_reach_controllers(settings: list[s
     ],
 )
 def test_invalid_listener_config_error_names_the_property(settings: list[str], name: str, allowed: str) -> None:
-    with pytest.raises(ConfigError) as refusal:
+    with pytest.raises(ConfigError) as raised:
         listeners(*settings)
-    assert refusal.value.name == name
-    assert allowed in refusal.value.allowed
+    assert raised.value.name == name
+    assert allowed in raised.value.allowed
 
 
 def test_voters_and_bootstrap_servers_are_parsed() -> None:

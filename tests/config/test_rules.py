@@ -6,11 +6,11 @@ import pytest
 
 from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.config.profiles import PROFILES
-from blumfeld.config.rules import advice, check_rules, refusals
+from blumfeld.config.rules import check_rules, config_warnings, rule_violations
 from blumfeld.config.sources import Config, Layer, load
 from blumfeld.config.values import ConfigError
 
-REFUSED: list[tuple[dict[str, str], str]] = [
+REJECTED: list[tuple[dict[str, str], str]] = [
     ({"log.retention.hours": "0"}, r"log\.retention\.hours: '0' .*at least 1, or -1"),
     ({"log.retention.minutes": "0", "log.retention.hours": "5"}, r"log\.retention\.minutes: '0'"),
     ({"log.retention.ms": "0"}, r"log\.retention\.ms: '0'"),
@@ -70,7 +70,7 @@ NODE = {
 """The properties that Apache Kafka requires on every node."""
 
 
-@pytest.mark.parametrize(("properties", "complaint"), REFUSED, ids=lambda part: str(part)[:60])
+@pytest.mark.parametrize(("properties", "complaint"), REJECTED, ids=lambda part: str(part)[:60])
 def test_rule_violation_names_the_offending_property(properties: dict[str, str], complaint: str) -> None:
     with pytest.raises(ConfigError, match=complaint):
         check_rules(Config([Layer("test", {**NODE, **properties})]))
@@ -86,14 +86,14 @@ def test_valid_combinations_are_accepted(properties: dict[str, str]) -> None:
 def test_every_profile_satisfies_the_rules(profile: str, brokers: int) -> None:
     config = load(profile=profile, brokers=brokers)
     check_rules(config)
-    assert not list(advice(config))
+    assert not list(config_warnings(config))
 
 
 def test_conflict_is_reported_for_the_higher_precedence_source() -> None:
     weak, strong = Layer("server.properties", {"replica.fetch.wait.max.ms": "400"}), {"replica.lag.time.max.ms": "300"}
-    [error] = refusals(Config([weak, Layer("--set", strong)]))
+    [error] = rule_violations(Config([weak, Layer("--set", strong)]))
     assert (error.name, error.source) == ("replica.lag.time.max.ms", "--set")
-    [error] = refusals(Config([Layer("server.properties", strong), Layer("--set", weak.properties)]))
+    [error] = rule_violations(Config([Layer("server.properties", strong), Layer("--set", weak.properties)]))
     assert (error.name, error.source) == ("replica.fetch.wait.max.ms", "--set")
 
 
@@ -104,9 +104,9 @@ def test_stored_dynamic_configs_that_break_a_rule_are_ignored_with_a_warning() -
 
 
 def test_long_heartbeat_interval_causes_a_warning() -> None:
-    [sentence] = advice(Config([Layer("test", {"broker.heartbeat.interval.ms": "5000"})]))
+    [sentence] = config_warnings(Config([Layer("test", {"broker.heartbeat.interval.ms": "5000"})]))
     assert "at most half of broker.session.timeout.ms (9000)" in sentence
 
 
 def test_rejected_cases_use_only_known_properties() -> None:
-    assert {name for properties, _ in REFUSED for name in properties} <= set(BROKER_OPTIONS)
+    assert {name for properties, _ in REJECTED for name in properties} <= set(BROKER_OPTIONS)

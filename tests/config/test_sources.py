@@ -69,10 +69,10 @@ def test_profile_replication_factor_fits_the_broker_count(
     ],
 )
 def test_invalid_value_is_rejected_from_every_source(sources: dict[str, object], origin: str) -> None:
-    with pytest.raises(ConfigError) as refusal:
+    with pytest.raises(ConfigError) as raised:
         load(**sources)  # type: ignore[arg-type]
     assert (
-        str(refusal.value) == f"num.partitions: 'none' ({origin}) is not allowed; it must be a whole number, at least 1"
+        str(raised.value) == f"num.partitions: 'none' ({origin}) is not allowed; it must be a whole number, at least 1"
     )
 
 

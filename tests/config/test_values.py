@@ -68,9 +68,9 @@ def test_text_of_the_wrong_type_is_rejected(kind: Type, text: str) -> None:
 
 
 def test_error_names_property_value_source_and_allowed_values() -> None:
-    with pytest.raises(ConfigError) as refusal:
+    with pytest.raises(ConfigError) as raised:
         parse(option(Type.INT, Between(1, 9, -1)), "10", "server.properties")
-    error = refusal.value
+    error = raised.value
     assert (error.name, error.value, error.source) == ("some.option", "10", "server.properties")
     assert error.allowed == "a whole number, at least 1 and at most 9, or -1"
     assert str(error) == (
@@ -111,8 +111,8 @@ def test_range_bounds_are_inclusive() -> None:
             "a comma-separated list without empty elements, one of delete",
         ),
         (Members(), "/a,/b,", "a comma-separated list without empty elements$"),
-        (Members(can_be_none=False), "", "without empty elements, at least one$"),
-        (Members(("delete", "compact"), can_be_none=False), "", "at least one, each one of delete, compact$"),
+        (Members(can_be_empty=False), "", "without empty elements, at least one$"),
+        (Members(("delete", "compact"), can_be_empty=False), "", "at least one, each one of delete, compact$"),
     ],
 )
 def test_invalid_lists_are_rejected(valid: Members, text: str, allowed: str) -> None:
@@ -127,13 +127,13 @@ def test_strings_and_list_elements_are_checked_against_choices() -> None:
     choices = OneOf(("delete", "compact"))
     with pytest.raises(ConfigError, match="one of delete, compact"):
         parse(option(Type.STRING, choices), "Delete", "test")
-    assert parse(option(Type.STRING, OneOf(("ONE", "TWO"), case_matters=False)), "two", "test") == "two"
+    assert parse(option(Type.STRING, OneOf(("ONE", "TWO"), case_sensitive=False)), "two", "test") == "two"
 
 
 def test_error_message_hides_passwords() -> None:
-    with pytest.raises(ConfigError) as refusal:
+    with pytest.raises(ConfigError) as raised:
         check(option(Type.PASSWORD, OneOf(("a", "b"))), "hunter2", "test")
-    assert "hunter2" not in str(refusal.value)
+    assert "hunter2" not in str(raised.value)
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 @pytest.fixture(autouse=True)
 def whole_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     """A piece of a search comes as far as it can on a slow machine; who tests pieces has them end at once."""
-    monkeypatch.setattr(search, "PIECE_S", 60)
+    monkeypatch.setattr(search, "SCAN_TIME_S", 60)
 
 
 @pytest.fixture

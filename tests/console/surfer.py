@@ -16,9 +16,9 @@ from blumfeld.cli.console import CONNECT_TIMEOUT_MS, REQUEST_TIMEOUT_MS
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.console.app import make_app
 from blumfeld.console.console import Console
-from blumfeld.console.door import Door
+from blumfeld.console.door import Authenticator
 from blumfeld.env.environment import Env
-from blumfeld.security.access import OPEN, client_access
+from blumfeld.security.access import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing import unique_name
 
 ORIGIN = "http://127.0.0.1:9080"
@@ -76,7 +76,7 @@ class Surfer:
         **options: Any,
     ) -> None:
         env = env or Env.real()
-        access = client_access(dict(security), "security", env) if security else OPEN
+        access = client_security_from_properties(dict(security), "security", env) if security else PLAINTEXT_SECURITY
         self.of_pages = unique_name("pages")
         """The client id of what pages ask."""
         names = iter((self.of_pages, unique_name("overview")))
@@ -90,7 +90,7 @@ class Surfer:
                 connect_timeout_ms=CONNECT_TIMEOUT_MS,
                 access=access,
             ),
-            Door(env, password, 9080),
+            Authenticator(env, password, 9080),
             **options,
         )
         self._http = AsyncClient(

@@ -82,13 +82,13 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
                 assert len(rules(farewell)) == 1
                 assert "Removed 1 ACL." in (await surfer.send(farewell, "Remove")).main
             assert not rules(await surfer.get("/access/acls?q=bob"))
-        shown = await surfer.send(form, "Preview", who="bob", what="consume", name="pay", group="b")
+        shown = await surfer.send(form, "Preview", who="bob", command="consume", name="pay", group="b")
         run(shown.command, guarded, tmp_path)  # the command line makes the same
-        surfer.console.answers.forget()
+        surfer.console.cache.invalidate()
         same = await surfer.get("/access/acls?q=bob")
         assert rules(same) == rules(shown)
         run((await surfer.get(same.soup.select_one("td a")["href"])).command, guarded, tmp_path)
-        surfer.console.answers.forget()
+        surfer.console.cache.invalidate()
         all_of_bob = await surfer.get("/access/acls/remove?principal=User:bob")
         assert len(rules(all_of_bob)) == 2
         assert "Removed 2 ACLs." in (await surfer.send(all_of_bob, "Remove")).main
@@ -156,7 +156,7 @@ async def test_quotas_are_set_and_taken_away(guarded: Cluster, tmp_path: Path) -
         same = (await surfer.get(one.url)).command
         assert not (await surfer.send(one, "Save", producer_byte_rate="")).rows()
         run(same, guarded, tmp_path)
-        surfer.console.answers.forget()
+        surfer.console.cache.invalidate()
         assert [row["request percentage"] for row in (await surfer.get("/access/quotas")).rows()] == ["12.5"]
         await surfer.send(one, "Save", producer_byte_rate="")
         for fields, complaint in (

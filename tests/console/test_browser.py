@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 from playwright.async_api import expect
 
-from blumfeld.client.admin.group_offsets import GroupOffsets, Move
+from blumfeld.client.admin.group_offsets import GroupOffsets, OffsetReset
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.console.pages import pages
 from blumfeld.env.environment import Env
@@ -47,7 +47,7 @@ LOOK = """() => ({
 async def addresses(servers: str, topic: str) -> list[str]:
     """Of all pages; those of a group are about one that has read the topic."""
     cluster, group = ClusterClient(Env.real(), servers), unique_name("group")
-    await GroupOffsets(cluster, group, "").move([Move(topic, 0, -1, 0, 0)])
+    await GroupOffsets(cluster, group, "").reset([OffsetReset(topic, 0, -1, 0, 0)])
     await cluster.close()
     in_menus = [each.path for each in pages() if each.title and not each.needs_control]
     return [path.format(topic=topic, id=group) for path in (*in_menus, *OTHERS)]

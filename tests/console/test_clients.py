@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from confluent_kafka import Producer
 
-from blumfeld.console.connections import clients
-from blumfeld.console.control import Controls, Told
+from blumfeld.console.connections import group_into_clients
+from blumfeld.console.control import Controls, NodeResponses
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.console.surfer import Surfer
 
@@ -27,11 +27,11 @@ def test_connections_of_one_client_are_one() -> None:
     first = told(1, writes={"orders": 5}, refusals=[{**refused, "first_ms": 3, "last_ms": 4}])
     second = told(2, writes={"orders": 9}, refusals=[{**refused, "first_ms": 1, "last_ms": 2}], open=False)
     other = told(3, client_id="cook", reads={"orders": 7})
-    waiter, cook = clients({1: [first, other], 2: [second]})
+    waiter, cook = group_into_clients({1: [first, other], 2: [second]})
     assert (waiter.identity, waiter.writes) == (("waiter", "librdkafka 2.6", "::1", "ada"), {"orders": 9})
     assert [(each.broker, each.is_open) for each in waiter.connections] == [(1, True), (2, False)]
     assert (waiter.throttled_ms(now_ms=3), waiter.throttled_ms(now_ms=AN_HOUR_MS)) == (7, 0)
-    refusal = waiter.last_refusal
+    refusal = waiter.last_error
     assert refusal is not None
     assert (refusal.first_ms, refusal.last_ms, refusal.times) == (1, 4, 4)
     assert "min.insync.replicas" in refusal.reason
@@ -45,8 +45,8 @@ class Tells(Controls):
         super().__init__(lambda: {1: "", 2: ""})
         self.answers = answers
 
-    async def ask_each(self, verb: str, /, **_: Any) -> Told:
-        return Told(dict.fromkeys((1, 2), self.answers.get(verb, [])), {})
+    async def ask_each(self, endpoint: str, /, **_: Any) -> NodeResponses:
+        return NodeResponses(dict.fromkeys((1, 2), self.answers.get(endpoint, [])), {})
 
 
 async def test_who_logged_in_is_named(kafka_broker: Cluster) -> None:

@@ -10,8 +10,8 @@ import pytest
 
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.record_json import from_line
-from blumfeld.console.contents import MOST_FOLDS, Opened, plain, seen
-from blumfeld.console.exports import FORMATS, LARGE
+from blumfeld.console.contents import MAX_JSON_LINES, DecodeResult, render_content, to_json_value
+from blumfeld.console.exports import FORMATS, LARGE_VALUE_BYTES
 from blumfeld.console.schemas import avro
 
 
@@ -34,30 +34,31 @@ from blumfeld.console.schemas import avro
     ],
 )
 def test_what_it_is(data: bytes | None, kind: str, line: str) -> None:
-    found = seen(data)
+    found = render_content(data)
     assert (found.kind, found.line, found.is_truncated, found.problem) == (kind, line, False, "")
 
 
 def test_as_somebody_wants_it() -> None:
-    assert seen(b"caf\xe9", "text").text == r"caf\xe9"
-    assert seen(b'{"a":1}', "text").text == '{"a":1}'
-    assert seen(b"coffee", "hex").text == "000000  63 6f 66 66 65 65                                 coffee"
-    assert seen(b"coffee", "json")[:3] == ("text", "coffee", "coffee")
-    assert seen(b"coffee", "json").problem == "The content is not valid JSON."
+    assert render_content(b"caf\xe9", "text").text == r"caf\xe9"
+    assert render_content(b'{"a":1}', "text").text == '{"a":1}'
+    assert render_content(b"coffee", "hex").text == "000000  63 6f 66 66 65 65                                 coffee"
+    assert render_content(b"coffee", "json")[:3] == ("text", "coffee", "coffee")
+    assert render_content(b"coffee", "json").problem == "The content is not valid JSON."
     assert (
-        seen(b"\1", opened=Opened("Avro", plain({"a": b"\xff", "b": [1, None]}))).line == '{"a": "ff", "b": [1, null]}'
+        render_content(b"\1", decoded=DecodeResult("Avro", to_json_value({"a": b"\xff", "b": [1, None]}))).line
+        == '{"a": "ff", "b": [1, null]}'
     )
-    assert seen(b"\1", opened=Opened("", problem="It is damaged."))[:2] == ("bytes", "01")
+    assert render_content(b"\1", decoded=DecodeResult("", problem="It is damaged."))[:2] == ("bytes", "01")
 
 
 def test_folds_are_json_again_and_bounded() -> None:
     value = {"a": 1, "b": [1, [2, {"c": 'x"'}], []], "d": {}, "e": {"f": {"g": None}}, "h": "\u202e"}
-    found = seen(json.dumps(value).encode())
+    found = render_content(json.dumps(value).encode())
     assert json.loads("\n".join(fold.text for fold in found.folds)) == value
     for large in ([1] * 100_000, {str(key): {"x": [key]} for key in range(5000)}, ["x" * 100_000]):
-        found = seen(json.dumps(large).encode(), most=4000)
+        found = render_content(json.dumps(large).encode(), limit=4000)
         assert found.is_truncated
-        assert len(found.folds) < MOST_FOLDS * 2
+        assert len(found.folds) < MAX_JSON_LINES * 2
         assert sum(len(fold.text) for fold in found.folds) < 20_000
         depth = [0]
         for fold in found.folds:
@@ -67,7 +68,7 @@ def test_folds_are_json_again_and_bounded() -> None:
 
 @pytest.mark.parametrize("data", [b"x", "é🦒".encode(), b"\xff\0", b'"\\\n=', b"", None])
 def test_large_values_are_written_in_pieces_that_are_the_same_again(data: bytes | None) -> None:
-    value = None if data is None else b"=" + data * (LARGE // max(len(data), 1) + 5)
+    value = None if data is None else b"=" + data * (LARGE_VALUE_BYTES // max(len(data), 1) + 5)
     record = Consumed("t", 3, 7, 1000, b"=k", value, (("a", b"1"), ("a", None)))
     (line,) = b"".join(FORMATS["jsonl"].line(record)).splitlines()
     message = from_line(line)

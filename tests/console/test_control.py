@@ -33,7 +33,7 @@ async def test_control_ports_are_asked_and_say_what_is_wrong(kafka_broker: Clust
 async def test_who_is_silent_holds_up_one_page_alone(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
     server = await asyncio.start_server(lambda reader, writer: asked.append(writer), "127.0.0.1", 0)
-    monkeypatch.setattr(control, "SHORTLY_S", 0.05)
+    monkeypatch.setattr(control, "SHORT_TIMEOUT_S", 0.05)
     controls = Controls(lambda: {1: f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"})
     for _ in range(3):
         told = await controls.ask_each("node")
@@ -56,5 +56,5 @@ async def test_large_answers_and_slow_steps_are_waited_for(monkeypatch: pytest.M
     controls = Controls(lambda: {1: f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"})
     assert len(await controls.ask(1, "clients")) == 2 << 20
     monkeypatch.setattr(control, "TIMEOUT_S", 0.01)
-    await controls.take(snapshots.save([1], "all"))
+    await controls.run_steps(snapshots.save([1], "all"))
     server.close()

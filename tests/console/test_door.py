@@ -10,7 +10,7 @@ from httpx import AsyncClient
 
 from blumfeld.console import door as door_module
 from blumfeld.console import serving
-from blumfeld.console.door import SESSION_S, Busy, Door
+from blumfeld.console.door import SESSION_S, Authenticator, TooManyAttempts
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.entropy import SystemEntropy
 from blumfeld.env.environment import Env
@@ -24,9 +24,9 @@ ELSEWHERE = {"sec-fetch-site": "cross-site"}
 LINK = {"sec-fetch-mode": "navigate", "sec-fetch-dest": "document"}
 
 
-def made(password: str = "") -> tuple[Door, ManualClock]:
+def made(password: str = "") -> tuple[Authenticator, ManualClock]:
     clock = ManualClock()
-    return Door(Env(clock, SystemEntropy(), MemoryDisk(), RealNetwork()), password, 9080), clock
+    return Authenticator(Env(clock, SystemEntropy(), MemoryDisk(), RealNetwork()), password, 9080), clock
 
 
 @pytest.mark.parametrize(
@@ -54,42 +54,42 @@ def made(password: str = "") -> tuple[Door, ManualClock]:
 )
 def test_other_sites_are_refused(method: str, headers: dict[str, str], is_answered: bool) -> None:
     door, _ = made()
-    assert (door.refusal(method, {"host": HOST, **headers}) == "") is is_answered
+    assert (door.check_origin(method, {"host": HOST, **headers}) == "") is is_answered
 
 
 def test_with_a_password_a_console_has_any_name() -> None:
     door, _ = made("secret")
-    assert door.refusal("GET", {"host": "kafka.test"}) == ""
-    assert door.refusal("POST", {"host": "kafka.test", "origin": "https://evil.example"}) != ""
+    assert door.check_origin("GET", {"host": "kafka.test"}) == ""
+    assert door.check_origin("POST", {"host": "kafka.test", "origin": "https://evil.example"}) != ""
 
 
 def test_cookies_end_and_cannot_be_made() -> None:
     door, clock = made("secret")
-    cookie = door.session()
-    assert door.knows(cookie)
-    for wrong in ("", ".", "9999999999.", f"9{cookie}", cookie[:-1], f"{cookie}é", made("secret")[0].session()):
-        assert not door.knows(wrong)
-    assert door.is_token(door.token(cookie), cookie)
-    assert not door.is_token(door.token(""), cookie)
+    cookie = door.create_session()
+    assert door.is_valid_session(cookie)
+    for wrong in ("", ".", "9999999999.", f"9{cookie}", cookie[:-1], f"{cookie}é", made("secret")[0].create_session()):
+        assert not door.is_valid_session(wrong)
+    assert door.is_valid_token(door.token(cookie), cookie)
+    assert not door.is_valid_token(door.token(""), cookie)
     clock.advance(SESSION_S)
-    assert not door.knows(cookie)
+    assert not door.is_valid_session(cookie)
 
 
 async def test_passwords_are_tried_one_after_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(door_module, "GUESS_S", 0.001)
+    monkeypatch.setattr(door_module, "FAILED_LOGIN_DELAY_S", 0.001)
     door, _ = made("sécret")
-    assert await door.admits("sécret")
-    guesses = await asyncio.gather(*(door.admits(str(number)) for number in range(30)), return_exceptions=True)
-    assert [guess for guess in guesses if guess is not False and not isinstance(guess, Busy)] == []
-    assert sum(isinstance(guess, Busy) for guess in guesses) == 30 - door_module.MOST_GUESSES
-    assert await door.admits("sécret")
+    assert await door.check_password("sécret")
+    guesses = await asyncio.gather(*(door.check_password(str(number)) for number in range(30)), return_exceptions=True)
+    assert [guess for guess in guesses if guess is not False and not isinstance(guess, TooManyAttempts)] == []
+    assert sum(isinstance(guess, TooManyAttempts) for guess in guesses) == 30 - door_module.MAX_PENDING_LOGINS
+    assert await door.check_password("sécret")
 
 
 async def test_who_says_nothing_keeps_nobody_out_for_long(
     monkeypatch: pytest.MonkeyPatch, refusing_address: str
 ) -> None:
-    monkeypatch.setattr(serving, "MOST_CONNECTIONS", 3)
-    monkeypatch.setattr(serving, "SILENCE_S", 0.1)
+    monkeypatch.setattr(serving, "MAX_CONNECTIONS", 3)
+    monkeypatch.setattr(serving, "REQUEST_TIMEOUT_S", 0.1)
     async with site_of(refusing_address, password="secret") as url, asyncio.timeout(60), AsyncClient() as browser:
         place = urlsplit(url)
         silent = [await asyncio.open_connection(place.hostname, place.port) for _ in range(3)]

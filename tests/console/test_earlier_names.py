@@ -8,14 +8,14 @@ from starlette.requests import Request
 
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.console.console import Console
-from blumfeld.console.door import Door
+from blumfeld.console.door import Authenticator
 from blumfeld.console.visit import Visit
 from blumfeld.env.environment import Env
 
 
 async def test_shared_and_go_accept_their_original_keywords(kafka_bootstrap_servers: str) -> None:
     env = Env.real()
-    console = Console(lambda: ClusterClient(env, kafka_bootstrap_servers), Door(env, "", 8080))
+    console = Console(lambda: ClusterClient(env, kafka_bootstrap_servers), Authenticator(env, "", 8080))
     scope: dict[str, Any] = {"type": "http", "method": "GET", "headers": []}
     visit = Visit(console, Request(scope))
 

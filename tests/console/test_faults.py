@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from blumfeld.console.control import Controls
-from blumfeld.console.disturbances import _of_fault, _of_trouble
+from blumfeld.console.disturbances import _from_cluster_fault, _from_request_fault
 from blumfeld.testing import Cluster, Kafka
 from tests.console.surfer import Surfer
 
@@ -21,7 +21,7 @@ def test_what_is_wrong_is_said_in_words_and_by_the_command_that_does_it() -> Non
         ({"close": "request", "probability": 0.25}, "close the connection, with 25% probability", "--close"),
         ({"throttle": 1.0}, "throttled for 1 s; 2 affected so far", "--throttle"),
     ):
-        found = _of_fault(1, {**fault, **what})
+        found = _from_request_fault(1, {**fault, **what})
         assert found.text.startswith("PRODUCE requests from ada for orders-1 ")
         assert words in found.text
         assert {option, "--client-id", "--partition"} <= {*found.command}
@@ -31,7 +31,7 @@ def test_what_is_wrong_is_said_in_words_and_by_the_command_that_does_it() -> Non
         ({"trouble": "isr", "topic": "orders", "partition": 0, "isr": [1]}, "the ISR of orders-0 is restricted to 1"),
         ({"trouble": "full disk"}, "full disk"),
     ):
-        assert _of_trouble(1, {"id": "1", **trouble}).text == words
+        assert _from_cluster_fault(1, {"id": "1", **trouble}).text == words
 
 
 async def test_a_fault_is_seen_on_every_page_until_it_is_taken_back(kafka_broker: Cluster, kafka: Kafka) -> None:

@@ -17,7 +17,7 @@ from confluent_kafka import Consumer
 from blumfeld.client.admin.group_offsets import AtOffset, AtTime, ShiftedBy
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.console.forms import Form
-from blumfeld.console.history import GAP_S, MOST, STEP_S, History, curve
+from blumfeld.console.history import MAX_GAP_S, MAX_POINTS, STEP_S, LagHistory, curve
 from blumfeld.console.pages.group import ranges
 from blumfeld.console.pages.group_changes import destination
 from blumfeld.console.templating import url
@@ -221,20 +221,20 @@ def test_what_a_member_reads_is_short() -> None:
 
 
 def test_the_history_of_lags_is_bounded_and_has_gaps_where_nobody_looked() -> None:
-    history = History()
+    history = LagHistory()
     for second in range(0, 4 * 3600, 4):
         history.add(second, {"a": second} if second < 3600 else {"a": second, "b": 7})
-    points = history.of("a")
-    assert len(points) == len(history.of("b")) == MOST
+    points = history.samples("a")
+    assert len(points) == len(history.samples("b")) == MAX_POINTS
     assert points[-1] == (second, second)
     assert all(after[0] - before[0] >= STEP_S for before, after in pairwise(points[:-1]))
     assert [lag for _, lag in points] == [moment for moment, _ in points]
     assert (history.growth("a"), history.growth("b"), history.growth("c")) == (1, 0, None)
-    history.add(second + GAP_S + 1, {"b": 0})
-    assert history.of("a") == []
-    drawn = curve(history.of("b"))
+    history.add(second + MAX_GAP_S + 1, {"b": 0})
+    assert history.samples("a") == []
+    drawn = curve(history.samples("b"))
     assert drawn is not None
-    assert (drawn.top, drawn.path.count("M"), drawn.path.count("L")) == (7, 2, MOST - 2)
+    assert (drawn.top, drawn.path.count("M"), drawn.path.count("L")) == (7, 2, MAX_POINTS - 2)
     assert curve([(0, 1)]) is None
     flat = curve([(0, 0), (10, 0)])
     assert flat is not None

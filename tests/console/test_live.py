@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from blumfeld.console.control import Controls
-from blumfeld.console.happenings import said
+from blumfeld.console.happenings import describe_change
 from blumfeld.testing import Cluster
 from tests.console.surfer import Surfer
 
@@ -30,7 +30,7 @@ def test_changes_in_words() -> None:
         (change(-1, [3], (3, [3])), ["orders-1: no leader in epoch 5 (previously broker 3)."]),
         (change(1, [1, 2, 3], (1, [1])), ["orders-1: brokers 2, 3 are in sync again."]),
     ):
-        assert list(said(what)) == words
+        assert list(describe_change(what)) == words
 
 
 async def test_who_leads_is_seen_while_a_broker_goes() -> None:

@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from blumfeld.client.admin.bulk_queries import Known, offsets
+from blumfeld.client.admin.bulk_queries import PartitionValue, list_offsets
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer import scanning
 from blumfeld.client.consumer.consumer import LATEST
@@ -21,7 +21,7 @@ from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
 from blumfeld.client.record_json import from_line
 from blumfeld.console import search
-from blumfeld.console.schemas import Missing
+from blumfeld.console.schemas import MissingDependency
 from blumfeld.testing import Cluster, Consumed, Kafka
 from blumfeld.testing.simulation import World, simulated
 from tests.cli.shell import blumfeld, commit
@@ -176,15 +176,15 @@ async def test_a_file_of_all_has_all_or_is_not_made(
     for partition in range(3):
         kafka.produce(name, "tea", partition=partition)
     everything = f"/topics/{name}/messages/download?format=jsonl&all=1"
-    monkeypatch.setattr(search, "MOST_PARTITIONS", 2)  # of a page
+    monkeypatch.setattr(search, "MAX_PARTITIONS", 2)  # of a page
     assert len((await surfer.get(everything)).html.splitlines()) == 3
 
-    async def told(*asked: Any) -> AsyncIterator[Known]:
-        async for known in offsets(*asked):
+    async def told(*asked: Any) -> AsyncIterator[PartitionValue]:
+        async for known in list_offsets(*asked):
             if known.partition != 1 or asked[-1] != LATEST:  # as by a leader that was elected just now
                 yield known
 
-    monkeypatch.setattr(scanning, "offsets", told)
+    monkeypatch.setattr(scanning, "list_offsets", told)
     refused = await surfer.get(everything)
     assert (refused.status, "Skipped partition 1 because no leader responded." in refused.main) == (400, True)
     assert "Skipped partition 1 because no leader responded." in (await surfer.get(url(name))).main
@@ -250,9 +250,9 @@ async def test_avro_and_protobuf_are_read_by_their_schemas(
     assert "has no message Soup. It defines: shop.Table, shop.Order" in soup.main
 
     def missing(what: str, *modules: str) -> None:
-        raise Missing(f"{what} needs more")
+        raise MissingDependency(f"{what} needs more")
 
-    monkeypatch.setattr("blumfeld.console.schemas._need", missing)
+    monkeypatch.setattr("blumfeld.console.schemas._require", missing)
     assert "Avro needs more" in (await surfer.send(page, "Add schema", schema='"long"')).main
 
 
@@ -358,7 +358,7 @@ async def test_a_search_says_soon_how_far_it_came(
     name = kafka.topic()
     for first in range(0, 5000, 500):
         kafka.produce(name, *(f"{number:05}" for number in range(first, first + 500)))
-    monkeypatch.setattr(search, "PIECE_S", 0)
+    monkeypatch.setattr(search, "SCAN_TIME_S", 0)
     page = await surfer.get(url(name, q="00042"))
     assert "0 matched. " in page.main
     assert page.soup.select_one("a[data-follow=append]")

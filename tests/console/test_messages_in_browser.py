@@ -31,7 +31,7 @@ async def test_a_page_is_filled_though_brokers_are_slow(
     name = kafka.topic(partitions=3)
     for partition in range(3):
         kafka.produce(name, "a tea", partition=partition)
-    monkeypatch.setattr(search, "PIECE_S", 0)
+    monkeypatch.setattr(search, "SCAN_TIME_S", 0)
     page = await browser.open(f"/topics/{name}/messages")
     await page.get_by_text("3 of 3 scanned").wait_for()
     assert await page.locator("#records tbody tr").count() == 3
@@ -42,7 +42,7 @@ async def test_a_search_goes_on_by_itself(browser: Browser, kafka: Kafka, monkey
     kafka.produce(name, "a needle", *(f"hay {number}" for number in range(3000)))
     for _ in range(5):
         kafka.produce(name, *(f"hay {number}" for number in range(3000)))
-    monkeypatch.setattr(search, "PIECE_S", 0)
+    monkeypatch.setattr(search, "SCAN_TIME_S", 0)
     page = await browser.open(f"/topics/{name}/messages")
     await page.keyboard.press("/")
     await page.keyboard.type("needle")

@@ -8,7 +8,7 @@ import pytest
 from starlette.datastructures import URL
 from starlette.requests import Request
 
-from blumfeld.client.admin.configs import Configs, Owner
+from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.console import forms
 from blumfeld.console.page import READ_ONLY
 from blumfeld.testing import Cluster, Kafka, unique_name
@@ -106,10 +106,10 @@ async def test_the_value_of_a_secret_config_is_on_no_page(surfer: Surfer) -> Non
     refused = await surfer.send(await surfer.get(f"{url}ssl.key.password"), "Set", value="open sesame")
     assert "only per-listener" in refused.main
     configs = Configs(surfer.console.cluster)
-    await configs.change(Owner.BROKER, "1", {name: "another"})
+    await configs.change(ConfigResourceType.BROKER, "1", {name: "another"})
     token = surfer.console.auth.token("")
     changed = await surfer.post(f"{url}{name}", {"token": token, "value": "open sesame"}, origin=ORIGIN)
-    await configs.change(Owner.BROKER, "1", {name: None})
+    await configs.change(ConfigResourceType.BROKER, "1", {name: None})
     assert f"{name} was updated." in changed.main
     assert "open sesame" not in refused.html + changed.html
 
@@ -181,14 +181,14 @@ async def test_nothing_is_changed_by_who_may_not(kafka_broker: Cluster, kafka: K
 async def test_a_password_is_asked_for_before_anything_is_shown(
     kafka_broker: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("blumfeld.console.door.GUESS_S", 0.001)
+    monkeypatch.setattr("blumfeld.console.door.FAILED_LOGIN_DELAY_S", 0.001)
     async with Surfer(kafka_broker.bootstrap_servers, password="secret") as surfer:
         login = await surfer.get("/topics?q=a")
         assert login.url == "/login?to=%2Ftopics%3Fq%3Da"
         assert kafka_broker.bootstrap_servers not in login.html
         assert (await surfer.get("/login/x")).html.count(kafka_broker.bootstrap_servers) == 0
         assert "Incorrect password." in (await surfer.send(login, "Log in", password="Secret")).main
-        large = await surfer.send(login, "Log in", password="x" * forms.LARGEST_OF_STRANGERS)
+        large = await surfer.send(login, "Log in", password="x" * forms.MAX_UNAUTHENTICATED_BYTES)
         assert "the form exceeds the limit" in large.main
         page = await surfer.send(login, "Log in", password="secret")
         assert page.url == "/topics?q=a"
@@ -216,7 +216,7 @@ async def test_a_cluster_that_goes_away_is_shown_as_it_was(refusing_address: str
         async with Surfer(cluster.bootstrap_servers) as surfer:
             await surfer.until("/topics", lambda page: [row["topic"] for row in page.rows()] == [name])
             cluster.broker.kill()
-            surfer.console.overview.changed()
+            surfer.console.overview.invalidate()
             page = await surfer.until("/topics", lambda page: "No broker is responding." in page.text)
             assert [row["topic"] for row in page.rows()] == [name]
             assert (await surfer.get(f"/topics/{name}")).status == 503

@@ -16,14 +16,14 @@ from urllib.parse import urlsplit
 import pytest
 
 from blumfeld.testing import Cluster
-from tests.cli.shell import PATIENCE_S, blumfeld, environment
+from tests.cli.shell import TIMEOUT_S, blumfeld, environment
 from tests.cluster_e2e.story import wait_until
 from tests.launch.brokers import running
 
 
 def get(url: str, path: str = "/topics") -> tuple[int, str]:
     """A page, or where it leads."""
-    connection = HTTPConnection(urlsplit(url).hostname, urlsplit(url).port, timeout=PATIENCE_S)
+    connection = HTTPConnection(urlsplit(url).hostname, urlsplit(url).port, timeout=TIMEOUT_S)
     try:
         connection.request("GET", path)
         answer = connection.getresponse()
@@ -46,7 +46,7 @@ def serving(*arguments: str, **variables: str) -> Iterator[str]:
             yield process.stdout.readline().split()[-1]
         finally:
             process.send_signal(signal.SIGINT)
-        assert process.wait(PATIENCE_S) == 0
+        assert process.wait(TIMEOUT_S) == 0
 
 
 def consoles(of: int) -> list[int]:
@@ -63,15 +63,15 @@ def consoles(of: int) -> list[int]:
 def test_it_comes_with_a_broker_stays_at_its_address_and_goes_with_it(tmp_path: Path) -> None:
     with running(tmp_path, "--console=0") as broker:
         url = json.loads((tmp_path / "ready").read_text())["console"]
-        assert f"console  {url}" in broker.said
+        assert f"console  {url}" in broker.output
         topic = broker.kafka.topic()
-        wait_until(lambda: topic in get(url)[1], "the new topic is shown", PATIENCE_S)
+        wait_until(lambda: topic in get(url)[1], "the new topic is shown", TIMEOUT_S)
         (console,) = consoles(broker.process.pid)
         os.kill(console, signal.SIGKILL)
         assert topic in get(url)[1]  # the next one answers, and so long the address waits
         (again,) = consoles(broker.process.pid)
         assert again != console
-    wait_until(lambda: not Path(f"/proc/{again}").exists(), "it is gone", PATIENCE_S)
+    wait_until(lambda: not Path(f"/proc/{again}").exists(), "it is gone", TIMEOUT_S)
     with pytest.raises(ConnectionRefusedError):
         get(url)
 

@@ -61,4 +61,4 @@ def test_what_cannot_be_seen_is_shown() -> None:
     ],
 )
 def test_what_a_config_comes_to(name: str, value: str | None, text: str) -> None:
-    assert texts.meaning(name, value) == text
+    assert texts.humanize_config(name, value) == text

@@ -8,7 +8,7 @@ from typing import Any
 from confluent_kafka import Producer
 from kafka import KafkaConsumer
 
-from blumfeld.control.deeds import MOST_REFUSALS, MOST_TOPICS, Deeds
+from blumfeld.control.deeds import MAX_ERRORS, MAX_TOPICS, ConnectionActivity
 from blumfeld.testing import Cluster, Kafka, unique_name
 
 REQUEST = SimpleNamespace(transactional_id=None, group_id="kitchen")
@@ -19,24 +19,24 @@ def line(api: str, at_ms: int, *topics: str, errors: tuple[str, ...] = ()) -> An
 
 
 def test_of_a_long_life_the_last_is_kept() -> None:
-    deeds = Deeds()
-    for at_ms in range(MOST_TOPICS * 2):
+    deeds = ConnectionActivity()
+    for at_ms in range(MAX_TOPICS * 2):
         asked = line("PRODUCE", at_ms, f"orders-{at_ms}", errors=(f"ERROR_{at_ms}", "REBALANCE_IN_PROGRESS"))
-        deeds.begin(asked, REQUEST)
-        deeds.end(asked, throttled_ms=at_ms)
-    deeds.begin(line("FETCH", 1000, "bills"), REQUEST)
-    told = deeds.described()
-    assert (len(told["writes"]), list(told["reads"]), told["groups"]) == (MOST_TOPICS, ["bills"], ["kitchen"])
-    assert min(told["writes"].values()) == MOST_TOPICS
-    assert [each["last_ms"] for each in told["refusals"]] == list(range(100 - MOST_REFUSALS, 100))
+        deeds.record_request(asked, REQUEST)
+        deeds.record_response(asked, throttled_ms=at_ms)
+    deeds.record_request(line("FETCH", 1000, "bills"), REQUEST)
+    told = deeds.to_json()
+    assert (len(told["writes"]), list(told["reads"]), told["groups"]) == (MAX_TOPICS, ["bills"], ["kitchen"])
+    assert min(told["writes"].values()) == MAX_TOPICS
+    assert [each["last_ms"] for each in told["refusals"]] == list(range(100 - MAX_ERRORS, 100))
     assert (told["requests"], told["last_api"], told["throttled_ms"]) == (101, "FETCH", 99)
 
 
 def test_a_refusal_says_since_when() -> None:
-    deeds = Deeds()
+    deeds = ConnectionActivity()
     for at_ms in 5, 7, 9:
-        deeds.end(line("PRODUCE", at_ms, "orders", errors=("NOT_ENOUGH_REPLICAS",)), 0)
-    [refusal] = deeds.described()["refusals"]
+        deeds.record_response(line("PRODUCE", at_ms, "orders", errors=("NOT_ENOUGH_REPLICAS",)), 0)
+    [refusal] = deeds.to_json()["refusals"]
     assert (refusal["first_ms"], refusal["last_ms"], refusal["times"]) == (5, 9, 3)
 
 

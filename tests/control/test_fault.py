@@ -17,7 +17,7 @@ def fault(seed: int = 1, **what: Any) -> Fault:
 
 def met(fault: Fault, requests: int, client_id: str = "waiter") -> str:
     """Which of so many requests meet it: `.x.`."""
-    return "".join(".x"[fault.meets(ApiKey.PRODUCE, client_id, lambda: [("orders", 1)])] for _ in range(requests))
+    return "".join(".x"[fault.should_fire(ApiKey.PRODUCE, client_id, lambda: [("orders", 1)])] for _ in range(requests))
 
 
 @pytest.mark.parametrize(

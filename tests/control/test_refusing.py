@@ -9,8 +9,8 @@ import pytest
 
 from blumfeld.broker.api_table import SERVED
 from blumfeld.cluster.metadata.configs import ConfigResourceType
-from blumfeld.control.parts import asked, joined, parted
-from blumfeld.control.refusing import errors_in, refused_whole
+from blumfeld.control.parts import merge_responses, request_partitions, split_request
+from blumfeld.control.refusing import errors_in, fail_request
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
@@ -51,7 +51,7 @@ def test_a_refusal_fits_every_version(key: int) -> None:
     api, request = SERVED[key], request_class(ApiKey(key))
     for version in range(max(api.first_version, request.VERSIONS.low), api.last_version + 1):
         broker, context = surroundings(version)
-        answer = refused_whole(broker, context, filled(request, version), CODE)
+        answer = fail_request(broker, context, filled(request, version), CODE)
         read = request.RESPONSE.decode(answer.encode(version), version)
         assert set(errors_in(read)) == (set() if (key, version) in BEFORE_ERRORS else {CODE}), version
 
@@ -70,11 +70,11 @@ def commit(*topics: tuple[str, list[int]]) -> OffsetCommitRequest:
 def test_a_request_is_parted_and_its_answers_are_joined() -> None:
     request = commit(("orders", [0, 1]), ("bills", [0]))
     nobody: Any = lambda topic_id: None  # noqa: E731
-    taken, left = parted(request, lambda topic, index: (topic, index) == ("orders", 1), nobody)
+    taken, left = split_request(request, lambda topic, index: (topic, index) == ("orders", 1), nobody)
     assert taken is not None
     assert left is not None
-    assert list(asked(taken, nobody) or ()) == [("orders", 1)]
-    assert list(asked(left, nobody) or ()) == [("orders", 0), ("bills", 0)]
+    assert list(request_partitions(taken, nobody) or ()) == [("orders", 1)]
+    assert list(request_partitions(left, nobody) or ()) == [("orders", 0), ("bills", 0)]
     topic = OffsetCommitResponse.Topic
 
     def answer(request: Any, code: int) -> Any:
@@ -90,7 +90,7 @@ def test_a_request_is_parted_and_its_answers_are_joined() -> None:
             ]
         )
 
-    whole = joined(answer(left, 0), answer(taken, CODE))
+    whole = merge_responses(answer(left, 0), answer(taken, CODE))
     assert [(t.name, [(p.partition_index, p.error_code) for p in t.partitions]) for t in whole.topics] == [
         ("orders", [(0, 0), (1, CODE)]),
         ("bills", [(0, 0)]),
@@ -100,7 +100,7 @@ def test_a_request_is_parted_and_its_answers_are_joined() -> None:
 def test_topics_are_found_by_id_and_by_name_alone() -> None:
     data = ProduceRequest.Topic(topic_id=ID, partition_data=[ProduceRequest.Topic.Partition(index=3, records=None)])
     request = ProduceRequest(acks=-1, timeout_ms=1, topic_data=[data])
-    assert list(asked(request, {ID: "orders"}.get) or ()) == [("orders", 3)]
+    assert list(request_partitions(request, {ID: "orders"}.get) or ()) == [("orders", 3)]
     names = DeleteTopicsRequest(topic_names=["orders", "bills"], timeout_ms=1)
-    taken, left = parted(names, lambda topic, index: topic == "orders", {}.get)
+    taken, left = split_request(names, lambda topic, index: topic == "orders", {}.get)
     assert (taken.topic_names, left.topic_names) == (["orders"], ["bills"])  # type: ignore[union-attr]

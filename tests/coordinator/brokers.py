@@ -28,7 +28,7 @@ from blumfeld.protocol.messages.header import RequestHeader
 from blumfeld.protocol.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from blumfeld.protocol.schema import Request, Response
-from tests.cluster.world import Member, World
+from tests.cluster.world import FakeBroker, FakeCluster
 
 PARTITIONS = 3
 SETTINGS = {
@@ -43,11 +43,11 @@ OTHER_CONNECTION = 2
 class Controller:
     """A fake controller channel that creates internal topics or returns a configured error."""
 
-    def __init__(self, world: World, replicas: Iterable[int]) -> None:
+    def __init__(self, world: FakeCluster, replicas: Iterable[int]) -> None:
         self.world = world
         self.replicas = tuple(replicas)
-        self.refusal = ErrorCode.NONE
-        self.asked: list[CreateTopicsRequest] = []
+        self.error = ErrorCode.NONE
+        self.requests: list[CreateTopicsRequest] = []
         self.next_id = 1000
 
     async def next_producer_id(self) -> int:
@@ -56,11 +56,11 @@ class Controller:
 
     async def send(self, request: Request, *, timeout_ms: float) -> CreateTopicsResponse:
         assert isinstance(request, CreateTopicsRequest)
-        self.asked.append(CreateTopicsRequest.decode(request.encode(7), 7))
+        self.requests.append(CreateTopicsRequest.decode(request.encode(7), 7))
         topic = request.topics[0]
-        if self.refusal is ErrorCode.NONE:
+        if self.error is ErrorCode.NONE:
             self.world.create_topic(self.replicas, partitions=topic.num_partitions, name=topic.name)
-        result = CreateTopicsResponse.Topic(name=topic.name, error_code=self.refusal, error_message=None)
+        result = CreateTopicsResponse.Topic(name=topic.name, error_code=self.error, error_message=None)
         return CreateTopicsResponse(topics=[result])
 
 
@@ -70,7 +70,7 @@ class Brokers:
     def __init__(
         self, count: int = 1, *, replicas: Iterable[int] = (1,), with_topic: bool = True, **settings: str
     ) -> None:
-        self.world = World(count)
+        self.world = FakeCluster(count)
         self.controller = Controller(self.world, replicas)
         self.groups: dict[int, GroupCoordinator] = {}
         self.transactions: dict[int, TransactionCoordinator] = {}
@@ -83,15 +83,15 @@ class Brokers:
             )
             member.broker.groups = self.groups[node_id] = groups
             member.broker.open_transactions = partial(self._open_transactions, member)
-            self._tell_of_metadata(member, groups)
+            self._forward_metadata(member, groups)
         if with_topic:
             self.world.create_topic(replicas, partitions=PARTITIONS, name=OFFSETS_TOPIC)
 
-    def _open_transactions(self, member: Member) -> TransactionCoordinator:
-        made = self.transactions.get(member.node_id)
-        if made is None:
+    def _open_transactions(self, member: FakeBroker) -> TransactionCoordinator:
+        created = self.transactions.get(member.node_id)
+        if created is None:
             broker = member.broker
-            made = self.transactions[member.node_id] = TransactionCoordinator(
+            created = self.transactions[member.node_id] = TransactionCoordinator(
                 broker.env,
                 broker.config,
                 broker.replicas,
@@ -100,9 +100,9 @@ class Brokers:
                 member.with_purgatory(),
                 "PLAINTEXT",
             )
-        return made
+        return created
 
-    def _tell_of_metadata(self, member: Member, groups: GroupCoordinator) -> None:
+    def _forward_metadata(self, member: FakeBroker, groups: GroupCoordinator) -> None:
         apply = member.apply
 
         def apply_to_both(image: MetadataImage, delta: MetadataDelta) -> None:
@@ -135,8 +135,8 @@ class Brokers:
         received = type(request).decode(request.encode(version), version)
         reply = handler(self.world[node_id].broker, self.context(key, version, connection_id), received)
         if isinstance(reply, Response | EncodedResponse):
-            return _sent(reply, version)
-        return asyncio.ensure_future(_sent_later(reply, version))
+            return _round_trip(reply, version)
+        return asyncio.ensure_future(_round_trip_async(reply, version))
 
     async def call(self, node_id: int, request: Request, version: int, *, connection_id: int = 1) -> Any:
         """Call the handler and await the response."""
@@ -198,9 +198,9 @@ class Brokers:
         return response
 
 
-def _sent(response: Response | EncodedResponse, version: int) -> Response:
+def _round_trip(response: Response | EncodedResponse, version: int) -> Response:
     return response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
 
 
-async def _sent_later(reply: Awaitable[Response], version: int) -> Response:
-    return _sent(await reply, version)
+async def _round_trip_async(reply: Awaitable[Response], version: int) -> Response:
+    return _round_trip(await reply, version)

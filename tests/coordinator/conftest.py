@@ -13,12 +13,12 @@ from tests.coordinator.brokers import Brokers
 @pytest.fixture
 async def make_brokers() -> AsyncIterator[Callable[..., Brokers]]:
     """A factory such as `make_brokers(2, replicas=(1, 2))` whose brokers are stopped after the test."""
-    made: list[Brokers] = []
+    created: list[Brokers] = []
 
     def make(*args: Any, **kwargs: Any) -> Brokers:
-        made.append(Brokers(*args, **kwargs))
-        return made[-1]
+        created.append(Brokers(*args, **kwargs))
+        return created[-1]
 
     yield make
-    for brokers in made:
+    for brokers in created:
         await brokers.stop()

@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from blumfeld.coordinator.runtime.shard_log import Appended
+from blumfeld.coordinator.runtime.shard_log import AppendResult
 from blumfeld.protocol.batch import RecordBatch, set_offset_and_epoch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, read_records
 
 
 class FakeLog:
-    """A `ShardLog`. With `commits_at_once` every append is committed within `settle`, as on a single broker."""
+    """A `ShardLog`. With `commits_at_once` every append is committed within `notify_waiters`, as on a single broker."""
 
     def __init__(self, *, commits_at_once: bool = True, start: int = 0) -> None:
         self.batches: list[bytes] = []
@@ -30,20 +30,22 @@ class FakeLog:
         self.gate: asyncio.Event | None = None
         self._on_commit: Callable[[], None] | None = None
 
-    def append(self, batch: bytes, now_ms: int, *, verification: Any = None, transaction_version: int = 0) -> Appended:
+    def append(
+        self, batch: bytes, now_ms: int, *, verification: Any = None, transaction_version: int = 0
+    ) -> AppendResult:
         assert not self.is_closed
         if self.error is not ErrorCode.NONE:
-            return Appended(self.error)
+            return AppendResult(self.error)
         if len(batch) > self.max_batch_bytes:
-            return Appended(ErrorCode.MESSAGE_TOO_LARGE)
+            return AppendResult(ErrorCode.MESSAGE_TOO_LARGE)
         base = self.log_end_offset
         patched = bytearray(batch)
         set_offset_and_epoch(patched, base, 1)
         self.batches.append(bytes(patched))
         self.log_end_offset = RecordBatch(patched).next_offset
-        return Appended(ErrorCode.NONE, base)
+        return AppendResult(ErrorCode.NONE, base)
 
-    def settle(self) -> None:
+    def notify_waiters(self) -> None:
         if self.commits_at_once:
             self.commit()
 

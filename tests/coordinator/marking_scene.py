@@ -17,14 +17,14 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.metadata_log import RegisterBrokerRecord
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
-from tests.cluster.peers import Answer, Peer, listening
-from tests.cluster.world import World
+from tests.cluster.peers import Handler, Peer, listening
+from tests.cluster.world import FakeCluster
 
 CONFIG = Config([Layer("test", {"request.timeout.ms": "30000"})])
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
-class Offsets:
+class FakeGroupCoordinator:
     """A fake group coordinator that records transaction markers."""
 
     def __init__(self) -> None:
@@ -36,7 +36,7 @@ class Offsets:
         return self.answers.pop(0) if self.answers else ErrorCode.NONE
 
 
-def register(world: World, node_id: int, port: int) -> None:
+def register(world: FakeCluster, node_id: int, port: int) -> None:
     """Register a broker with a loopback listener."""
     end_point = RegisterBrokerRecord.Endpoint(name="PLAINTEXT", host="127.0.0.1", port=port, security_protocol=0)
     world.commit(
@@ -54,7 +54,7 @@ def register(world: World, node_id: int, port: int) -> None:
 
 def markers(*partitions: TopicPartition, transactional_id: str = "app", **fields: Any) -> Markers:
     """Return the commit markers of producer 7, whose data has epoch 0."""
-    told = {
+    values = {
         "producer_id": 7,
         "producer_epoch": 1,
         "coordinator_epoch": 3,
@@ -62,10 +62,10 @@ def markers(*partitions: TopicPartition, transactional_id: str = "app", **fields
         "transaction_version": 2,
         **fields,
     }
-    return Markers(transactional_id, partitions=frozenset(partitions), **told)
+    return Markers(transactional_id, partitions=frozenset(partitions), **values)
 
 
-def told(error: ErrorCode = ErrorCode.NONE) -> Answer:
+def respond_with(error: ErrorCode = ErrorCode.NONE) -> Handler:
     """Return a WriteTxnMarkers handler that responds with this error for every partition."""
 
     def answer(request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse:
@@ -91,13 +91,13 @@ def told(error: ErrorCode = ErrorCode.NONE) -> Answer:
     return answer
 
 
-class MarkingScene:
+class MarkerHarness:
     """Broker 1 of a three-broker cluster, with its marker sender."""
 
     def __init__(self) -> None:
-        self.world = World(3)
+        self.world = FakeCluster(3)
         member = self.member = self.world[1]
-        self.offsets = Offsets()
+        self.offsets = FakeGroupCoordinator()
         self.writer = MarkerWriter(member.replicas, self.offsets, member.with_purgatory(), self.world.clock, CONFIG)
         self.sender = MarkerSender(
             member.broker.env, CONFIG, member.replicas, self.writer, "PLAINTEXT", lambda name: len(name)
@@ -119,18 +119,18 @@ class MarkingScene:
         await self.sender.stop()
         await self._stack.aclose()
 
-    async def peer(self, node_id: int, answer: Answer, versions: tuple[int, int] = (1, 2)) -> Peer:
+    async def peer(self, node_id: int, answer: Handler, versions: tuple[int, int] = (1, 2)) -> Peer:
         """Start and register a fake broker with this WriteTxnMarkers handler."""
         peer = Peer({ApiKey.WRITE_TXN_MARKERS: versions}, {ApiKey.WRITE_TXN_MARKERS: answer})
         await self._stack.enter_async_context(listening(peer))
         register(self.world, node_id, peer.port)
         return peer
 
-    def send(self, told: Markers) -> None:
-        self.sender.send(told, lambda: self.done.append(told.transactional_id))
+    def send(self, pending: Markers) -> None:
+        self.sender.send(pending, lambda: self.done.append(pending.transactional_id))
 
     async def until(self, condition: Callable[[], object]) -> None:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while not condition():
                 await asyncio.sleep(0.002)
 
@@ -140,7 +140,7 @@ class MarkingScene:
         assert self.done == list(transactional_ids)
 
 
-def asked_for(peer: Peer) -> list[set[TopicPartition]]:
+def requested_partitions(peer: Peer) -> list[set[TopicPartition]]:
     """Return the partitions in each request that a peer received."""
     return [set(_partitions(request)) for request in peer.requests]
 

@@ -9,7 +9,7 @@ import pytest
 import re2
 
 from blumfeld.coordinator.automaton import Automaton
-from blumfeld.coordinator.patterns import complaint, matcher
+from blumfeld.coordinator.patterns import error_message, matcher
 
 
 @pytest.fixture(autouse=True, params=["with RE2", "without RE2"])
@@ -52,7 +52,7 @@ def test_patterns_that_clients_send(pattern, matching, other):
 @pytest.mark.parametrize("pattern", [r"(a)\1", "(?=a)a", "((a{999}){999}){999}", "(){999999999}", "(" * 5000])
 def test_unusable_patterns_are_rejected_with_a_reason(pattern):
     assert matcher(pattern) is None
-    assert "RE2" in complaint(pattern)
+    assert "RE2" in error_message(pattern)
 
 
 def random_pattern(rng, depth):

@@ -26,10 +26,10 @@ Make = Callable[..., Brokers]
 @pytest.fixture
 async def brokers(make_brokers: Make) -> Brokers:
     """One broker with a topic and a running transaction coordinator."""
-    made = make_brokers()
-    made.world.create_topic([1])
-    await made.call(1, FindCoordinatorRequest(key="ada", key_type=1), 3)
-    return made
+    created = make_brokers()
+    created.world.create_topic([1])
+    await created.call(1, FindCoordinatorRequest(key="ada", key_type=1), 3)
+    return created
 
 
 async def init(brokers: Brokers, version: int = 5, **fields: Any) -> Any:
@@ -147,9 +147,9 @@ async def test_transactions_are_listed_with_filters(brokers: Brokers) -> None:
 async def test_transaction_topic_is_created_on_one_broker_by_default(make_brokers: Make) -> None:
     brokers = make_brokers()
     await brokers.call(1, FindCoordinatorRequest(key="ada", key_type=1), 3)
-    (made,) = brokers.controller.asked[0].topics
-    assert (made.name, made.replication_factor) == (TRANSACTIONS_TOPIC, 1)
-    assert {c.name: c.value for c in made.configs} == {
+    (created,) = brokers.controller.requests[0].topics
+    assert (created.name, created.replication_factor) == (TRANSACTIONS_TOPIC, 1)
+    assert {c.name: c.value for c in created.configs} == {
         "blumfeld.target.min.insync.replicas": "2",
         "blumfeld.target.replication.factor": "3",
         "cleanup.policy": "compact",

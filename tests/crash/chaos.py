@@ -23,9 +23,9 @@ from itertools import groupby, pairwise
 from pathlib import Path
 
 from blumfeld.testing.kafka import Kafka
-from tests.company import heavy_neighbours
-from tests.crash.checker import Checked, check
-from tests.crash.history import Consuming, History, Reading
+from tests.company import noisy_clients
+from tests.crash.checker import CheckResult, check
+from tests.crash.history import CommittedReadHistory, GroupHistory, History
 from tests.crash.nemesis import KINDS, Nemesis
 from tests.crash.proxied import ProxiedCluster
 from tests.crash.settling import SETTLE_S, settle
@@ -57,22 +57,22 @@ CONFIG = {
 TOPICS = {"exact": 6, "loose": 3, "source": 3}
 TARGET = "target"
 """The output topic of the transactional processors. It has as many partitions as `source`."""
-ALL = {**TOPICS, TARGET: TOPICS["source"]}
-SOURCE = 10_000
+ALL_TOPICS = {**TOPICS, TARGET: TOPICS["source"]}
+SOURCE_RECORDS = 10_000
 """The number of input records, chosen so that no processor reaches the end."""
-EACH = 10
+PROCESSORS_PER_CLIENT = 10
 """The number of processors per client library. Transactions mostly wait, so several run concurrently."""
 START_S = 120.0
-NEIGHBOURS_S = 4.0
+NOISY_CLIENT_INTERVAL_S = 4.0
 """The longest interval between rounds of noisy clients, long enough that they do not saturate the machine."""
-MOST = 5
+MAX_DURATION_FACTOR = 5
 """The factor by which a run may exceed its requested duration."""
-REST = 2.0
+OVERTIME_INTERVAL_FACTOR = 2.0
 """The factor by which intervals between faults grow after the requested duration has elapsed."""
 
 
 @dataclass(frozen=True)
-class Quota:
+class MinimumActivity:
     """The minimum activity of a valid run. The defaults suit a short run on a busy machine."""
 
     faults: int = 12
@@ -85,20 +85,20 @@ class Quota:
     def missing(self, history: History) -> list[str]:
         """Describe each minimum that the run has not reached."""
         kinds = history.kinds()
-        lacking = []
+        shortfalls = []
         if len(history.faults) < self.faults:
-            lacking.append(f"{len(history.faults)} of {self.faults} faults")
-        lacking += [f"{kinds[kind]} × {kind!r}" for kind in KINDS if kinds[kind] < self.each_kind]
+            shortfalls.append(f"{len(history.faults)} of {self.faults} faults")
+        shortfalls += [f"{kinds[kind]} × {kind!r}" for kind in KINDS if kinds[kind] < self.each_kind]
         if history.acknowledged() < self.acks:
-            lacking.append(f"{history.acknowledged():,} of {self.acks:,} acks")
+            shortfalls.append(f"{history.acknowledged():,} of {self.acks:,} acks")
         for wanted, committed, what in ((self.committed, True, "committed"), (self.aborted, False, "aborted")):
             transactions = history.transactions(committed=committed)
             if transactions < wanted:
-                lacking.append(f"{transactions:,} of {wanted:,} {what} transactions")
+                shortfalls.append(f"{transactions:,} of {wanted:,} {what} transactions")
         share = history.seconds_with_acks()
         if share < self.seconds_with_acks:
-            lacking.append(f"acks in only {share:.0%} of the seconds")
-        return lacking
+            shortfalls.append(f"acks in only {share:.0%} of the seconds")
+        return shortfalls
 
 
 @dataclass
@@ -108,33 +108,37 @@ class Outcome:
     seed: int
     history: History
     directory: Path
-    lacking: list[str] = field(default_factory=list)
-    checked: Checked | None = None
+    shortfalls: list[str] = field(default_factory=list)
+    checked: CheckResult | None = None
 
     @property
     def passed(self) -> bool:
-        return not self.lacking and self.checked is not None and not self.checked.violations
+        return not self.shortfalls and self.checked is not None and not self.checked.violations
 
 
 def run(
-    seconds: float, seed: int, directory: Path, quota: Quota, transforming: Sequence[str] = ("confluent-kafka",)
+    seconds: float,
+    seed: int,
+    directory: Path,
+    quota: MinimumActivity,
+    transforming: Sequence[str] = ("confluent-kafka",),
 ) -> Outcome:
     """Perform one run in `directory`, with transactional processors for each client library in `transforming`."""
     os.environ.setdefault("BLUMFELD_LOG", "INFO")
     history = History()
     with ProxiedCluster(directory, CONFIG) as cluster:
         with Kafka(cluster.bootstrap_servers, timeout_s=SETTLE_S) as kafka:
-            for topic, partitions in ALL.items():
+            for topic, partitions in ALL_TOPICS.items():
                 kafka.topic(topic, partitions=partitions)
             producers, transformers, members = _clients(history, cluster.bootstrap_servers, directory, transforming)
             source = ConfluentProducer(history, cluster.bootstrap_servers, "source", "source", 3, 10_000, exact=True)
             source.start()
-            kafka.wait_until(lambda: len(source.producing.acks) >= SOURCE, "the source topic is filled")
+            kafka.wait_until(lambda: len(source.producing.acks) >= SOURCE_RECORDS, "the source topic is filled")
             source.finish()
             for load in (*members, *transformers):
                 load.start()
             kafka.wait_until(
-                lambda: all(transforming.have_begun for transforming in transformers),
+                lambda: all(transforming.has_committed for transforming in transformers),
                 "every client library has committed a transaction",
                 START_S,
             )
@@ -142,24 +146,24 @@ def run(
                 load.start()
             history.started = time.monotonic()
 
-            look_at = history.started + seconds
+            next_check_at = history.started + seconds
 
-            def over() -> bool:
-                nonlocal look_at
+            def is_finished() -> bool:
+                nonlocal next_check_at
                 history.ended = time.monotonic()
-                if history.ended < look_at:
+                if history.ended < next_check_at:
                     return False
-                look_at = history.ended + 1.0  # Counting takes CPU time away from the clients.
-                nemesis.rest = REST
-                return history.ended - history.started >= MOST * seconds or not quota.missing(history)
+                next_check_at = history.ended + 1.0  # Counting takes CPU time away from the clients.
+                nemesis.rest = OVERTIME_INTERVAL_FACTOR
+                return history.ended - history.started >= MAX_DURATION_FACTOR * seconds or not quota.missing(history)
 
             nemesis = Nemesis(cluster, history, seed, "exact", pace=0.7 if seconds < 90 else 1.2)
-            with heavy_neighbours(cluster.bootstrap_servers.split(","), "exact", seed, NEIGHBOURS_S):
-                nemesis.run(over)
+            with noisy_clients(cluster.bootstrap_servers.split(","), "exact", seed, NOISY_CLIENT_INTERVAL_S):
+                nemesis.run(is_finished)
             settle(history, kafka, TOPICS, TARGET, [1, 2, 3], producers, transformers, members)
         cluster.stop()
         outcome = Outcome(seed, history, directory, quota.missing(history))
-        outcome.checked = check(history, [cluster.data_of(node) for node in cluster.nodes], ALL)
+        outcome.checked = check(history, [cluster.data_of(node) for node in cluster.nodes], ALL_TOPICS)
     return outcome
 
 
@@ -172,12 +176,21 @@ def _clients(
         ConfluentProducer(history, servers, "confluent-loose", "loose", 3, 300, exact=False),
     ]
     transformers = [
-        Transformers(history, directory / f"{client}.log", client, EACH, servers, "source", TARGET, TOPICS["source"])
+        Transformers(
+            history,
+            directory / f"{client}.log",
+            client,
+            PROCESSORS_PER_CLIENT,
+            servers,
+            "source",
+            TARGET,
+            TOPICS["source"],
+        )
         for client in transforming
     ]
-    groups = [Consuming("confluent-group"), Consuming("python-group")]
+    groups = [GroupHistory("confluent-group"), GroupHistory("python-group")]
     history.groups += groups
-    readers = [Reading("confluent-reader"), Reading("python-reader")]
+    readers = [CommittedReadHistory("confluent-reader"), CommittedReadHistory("python-reader")]
     history.readers += readers
     topics = list(TOPICS)
     members: list[Load] = [
@@ -209,20 +222,20 @@ def report(outcome: Outcome) -> str:
     for client, group in groupby(history.transformers, key=lambda one: one.name.rpartition("-")[0]):
         known = list(group)
         committed, aborted = (
-            sum(t.committed is told for one in known for t in one.transactions) for told in (True, False)
+            sum(t.committed is result for one in known for t in one.transactions) for result in (True, False)
         )
         lines.append(
             f"    {client}: {committed:,} committed, {aborted:,} aborted, {sum(len(t.setbacks) for t in known)} errors"
         )
     if checked is not None:
-        again = ", ".join(f"{group.name} received {group.again:,} duplicates" for group in history.groups)
+        again = ", ".join(f"{group.name} received {group.duplicates:,} duplicates" for group in history.groups)
         lines.append(
-            f"  {checked.records:,} records in the logs; acks=1 lost {checked.lost_tail:,} of"
-            f" {checked.acknowledged_once:,}; {again}"
+            f"  {checked.records:,} records in the logs; acks=1 lost {checked.acks_1_lost:,} of"
+            f" {checked.acks_1_records:,}; {again}"
         )
         lines += [f"  VIOLATION {violation}" for violation in checked.violations]
-    if outcome.lacking:
-        lines.append(f"  TOO LITTLE ACTIVITY: {'; '.join(outcome.lacking)}")
+    if outcome.shortfalls:
+        lines.append(f"  TOO LITTLE ACTIVITY: {'; '.join(outcome.shortfalls)}")
     return "\n".join(lines)
 
 
@@ -254,7 +267,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     seed = random.SystemRandom().randrange(1 << 31) if options.seed is None else options.seed
     share = options.seconds / 180
-    quota = Quota(
+    quota = MinimumActivity(
         faults=20,
         each_kind=2,
         acks=round(share * 100_000),

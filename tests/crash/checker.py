@@ -20,8 +20,8 @@ from typing import NamedTuple
 
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import read_records
-from tests.crash.exactly_once import Written, check_transactions, read_fates
-from tests.crash.history import Consuming, Fault, History, Place, Producing
+from tests.crash.exactly_once import TransactionalRecord, check_transactions, read_outcomes
+from tests.crash.history import Fault, GroupHistory, History, ProducerHistory, RecordPosition
 from tests.crash.workload import parse
 
 BEFORE_S = 2.25
@@ -33,25 +33,25 @@ AFTER_S = 6.0
 busy machine may depose a leader.
 """
 INTERNAL = ("__cluster_metadata-0", "__consumer_offsets-*", "__transaction_state-*")
-SHOWN = 5
+MAX_EXAMPLES = 5
 
 
-class Checked(NamedTuple):
+class CheckResult(NamedTuple):
     """The violations and record counts that `check` found."""
 
     violations: list[str]
     records: int
-    lost_tail: int
+    acks_1_lost: int
     """The number of lost acks=1 records."""
-    acknowledged_once: int
+    acks_1_records: int
     """The number of records acknowledged with acks=1."""
 
 
-def check(history: History, directories: list[Path], partitions: dict[str, int]) -> Checked:
+def check(history: History, directories: list[Path], partitions: dict[str, int]) -> CheckResult:
     """Check one run, given the data directories of the stopped nodes and the partition count of each topic."""
     violations = [f"{what} ({count} times)" if count > 1 else what for what, count in Counter(history.broken).items()]
-    content: dict[Place, bytes] = {}
-    written: list[Written] = []
+    content: dict[RecordPosition, bytes] = {}
+    written: list[TransactionalRecord] = []
     targets = {transformer.target for transformer in history.transformers}
     for topic, count in partitions.items():
         for partition in range(count):
@@ -60,27 +60,27 @@ def check(history: History, directories: list[Path], partitions: dict[str, int])
             longest = max(logs, key=len)
             found, complaints = _records(topic, partition, longest)
             if topic in targets:
-                written += read_fates(topic, partition, longest)
+                written += read_outcomes(topic, partition, longest)
             else:
                 content |= found
             violations += complaints
     for pattern in INTERNAL:
         for name in sorted({path.name for directory in directories for path in directory.glob(pattern)}):
-            violations += _forks(name, [_log(directory, name) for directory in directories])
+            violations += _check_divergence(name, [_log(directory, name) for directory in directories])
     lost = tail = 0
     for producing in history.producers:
         if producing.exact:
             violations += _exactly_once(producing, content)
         else:
-            gone, outside = _tail(producing, content, history.faults)
+            gone, outside = _check_acks_1(producing, content, history.faults)
             lost += gone
             tail += len(producing.acks)
             violations += outside
-    violations += _invented(history.producers, content)
+    violations += _check_unsent(history.producers, content)
     for group in history.groups:
-        violations += _seen(group, content)
+        violations += _check_consumed(group, content)
     violations += check_transactions(history, written, content)
-    return Checked(violations, len(content) + len(written), lost, tail)
+    return CheckResult(violations, len(content) + len(written), lost, tail)
 
 
 # Logs
@@ -98,7 +98,7 @@ def _differences(name: str, logs: list[bytes]) -> list[str]:
     return [f"{name}: replicas differ from byte {at} on; they end at {ends} ({[len(log) for log in logs]} bytes)"]
 
 
-def _forks(name: str, logs: list[bytes]) -> list[str]:
+def _check_divergence(name: str, logs: list[bytes]) -> list[str]:
     """Report replicas that diverge before a batch that both have with the same offset and leader epoch."""
     histories = [
         {(batch.base_offset, batch.leader_epoch): bytes(batch.view) for batch in iterate_batches(log)} for log in logs
@@ -112,7 +112,9 @@ def _forks(name: str, logs: list[bytes]) -> list[str]:
         kept = [{at: data for at, data in history.items() if start <= at[0] <= end} for history in (first, second)]
         differing = sorted(at for at in kept[0].keys() | kept[1].keys() if kept[0].get(at) != kept[1].get(at))
         if differing:
-            violations.append(f"{name}: replicas {one} and {two} share {max(common)} and differ at {differing[:SHOWN]}")
+            violations.append(
+                f"{name}: replicas {one} and {two} share {max(common)} and differ at {differing[:MAX_EXAMPLES]}"
+            )
     return violations
 
 
@@ -120,59 +122,61 @@ def _end(log: bytes) -> int:
     return max((batch.next_offset for batch in iterate_batches(log)), default=0)
 
 
-def _records(topic: str, partition: int, log: bytes) -> tuple[dict[Place, bytes], list[str]]:
-    found: dict[Place, bytes] = {}
-    complaints = []
+def _records(topic: str, partition: int, log: bytes) -> tuple[dict[RecordPosition, bytes], list[str]]:
+    found: dict[RecordPosition, bytes] = {}
+    violations = []
     expected = 0
     for batch in iterate_batches(log):
         if batch.base_offset != expected or not batch.is_valid_crc():
-            complaints.append(f"{topic}-{partition}: expected a valid batch at offset {expected}, found {batch}")
+            violations.append(f"{topic}-{partition}: expected a valid batch at offset {expected}, found {batch}")
         expected = batch.next_offset
         if batch.is_control:
             continue
         for record in read_records(batch, 1 << 24):
             assert record.value is not None
             found[topic, partition, record.offset] = bytes(record.value)
-    return found, complaints
+    return found, violations
 
 
 # Produced records
 
 
-def _exactly_once(producing: Producing, content: dict[Place, bytes]) -> list[str]:
-    violations = [f"{producing.name}: {failure}" for failure in producing.failures[:SHOWN]]
+def _exactly_once(producing: ProducerHistory, content: dict[RecordPosition, bytes]) -> list[str]:
+    violations = [f"{producing.name}: {failure}" for failure in producing.failures[:MAX_EXAMPLES]]
     numbers: dict[int, list[int]] = {partition: [] for partition in producing.sent}
     for (topic, partition, _), value in content.items():  # Offsets ascend within each partition.
         if topic == producing.topic:
-            name, meant, number = parse(value)
+            name, intended, number = parse(value)
             if name == producing.name:
                 numbers[partition].append(number)
-                if meant != partition:
-                    violations.append(f"{name}: a record for partition {meant} is in {partition}")
+                if intended != partition:
+                    violations.append(f"{name}: a record for partition {intended} is in {partition}")
     for partition, found in numbers.items():
         wanted = producing.sent[partition]
         if found == list(range(wanted)):
             continue
         where = f"{producing.name} in partition {partition}"
         missing = sorted(set(range(wanted)).difference(found))
-        doubled = sorted({n for n in found if found.count(n) > 1}) if len(found) > len(set(found)) else []
+        duplicated = sorted({n for n in found if found.count(n) > 1}) if len(found) > len(set(found)) else []
         if missing:
-            violations.append(f"{where}: {len(missing)} of {wanted} records are lost: {missing[:SHOWN]}")
-        if doubled:
-            violations.append(f"{where}: {len(doubled)} records are duplicated: {doubled[:SHOWN]}")
+            violations.append(f"{where}: {len(missing)} of {wanted} records are lost: {missing[:MAX_EXAMPLES]}")
+        if duplicated:
+            violations.append(f"{where}: {len(duplicated)} records are duplicated: {duplicated[:MAX_EXAMPLES]}")
         if found != sorted(found):
             violations.append(f"{where}: records are out of order")
-    wrong = [ack for ack in producing.acks if ack.place[2] >= 0 and content.get(ack.place) != ack.value]
-    if wrong:
-        first = wrong[0]
+    errors = [ack for ack in producing.acks if ack.place[2] >= 0 and content.get(ack.place) != ack.value]
+    if errors:
+        first = errors[0]
         violations.append(
-            f"{producing.name}: {len(wrong)} records are not at their acknowledged offsets: {first.place} "
+            f"{producing.name}: {len(errors)} records are not at their acknowledged offsets: {first.place} "
             f"holds {content.get(first.place, b'nothing')[:40]!r}, expected {first.value[:40]!r}"
         )
     return violations
 
 
-def _tail(producing: Producing, content: dict[Place, bytes], faults: list[Fault]) -> tuple[int, list[str]]:
+def _check_acks_1(
+    producing: ProducerHistory, content: dict[RecordPosition, bytes], faults: list[Fault]
+) -> tuple[int, list[str]]:
     present = {value for place, value in content.items() if place[0] == producing.topic}
     lost = [ack for ack in producing.acks if ack.value not in present]
     outside = [ack for ack in lost if not any(_may_lose(fault, ack.time) for fault in faults)]
@@ -191,29 +195,29 @@ def _may_lose(fault: Fault, time: float) -> bool:
     return fault.since - BEFORE_S <= time <= fault.until + AFTER_S
 
 
-def _invented(producers: list[Producing], content: dict[Place, bytes]) -> list[str]:
+def _check_unsent(producers: list[ProducerHistory], content: dict[RecordPosition, bytes]) -> list[str]:
     sent = {producing.name: producing.sent for producing in producers}
     violations = []
     for place, value in content.items():
         name, partition, number = parse(value)
         if name not in sent or number >= sent[name][partition]:
             violations.append(f"no producer sent the record at {place}: {value[:40]!r}")
-    return violations[:SHOWN]
+    return violations[:MAX_EXAMPLES]
 
 
 # Consumed records
 
 
-def _seen(group: Consuming, content: dict[Place, bytes]) -> list[str]:
-    violations = group.contradictions[:SHOWN]
+def _check_consumed(group: GroupHistory, content: dict[RecordPosition, bytes]) -> list[str]:
+    violations = group.contradictions[:MAX_EXAMPLES]
     missed = sorted(set(content).difference(group.seen))
     if missed:
-        violations.append(f"{group.name}: {len(missed)} records were never seen: {missed[:SHOWN]}")
-    wrong = sorted(place for place, value in group.seen.items() if content.get(place) != value)
-    if wrong:
-        at = wrong[0]
+        violations.append(f"{group.name}: {len(missed)} records were never seen: {missed[:MAX_EXAMPLES]}")
+    errors = sorted(place for place, value in group.seen.items() if content.get(place) != value)
+    if errors:
+        at = errors[0]
         violations.append(
-            f"{group.name}: {len(wrong)} records were seen that are not in the log: at {at} it saw"
+            f"{group.name}: {len(errors)} records were seen that are not in the log: at {at} it saw"
             f" {group.seen[at][:40]!r}, there is {content.get(at, b'nothing')[:40]!r}"
         )
     return violations

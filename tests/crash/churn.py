@@ -43,8 +43,8 @@ from tests.raw import Raw
 ROOT = Path(__file__).parents[2]
 GO = ROOT / "tests" / "interop" / "go"
 PARTITIONS = 6
-PATIENCE_S = 90.0
-MOST_DELIVERIES = 5
+TIMEOUT_S = 90.0
+DELIVERY_COUNT_LIMIT = 5
 GROUPS: dict[str, tuple[str, ...]] = {
     "eager": ("eager", "aiokafka"),
     "cooperative": ("cooperative",),
@@ -117,7 +117,7 @@ class Member:
         assert self._process.stdout is not None
         for line in self._process.stdout:
             if line.startswith('["'):
-                self._group.hears(self, *json.loads(line))
+                self._group.handle_event(self, *json.loads(line))
             else:  # Log output of the Java client.
                 self.errors += line
 
@@ -130,8 +130,8 @@ class Member:
         assert self._process.stdin is not None
         self._process.stdin.close()
 
-    def ends(self) -> None:
-        code = self._process.wait(PATIENCE_S)
+    def wait_for_exit(self) -> None:
+        code = self._process.wait(TIMEOUT_S)
         self._end()
         assert code == 0, f"{self.kind} failed: {self.errors}"
 
@@ -157,7 +157,7 @@ class Group:
     topic: str
     members: list[Member] = field(default_factory=list)
     leaving: list[Member] = field(default_factory=list)
-    wrong: list[str] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
     owners: dict[tuple[int, int], Member] = field(default_factory=dict)
     """The owner of each (epoch, partition)."""
     committed: dict[tuple[str, int], int] = field(default_factory=dict)
@@ -169,10 +169,10 @@ class Group:
     """The records that reached the delivery count limit."""
     lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def hears(self, member: Member, what: str, *told: object) -> None:
+    def handle_event(self, member: Member, what: str, *arguments: object) -> None:
         """Handle one event that a member printed."""
         with self.lock:
-            getattr(self, f"_{what}")(member, *told)
+            getattr(self, f"_{what}")(member, *arguments)
 
     def _owns(self, member: Member, epoch: int, gained: list[int], owned: list[int]) -> None:
         has_more = not set(owned) <= set(member.owned)
@@ -183,34 +183,34 @@ class Group:
             other = self.owners.setdefault((epoch, partition), member)
             if other is not member:
                 both = f"{other.kind} and {member.kind}"
-                self.wrong.append(f"{self.name}: partition {partition} has two owners ({both}) in epoch {epoch}")
+                self.errors.append(f"{self.name}: partition {partition} has two owners ({both}) in epoch {epoch}")
 
-    def _may_have_been_empty(self, comes: Member) -> bool:
+    def _may_have_been_empty(self, joining: Member) -> bool:
         """Return whether the group's epochs may have restarted, because no other remaining member owns a partition."""
-        return self.name == BOTH and not any(member.owned for member in self.members if member is not comes)
+        return self.name == BOTH and not any(member.owned for member in self.members if member is not joining)
 
     def _took(self, _: Member, records: list[tuple[str, int]]) -> None:
         for value, deliveries in records:
             self.taken.add(value)
             if deliveries > self.done.get(value, deliveries):
-                self.wrong.append(f"{self.name}: record {value} was redelivered after it was accepted")
-            if deliveries >= MOST_DELIVERIES:
+                self.errors.append(f"{self.name}: record {value} was redelivered after it was accepted")
+            if deliveries >= DELIVERY_COUNT_LIMIT:
                 self.last.add(value)
 
     def _confirmed(self, _: Member, records: list[tuple[str, int]]) -> None:
         self.done.update(records)
 
-    def look(self, kafka: Kafka, patience_s: float = 0.0) -> None:
-        """Check that no committed offset has decreased, tolerating stale offsets for `patience_s` seconds."""
+    def check_offsets(self, kafka: Kafka, timeout_s: float = 0.0) -> None:
+        """Check that no committed offset has decreased, tolerating stale offsets for `timeout_s` seconds."""
         offsets, began = kafka.committed(self.name), time.monotonic()
-        while time.monotonic() - began < patience_s and any(
+        while time.monotonic() - began < timeout_s and any(
             offset < self.committed.get(place, 0) for place, offset in offsets.items()
         ):
             time.sleep(0.05)
             offsets = kafka.committed(self.name)
         for place, offset in offsets.items():
             if offset < self.committed.get(place, 0):
-                self.wrong.append(
+                self.errors.append(
                     f"{self.name}: the committed offset of {place} decreased from {self.committed[place]} to {offset}"
                 )
             self.committed[place] = offset
@@ -219,22 +219,22 @@ class Group:
         """Return whether all records are consumed and each partition has exactly one owner."""
         if self.name == "share":
             return len(self.done.keys() | self.last) == produced
-        self.look(kafka)
+        self.check_offsets(kafka)
         owned = sorted(partition for member in self.members for partition in member.owned)
         return owned == list(range(PARTITIONS)) and sum(self.committed.values()) == produced
 
-    def is_done_with(self, server: str, produced: int) -> bool:
+    def has_no_share_lag(self, server: str, produced: int) -> bool:
         """Return whether the coordinator reports no lag for a share group.
 
         A member or partition leader may be killed before the member learns that its acknowledgement succeeded.
         """
         if self.name != "share" or len(self.taken) < produced:
             return False
-        with Raw(server, PATIENCE_S) as raw:
+        with Raw(server, TIMEOUT_S) as raw:
             coordinator = raw.ask(FindCoordinatorRequest(key=self.name), 2)
-        with Raw(f"{coordinator.host}:{coordinator.port}", PATIENCE_S) as raw:
-            asked = DescribeShareGroupOffsetsRequest.Group(group_id=self.name, topics=None)
-            (found,) = raw.ask(DescribeShareGroupOffsetsRequest(groups=[asked]), 1).groups
+        with Raw(f"{coordinator.host}:{coordinator.port}", TIMEOUT_S) as raw:
+            request_group = DescribeShareGroupOffsetsRequest.Group(group_id=self.name, topics=None)
+            (found,) = raw.ask(DescribeShareGroupOffsetsRequest(groups=[request_group]), 1).groups
         partitions = [partition for topic in found.topics for partition in topic.partitions]
         return len(partitions) == PARTITIONS and all(partition.lag == 0 for partition in partitions)
 
@@ -254,32 +254,32 @@ class Churn:
 
     def run(self, seconds: float) -> None:
         """Churn for `seconds`, then wait for the groups to stabilize. Raise AssertionError with all violations."""
-        wrong: list[str] = []
+        errors: list[str] = []
         try:
             for group in self.groups:
                 for _ in range(2):
                     self._join(group)
-            ends = time.monotonic() + seconds
-            while time.monotonic() < ends:
+            deadline = time.monotonic() + seconds
+            while time.monotonic() < deadline:
                 self._produce()
                 self._step()
                 time.sleep(self._random.uniform(0, 1))
             self._produce()
-            wrong = self._settle() + self._owned_twice()
+            errors = self._settle() + self._owned_twice()
         finally:
             for group in self.groups:
                 for member in group.members + group.leaving:
                     member.kill()
-        assert not wrong, "\n".join(wrong)
+        assert not errors, "\n".join(errors)
 
-    def _wrong(self) -> list[str]:
-        wrong = [what for group in self.groups for what in group.wrong]
+    def _violations(self) -> list[str]:
+        errors = [what for group in self.groups for what in group.errors]
         for group in self.groups:
             for member in group.members:
                 if not member.is_alive:
                     member.kill()
-                    wrong.append(f"{group.name}: a member of kind {member.kind} has failed: {member.errors}")
-        return wrong
+                    errors.append(f"{group.name}: a member of kind {member.kind} has failed: {member.errors}")
+        return errors
 
     def _produce(self) -> None:
         for group in self.groups:
@@ -288,17 +288,17 @@ class Churn:
 
     def _step(self) -> None:
         group = self._random.choice(self.groups)
-        may: list[Callable[[Group], None]] = [self._kill_coordinator]
+        actions: list[Callable[[Group], None]] = [self._kill_coordinator]
         if sum(len(each.members) for each in self.groups) < self._most:
-            may += [self._join] * 4
+            actions += [self._join] * 4
         if len(group.members) > 1:
-            may += [self._leave, self._leave, self._crash]
-        act = self._random.choice(may)
+            actions += [self._leave, self._leave, self._crash]
+        act = self._random.choice(actions)
         name = act.__name__.strip("_")
         self.counts[name] = self.counts.get(name, 0) + 1
         act(group)
         if group.name != "share":
-            group.look(self._kafka)
+            group.check_offsets(self._kafka)
 
     def _join(self, group: Group) -> None:
         foreign = tuple(kind for kind in self._programs if group.name in FOREIGN[kind])
@@ -311,20 +311,20 @@ class Churn:
         group.members.append(Member(group, kind, self._programs, self._cluster.bootstrap_servers, name))
 
     def _leave(self, group: Group) -> None:
-        leaving = self._out_of(group)
+        leaving = self._remove_random_member(group)
         group.leaving.append(leaving)
         leaving.leave()
 
     def _crash(self, group: Group) -> None:
-        self._out_of(group).kill()
+        self._remove_random_member(group).kill()
 
-    def _out_of(self, group: Group) -> Member:
+    def _remove_random_member(self, group: Group) -> Member:
         return group.members.pop(self._random.randrange(len(group.members)))
 
     def _kill_coordinator(self, group: Group) -> None:
         for broker in self._cluster.brokers.values():
             broker.wait_ready()  # Kill one broker at a time; the quorum needs two of three.
-        with Raw(self._cluster.bootstrap_servers.split(",")[0], PATIENCE_S) as raw:
+        with Raw(self._cluster.bootstrap_servers.split(",")[0], TIMEOUT_S) as raw:
             node = raw.ask(FindCoordinatorRequest(key=group.name), 2).node_id
         if node in self._cluster.brokers:
             self._cluster.brokers[node].kill()
@@ -332,16 +332,17 @@ class Churn:
 
     def _settle(self) -> list[str]:
         """Wait for all groups to stabilize, stop all members, and return the violations."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         waiting = list(self.groups)
         server = self._cluster.bootstrap_servers.split(",")[0]
         while waiting:
-            if wrong := self._wrong():
-                return wrong
+            if errors := self._violations():
+                return errors
             waiting = [
                 group
                 for group in waiting
-                if not group.is_settled(self._kafka, self._produced) and not group.is_done_with(server, self._produced)
+                if not group.is_settled(self._kafka, self._produced)
+                and not group.has_no_share_lag(server, self._produced)
             ]
             assert time.monotonic() < deadline, "\n".join(
                 f"{g.name} does not settle: {[(m.kind, m.name, m.owned) for m in g.members]}, {g.committed},"
@@ -353,8 +354,8 @@ class Churn:
             for member in group.members:
                 member.leave()
             for member in group.members + group.leaving:
-                member.ends()
-        return [what for group in self.groups for what in group.wrong]
+                member.wait_for_exit()
+        return [what for group in self.groups for what in group.errors]
 
     def _owned_twice(self) -> list[str]:
         """Return the conflicting assignments of consumer and streams groups in `__consumer_offsets`."""
@@ -370,7 +371,7 @@ def run(
     foreign: Sequence[str] = (),
 ) -> dict[str, int]:
     """Perform a run on a new cluster, and return how often each action and member kind occurred."""
-    with TemporaryDirectory() as directory, Cluster(3, timeout_s=PATIENCE_S, config=SETTINGS) as cluster:
+    with TemporaryDirectory() as directory, Cluster(3, timeout_s=TIMEOUT_S, config=SETTINGS) as cluster:
         served = tuple(name for name in groups if GROUPS[name] or any(name in FOREIGN[kind] for kind in foreign))
         churn = Churn(cluster, seed, served, members, foreign_programs(foreign, directory))
         churn.run(seconds)

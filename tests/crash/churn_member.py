@@ -30,11 +30,11 @@ LIBRDKAFKA: dict[str, dict[str, Any]] = {
 }
 
 
-def say(*words: object) -> None:
+def emit(*words: object) -> None:
     print(json.dumps(words), flush=True)
 
 
-def is_over() -> bool:
+def is_stdin_closed() -> bool:
     """Return whether standard input has closed."""
     return bool(select.select([sys.stdin], [], [], 0)[0])
 
@@ -51,22 +51,22 @@ def confluent(kind: str, servers: str, group: str, topic: str, name: str) -> Non
         settings["heartbeat.interval.ms"] = 200
     consumer, owned = Consumer({**settings, **own, "auto.offset.reset": "earliest"}), set[int]()
 
-    def gains(_: Any, partitions: list[Any]) -> None:
-        gained = {each.partition for each in partitions}
+    def on_assign(_: Any, partitions: list[Any]) -> None:
+        gained = {topic_partition.partition for topic_partition in partitions}
         owned.update(gained)
         if kind == "consumer":
-            say("owns", -1, [], sorted(owned))
+            emit("owns", -1, [], sorted(owned))
         else:
             generation = int.from_bytes(consumer.consumer_group_metadata()[GENERATION], sys.byteorder)
-            say("owns", generation, sorted(gained), sorted(owned))
+            emit("owns", generation, sorted(gained), sorted(owned))
 
-    def loses(_: Any, partitions: list[Any]) -> None:
-        owned.difference_update(each.partition for each in partitions)
-        say("owns", -1, [], sorted(owned))
+    def on_revoke(_: Any, partitions: list[Any]) -> None:
+        owned.difference_update(topic_partition.partition for topic_partition in partitions)
+        emit("owns", -1, [], sorted(owned))
 
-    consumer.subscribe([topic], on_assign=gains, on_revoke=loses, on_lost=loses)
+    consumer.subscribe([topic], on_assign=on_assign, on_revoke=on_revoke, on_lost=on_revoke)
     has_read = False
-    while not is_over():
+    while not is_stdin_closed():
         has_read |= any(message.error() is None for message in consumer.consume(50, 0.05))
         if has_read:
             with suppress(KafkaException):  # The generation has ended or the coordinator is unavailable.
@@ -97,17 +97,17 @@ def aio(_: str, servers: str, group: str, topic: str, name: str) -> None:
 
         class Listener(ConsumerRebalanceListener):
             def on_partitions_assigned(self, assigned: Any) -> None:
-                owned.update(each.partition for each in assigned)
-                say("owns", consumer._coordinator.generation, sorted(owned), sorted(owned))
+                owned.update(topic_partition.partition for topic_partition in assigned)
+                emit("owns", consumer._coordinator.generation, sorted(owned), sorted(owned))
 
             def on_partitions_revoked(self, revoked: Any) -> None:
                 owned.clear()
-                say("owns", -1, [], [])
+                emit("owns", -1, [], [])
 
         consumer.subscribe([topic], listener=Listener())
         await consumer.start()
         has_read = False
-        while not is_over():
+        while not is_stdin_closed():
             has_read |= bool(await consumer.getmany(timeout_ms=50))
             if has_read:
                 with suppress(KafkaError):
@@ -123,18 +123,18 @@ def share(_: str, servers: str, group: str, topic: str, __: str) -> None:
     from tests.interop.clients.shares import ConfluentMember
 
     member = ConfluentMember(servers, group, [topic], {"share_acknowledgement_mode": "explicit"})
-    while not is_over():
+    while not is_stdin_closed():
         taken = member.poll(100)
         if not taken:
             continue
-        say("took", [[record.value, record.deliveries] for record in taken])
+        emit("took", [[record.value, record.deliveries] for record in taken])
         back = {record.value for record in taken if record.deliveries == 1 and int(record.value) % 7 == 0}
         accepted = [record for record in taken if record.value not in back]
         member.acknowledge("RELEASE", *back)
         member.acknowledge("ACCEPT", *(record.value for record in accepted))
         errors = member.commit()
         sure = [record for record in accepted if not any(place.endswith(f"-{record.partition}") for place in errors)]
-        say("confirmed", [[record.value, record.deliveries] for record in sure])
+        emit("confirmed", [[record.value, record.deliveries] for record in sure])
     member.close()
 
 

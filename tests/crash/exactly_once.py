@@ -16,17 +16,17 @@ from typing import NamedTuple
 
 from blumfeld.protocol.batch import RecordBatch, iterate_batches
 from blumfeld.protocol.records import ControlType, control_type, read_records
-from tests.crash.history import History, Place, Reading, Transforming
+from tests.crash.history import CommittedReadHistory, History, ProcessorHistory, RecordPosition
 
-LONGEST_MS = 20_000
+MAX_OPEN_MS = 20_000
 """How long a transaction may stay open while the cluster is available: its timeout plus one or two elections."""
-SHOWN = 5
+MAX_EXAMPLES = 5
 
 
-class Written(NamedTuple):
+class TransactionalRecord(NamedTuple):
     """A transactional record and the outcome of its transaction."""
 
-    place: Place
+    place: RecordPosition
     value: bytes
     committed: bool | None
     """None while the transaction is open."""
@@ -48,69 +48,73 @@ class Written(NamedTuple):
         return int(partition), int(offset)
 
 
-def read_fates(topic: str, partition: int, log: bytes) -> list[Written]:
+def read_outcomes(topic: str, partition: int, log: bytes) -> list[TransactionalRecord]:
     """Return the records of a partition in order, each with the outcome from its transaction marker."""
     batches = list(iterate_batches(log))
     ends: dict[int, tuple[bool, int]] = {}
-    written: list[Written] = []
+    written: list[TransactionalRecord] = []
     for batch in reversed(batches):
         if batch.is_control:
             ends[batch.producer_id] = control_type(batch) is ControlType.COMMIT, batch.max_timestamp
         else:
-            written += reversed(list(_with_fate(topic, partition, batch, ends)))
+            written += reversed(list(_with_outcome(topic, partition, batch, ends)))
     return written[::-1]
 
 
-def _with_fate(topic: str, partition: int, batch: RecordBatch, ends: dict[int, tuple[bool, int]]) -> Iterator[Written]:
+def _with_outcome(
+    topic: str, partition: int, batch: RecordBatch, ends: dict[int, tuple[bool, int]]
+) -> Iterator[TransactionalRecord]:
     committed, at = ends.get(batch.producer_id, (None, batch.max_timestamp))
     for record in read_records(batch, 1 << 24):
         place = topic, partition, record.offset
-        yield Written(place, bytes(record.value or b""), committed, at - record.timestamp, at)
+        yield TransactionalRecord(place, bytes(record.value or b""), committed, at - record.timestamp, at)
 
 
-def check_transactions(history: History, written: list[Written], source: Iterable[Place]) -> list[str]:
+def check_transactions(
+    history: History, written: list[TransactionalRecord], source: Iterable[RecordPosition]
+) -> list[str]:
     """Return the violations of one run. `source` has the positions of at least all input records."""
     violations = []
     left_open = [record for record in written if record.committed is None]
     if left_open:
-        violations.append(f"{len(left_open)} records are in transactions that never ended: {left_open[:SHOWN]}")
+        violations.append(f"{len(left_open)} records are in transactions that never ended: {left_open[:MAX_EXAMPLES]}")
     for record in sorted(written, key=lambda record: -record.open_ms):
-        if record.open_ms <= LONGEST_MS:
+        if record.open_ms <= MAX_OPEN_MS:
             break
-        if record.open_ms - history.down_ms(record.ended_ms - record.open_ms, record.ended_ms) > LONGEST_MS:
+        if record.open_ms - history.down_ms(record.ended_ms - record.open_ms, record.ended_ms) > MAX_OPEN_MS:
             violations.append(f"a transaction stood open for {record.open_ms / 1000:.1f} s: {record}")
             break
     sources: defaultdict[str, set[tuple[int, int]]] = defaultdict(set)
     for topic, partition, offset in source:
         sources[topic].add((partition, offset))
-    of: defaultdict[str, list[Written]] = defaultdict(list)
+    by_processor: defaultdict[str, list[TransactionalRecord]] = defaultdict(list)
     for record in written:
-        of[record.transaction[0]].append(record)
+        by_processor[record.transaction[0]].append(record)
     for transforming in history.transformers:
-        mine = of.pop(transforming.name, [])
-        visible = [record for record in mine if record.committed]
-        violations += transforming.failures[:SHOWN]
-        violations += _invented(transforming, mine)
-        violations += _whole(transforming, visible)
-        violations += _once(transforming, visible, sources[transforming.source])
-        violations += _in_order(transforming, visible)
-    violations += [f"the log has records of the unknown processor {name}" for name in of]
+        records = by_processor.pop(transforming.name, [])
+        visible = [record for record in records if record.committed]
+        violations += transforming.failures[:MAX_EXAMPLES]
+        violations += _check_unsent(transforming, records)
+        violations += _check_atomic(transforming, visible)
+        violations += _check_exactly_once(transforming, visible, sources[transforming.source])
+        violations += _check_order(transforming, visible)
+    violations += [f"the log has records of the unknown processor {name}" for name in by_processor]
     for reader in history.readers:
-        violations += _read(reader, history, written)
+        violations += _check_reader(reader, history, written)
     return violations
 
 
-def _invented(transforming: Transforming, mine: list[Written]) -> list[str]:
+def _check_unsent(transforming: ProcessorHistory, records: list[TransactionalRecord]) -> list[str]:
     known = transforming.transactions
-    wrong = [
+    errors = [
         record
-        for record in mine
+        for record in records
         if record.transaction[1] >= len(known) or record.source not in known[record.transaction[1]].taken
     ]
-    return [f"{transforming.name} never wrote {wrong[:SHOWN]}"] if wrong else []
+    return [f"{transforming.name} never wrote {errors[:MAX_EXAMPLES]}"] if errors else []
 
 
-def _whole(transforming: Transforming, visible: list[Written]) -> list[str]:
+def _check_atomic(transforming: ProcessorHistory, visible: list[TransactionalRecord]) -> list[str]:
     violations = []
     counts = Counter(record.transaction[1] for record in visible)
     for number, transaction in enumerate(transforming.transactions):
@@ -122,26 +126,30 @@ def _whole(transforming: Transforming, visible: list[Written]) -> list[str]:
             violations.append(f"{which} was left open, and {count} of its {wanted} records are visible")
         elif count != wanted and (count or transaction.committed):
             violations.append(f"{which} is visible in part: {count} of {wanted} records")
-    return violations[:SHOWN]
+    return violations[:MAX_EXAMPLES]
 
 
-def _once(transforming: Transforming, visible: list[Written], source: set[tuple[int, int]]) -> list[str]:
+def _check_exactly_once(
+    transforming: ProcessorHistory, visible: list[TransactionalRecord], source: set[tuple[int, int]]
+) -> list[str]:
     counts = Counter(record.source for record in visible)
     violations = []
     twice = sorted(place for place, count in counts.items() if count > 1)
     if twice:
-        violations.append(f"{transforming.name} transformed {len(twice)} records twice: {twice[:SHOWN]}")
+        violations.append(f"{transforming.name} transformed {len(twice)} records twice: {twice[:MAX_EXAMPLES]}")
     done = {(partition, offset) for partition, offset in source if offset < transforming.offsets.get(partition, 0)}
     beyond = sorted(counts.keys() - done)
     if beyond:
-        violations.append(f"{transforming.name} committed no offsets with {len(beyond)} records: {beyond[:SHOWN]}")
+        violations.append(
+            f"{transforming.name} committed no offsets with {len(beyond)} records: {beyond[:MAX_EXAMPLES]}"
+        )
     left_out = sorted(done.difference(counts))
     if left_out:
-        violations.append(f"{transforming.name} left out {len(left_out)} records: {left_out[:SHOWN]}")
+        violations.append(f"{transforming.name} left out {len(left_out)} records: {left_out[:MAX_EXAMPLES]}")
     return violations
 
 
-def _in_order(transforming: Transforming, visible: list[Written]) -> list[str]:
+def _check_order(transforming: ProcessorHistory, visible: list[TransactionalRecord]) -> list[str]:
     last: dict[tuple[int, int], int] = {}
     for record in visible:
         partition, offset = record.source
@@ -152,22 +160,22 @@ def _in_order(transforming: Transforming, visible: list[Written]) -> list[str]:
     return []
 
 
-def _read(reader: Reading, history: History, written: list[Written]) -> list[str]:
-    violations = reader.contradictions[:SHOWN]
-    fates = {record.place: record for record in written}
+def _check_reader(reader: CommittedReadHistory, history: History, written: list[TransactionalRecord]) -> list[str]:
+    violations = reader.contradictions[:MAX_EXAMPLES]
+    outcomes = {record.place: record for record in written}
     visible = {record.place: record.value for record in written if record.committed}
-    wrong = sorted(place for place, value in reader.seen.items() if visible.get(place) != value)
-    if wrong:
-        shown = [fates.get(place, place) for place in wrong[:SHOWN]]
-        violations.append(f"{reader.name} saw {len(wrong)} records that were never committed: {shown}")
+    errors = sorted(place for place, value in reader.seen.items() if visible.get(place) != value)
+    if errors:
+        shown = [outcomes.get(place, place) for place in errors[:MAX_EXAMPLES]]
+        violations.append(f"{reader.name} saw {len(errors)} records that were never committed: {shown}")
     missed = sorted(visible.keys() - reader.seen.keys())
     if missed:
-        violations.append(f"{reader.name} never saw {len(missed)} committed records: {missed[:SHOWN]}")
+        violations.append(f"{reader.name} never saw {len(missed)} committed records: {missed[:MAX_EXAMPLES]}")
     transactions = {transforming.name: transforming.transactions for transforming in history.transformers}
     for place in sorted(visible.keys() & reader.seen.keys()):
-        name, number = fates[place].transaction
+        name, number = outcomes[place].transaction
         known = transactions.get(name, [])
         if number < len(known) and reader.times[place] < known[number].committing < float("inf"):
-            violations.append(f"{reader.name} saw {fates[place]} while its transaction was open")
+            violations.append(f"{reader.name} saw {outcomes[place]} while its transaction was open")
             break
     return violations

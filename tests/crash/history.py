@@ -10,14 +10,14 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import NamedTuple
 
-Place = tuple[str, int, int]
+RecordPosition = tuple[str, int, int]
 """Topic, partition, offset."""
 
 
 class Ack(NamedTuple):
     """An acknowledged record."""
 
-    place: Place
+    place: RecordPosition
     value: bytes
     time: float
 
@@ -32,7 +32,7 @@ class Fault(NamedTuple):
 
 
 @dataclass
-class Producing:
+class ProducerHistory:
     """The history of one producer. Values are `name:partition:number`, numbered consecutively in each partition."""
 
     name: str
@@ -46,12 +46,12 @@ class Producing:
 
 
 @dataclass
-class Consuming:
+class GroupHistory:
     """The records that one group consumed."""
 
     name: str
-    seen: dict[Place, bytes] = field(default_factory=dict)
-    again: int = 0
+    seen: dict[RecordPosition, bytes] = field(default_factory=dict)
+    duplicates: int = 0
     """The number of duplicate deliveries."""
     contradictions: list[str] = field(default_factory=list)
     lock: threading.Lock = field(default_factory=threading.Lock)
@@ -63,17 +63,17 @@ class Consuming:
             before = self.seen.setdefault(place, value)
             if before is value:
                 return
-            self.again += 1
+            self.duplicates += 1
             if before != value:
                 self.contradictions.append(f"{self.name} saw {before!r} and then {value!r} at {place}")
 
 
-class Reading(Consuming):
+class CommittedReadHistory(GroupHistory):
     """The records that one read_committed group consumed, with the time of each first delivery."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
-        self.times: dict[Place, float] = {}
+        self.times: dict[RecordPosition, float] = {}
 
     def saw(self, topic: str, partition: int, offset: int, value: bytes) -> None:
         self.times.setdefault((topic, partition, offset), time.monotonic())
@@ -95,7 +95,7 @@ class Transaction:
 
 
 @dataclass
-class Transforming:
+class ProcessorHistory:
     """The history of one processor, which turns each record of `source` into one record of `target`."""
 
     name: str
@@ -115,10 +115,10 @@ class History:
     def __init__(self) -> None:
         self.started = time.monotonic()
         self.ended = self.started
-        self.producers: list[Producing] = []
-        self.groups: list[Consuming] = []
-        self.transformers: list[Transforming] = []
-        self.readers: list[Reading] = []
+        self.producers: list[ProducerHistory] = []
+        self.groups: list[GroupHistory] = []
+        self.transformers: list[ProcessorHistory] = []
+        self.readers: list[CommittedReadHistory] = []
         self.faults: list[Fault] = []
         self.broken: list[str] = []
         """Violations detected during the run, such as an unexpected broker exit."""

@@ -28,7 +28,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.protocol.schema import Request
-from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
 from tests.crash.history import Fault, History
 from tests.crash.links import HOST
@@ -48,11 +48,11 @@ KINDS = (
     "remove a controller",
     "lose a disk",
 )
-TWICE_AT_ONCE = 0.15
+OVERLAP_PROBABILITY = 0.15
 """The probability of injecting a fault while another one is active or nodes are starting."""
 START_S = 0.5
 """The interval between readiness checks of starting nodes."""
-ASK_S = 1.0
+REQUEST_TIMEOUT_S = 1.0
 CALM_S = 20.0
 """How long to wait until a voter or disk can safely be lost before trying other faults first."""
 JOINED_S = 60.0
@@ -68,15 +68,15 @@ class Nemesis:
     def __init__(self, cluster: ProxiedCluster, history: History, seed: int, topic: str, pace: float = 1.0) -> None:
         self._cluster = cluster
         self._history = history
-        self._chance = random.Random(seed)
+        self._rng = random.Random(seed)
         self._topic = topic
         self._pace = pace
         self.rest = 1.0
         """An additional factor for the interval between faults."""
-        self._bag: list[str] = []
+        self._remaining_kinds: list[str] = []
         self._undoing: list[tuple[float, Fault, Callable[[], None]]] = []
         self._undone: list[int] = []
-        self._struck = 0.0
+        self._injected_at = 0.0
         self._nodes = list(cluster.nodes.values())
 
     def run(self, until: Callable[[], bool]) -> None:
@@ -85,14 +85,14 @@ class Nemesis:
         while not until():
             now = time.monotonic()
             self._undo(now)
-            self._look_after()
+            self._restart_crashed()
             if self._undone and not self._is_starting():
                 for index in self._undone:  # A fault ends when all nodes are ready again.
                     self._history.faults[index] = self._history.faults[index]._replace(until=now)
                 self._undone.clear()
             if now >= next_at:
-                if self._chance.random() < TWICE_AT_ONCE or not (self._undoing or self._is_starting()):
-                    self._strike()
+                if self._rng.random() < OVERLAP_PROBABILITY or not (self._undoing or self._is_starting()):
+                    self._inject()
                     next_at = time.monotonic() + self._pause_s()
                 elif self._undoing:
                     next_at = self._undoing[0][0] + self._pause_s()
@@ -105,13 +105,13 @@ class Nemesis:
                 node.wait_ready()
             except StartFailed as error:
                 self._history.broken.append(f"broker {node.id}: {error}")
-        if not self._comes_true(self._all_vote, JOINED_S):
+        if not self._wait_for(self._all_vote, JOINED_S):
             self._history.broken.append(
                 f"not all nodes are voters after {JOINED_S:g} s; the voters are {sorted(self._voters())}"
             )
 
     def _pause_s(self) -> float:
-        return self._chance.uniform(0.15, 1.4) * self._pace * self.rest
+        return self._rng.uniform(0.15, 1.4) * self._pace * self.rest
 
     def _is_starting(self) -> bool:
         """Return whether any node is still starting, which takes seconds on a busy machine."""
@@ -129,28 +129,28 @@ class Nemesis:
             self._history.faults[index] = fault._replace(until=time.monotonic())
             self._undone.append(index)
 
-    def _look_after(self) -> None:
+    def _restart_crashed(self) -> None:
         """Record a violation for each broker that exited unexpectedly, and restart it."""
         for node in self._nodes:
             if not node.is_down and not node.process.is_running:
                 self._history.broken.append(f"broker {node.id} exited with code {node.process.exit_code}")
                 node.start()
 
-    def _strike(self) -> None:
-        if not self._bag:
-            self._bag = [*KINDS]
-            self._chance.shuffle(self._bag)
-        kind = self._bag.pop()
-        fine = [node for node in self._nodes if not node.is_down and not node.is_paused]
-        if not fine:
-            return self._bag.insert(0, kind)
-        self._struck = time.monotonic()
-        _STRIKES[kind](self, kind, fine)
+    def _inject(self) -> None:
+        if not self._remaining_kinds:
+            self._remaining_kinds = [*KINDS]
+            self._rng.shuffle(self._remaining_kinds)
+        kind = self._remaining_kinds.pop()
+        healthy = [node for node in self._nodes if not node.is_down and not node.is_paused]
+        if not healthy:
+            return self._remaining_kinds.insert(0, kind)
+        self._injected_at = time.monotonic()
+        _INJECTORS[kind](self, kind, healthy)
         return None
 
-    def _note(self, kind: str, what: str, lasts_s: float = 0.0, undo: Callable[[], None] | None = None) -> None:
+    def _record_fault(self, kind: str, what: str, lasts_s: float = 0.0, undo: Callable[[], None] | None = None) -> None:
         now = time.monotonic()
-        fault = Fault(kind, what, self._struck, now)
+        fault = Fault(kind, what, self._injected_at, now)
         self._history.faults.append(fault)
         if undo is not None:
             self._undoing.append((now + lasts_s, fault, undo))
@@ -158,65 +158,65 @@ class Nemesis:
 
     # Fault types
 
-    def _kill(self, kind: str, fine: list[Node]) -> None:
-        self._kill_one(kind, self._chance.choice(fine))
+    def _kill(self, kind: str, healthy: list[Node]) -> None:
+        self._kill_one(kind, self._rng.choice(healthy))
 
-    def _kill_controller(self, kind: str, fine: list[Node]) -> None:
-        victim = self._chance.choice(fine)
-        self._kill_one(kind, self._among(fine, self._controller()) or victim)
+    def _kill_controller(self, kind: str, healthy: list[Node]) -> None:
+        victim = self._rng.choice(healthy)
+        self._kill_one(kind, self._among(healthy, self._controller()) or victim)
 
-    def _kill_leader(self, kind: str, fine: list[Node]) -> None:
-        victim = self._chance.choice(fine)
-        self._kill_one(kind, self._among(fine, self._leader()) or victim)
+    def _kill_leader(self, kind: str, healthy: list[Node]) -> None:
+        victim = self._rng.choice(healthy)
+        self._kill_one(kind, self._among(healthy, self._leader()) or victim)
 
     def _kill_one(self, kind: str, victim: Node) -> None:
-        lasts_s = self._chance.choice([0.05, self._chance.uniform(0.3, 2.0)])
+        lasts_s = self._rng.choice([0.05, self._rng.uniform(0.3, 2.0)])
         victim.kill()
-        self._note(kind, f"broker {victim.id}", lasts_s, victim.start)
+        self._record_fault(kind, f"broker {victim.id}", lasts_s, victim.start)
 
-    def _stop(self, kind: str, fine: list[Node]) -> None:
-        victim = self._chance.choice(fine)
-        lasts_s = self._chance.uniform(0.05, 1.0)
+    def _stop(self, kind: str, healthy: list[Node]) -> None:
+        victim = self._rng.choice(healthy)
+        lasts_s = self._rng.uniform(0.05, 1.0)
         code = victim.stop()
         if code not in (0, -signal.SIGTERM):  # SIGTERM may arrive before its handler is installed.
             self._history.broken.append(f"broker {victim.id} exited with code {code} on controlled shutdown")
-        self._note(kind, f"broker {victim.id}", lasts_s, victim.start)
+        self._record_fault(kind, f"broker {victim.id}", lasts_s, victim.start)
 
-    def _pause(self, kind: str, fine: list[Node]) -> None:
-        victim = self._chance.choice(fine)
-        chosen = self._chance.choice([None, self._controller, self._leader])
-        lasts_s = self._chance.choice([self._chance.uniform(0.2, 1.0), self._chance.uniform(1.0, 4.5)]) * self._pace
-        victim = (self._among(fine, chosen()) if chosen else None) or victim
+    def _pause(self, kind: str, healthy: list[Node]) -> None:
+        victim = self._rng.choice(healthy)
+        chosen = self._rng.choice([None, self._controller, self._leader])
+        lasts_s = self._rng.choice([self._rng.uniform(0.2, 1.0), self._rng.uniform(1.0, 4.5)]) * self._pace
+        victim = (self._among(healthy, chosen()) if chosen else None) or victim
         victim.pause()
-        self._note(kind, f"broker {victim.id}", lasts_s, victim.resume)
+        self._record_fault(kind, f"broker {victim.id}", lasts_s, victim.resume)
 
-    def _cut_both_ways(self, kind: str, fine: list[Node]) -> None:
-        del fine
-        a, b = self._chance.sample(sorted(self._cluster.nodes), 2)
+    def _cut_both_ways(self, kind: str, healthy: list[Node]) -> None:
+        del healthy
+        a, b = self._rng.sample(sorted(self._cluster.nodes), 2)
         self._cut(kind, f"{a} ⇹ {b}", [(a, b), (b, a)])
 
-    def _cut_one_way(self, kind: str, fine: list[Node]) -> None:
-        del fine
-        a, b = self._chance.sample(sorted(self._cluster.nodes), 2)
+    def _cut_one_way(self, kind: str, healthy: list[Node]) -> None:
+        del healthy
+        a, b = self._rng.sample(sorted(self._cluster.nodes), 2)
         self._cut(kind, f"{a} ⇸ {b}", [(a, b)])
 
-    def _isolate(self, kind: str, fine: list[Node]) -> None:
-        del fine
-        alone = self._chance.choice(sorted(self._cluster.nodes))
+    def _isolate(self, kind: str, healthy: list[Node]) -> None:
+        del healthy
+        alone = self._rng.choice(sorted(self._cluster.nodes))
         others = [n for n in self._cluster.nodes if n != alone]
         self._cut(kind, f"broker {alone}", [pair for n in others for pair in ((alone, n), (n, alone))])
 
     def _cut(self, kind: str, what: str, directions: list[tuple[int, int]]) -> None:
-        links, reset = self._cluster.links, self._chance.random() < 0.3
+        links, reset = self._cluster.links, self._rng.random() < 0.3
         for source, target in directions:
             links.do(**{"do": "cut", "from": source, "to": target})
-        lasts_s = self._chance.choice([self._chance.uniform(0.3, 1.5), self._chance.uniform(1.5, 5.0)]) * self._pace
-        self._note(kind, what, lasts_s, lambda: links.do(do="heal", reset=reset))
+        lasts_s = self._rng.choice([self._rng.uniform(0.3, 1.5), self._rng.uniform(1.5, 5.0)]) * self._pace
+        self._record_fault(kind, what, lasts_s, lambda: links.do(do="heal", reset=reset))
 
-    def _restart_all(self, kind: str, fine: list[Node]) -> None:
+    def _restart_all(self, kind: str, healthy: list[Node]) -> None:
         self._undo(float("inf"))
-        hard = self._chance.random() < 0.5
-        lasts_s = self._chance.uniform(0.05, 0.5)
+        hard = self._rng.random() < 0.5
+        lasts_s = self._rng.uniform(0.05, 0.5)
         if hard:
             for node in self._nodes:
                 node.kill()
@@ -226,43 +226,45 @@ class Nemesis:
                 thread.start()
             for thread in threads:
                 thread.join(60)
-        self._note(kind, "kill -9" if hard else "stop", lasts_s, self._start_all)
+        self._record_fault(kind, "kill -9" if hard else "stop", lasts_s, self._start_all)
 
     def _start_all(self) -> None:
         for node in self._nodes:
             node.start()
 
-    def _elect(self, kind: str, fine: list[Node]) -> None:
-        self._ask(fine, ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=1000))
-        self._note(kind, "preferred leaders")
+    def _elect(self, kind: str, healthy: list[Node]) -> None:
+        self._send(healthy, ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=1000))
+        self._record_fault(kind, "preferred leaders")
 
-    def _remove_controller(self, kind: str, fine: list[Node]) -> None:
+    def _remove_controller(self, kind: str, healthy: list[Node]) -> None:
         if not self._is_calm(kind, self._all_vote):
             return
-        victim = self._among(fine, self._controller()) if self._chance.random() < 0.5 else None
-        victim = victim or self._chance.choice(fine)
+        victim = self._among(healthy, self._controller()) if self._rng.random() < 0.5 else None
+        victim = victim or self._rng.choice(healthy)
         directory_id = uuid_from_text(self._directory_id(victim) or "")
-        self._ask(fine, RemoveRaftVoterRequest(cluster_id=None, voter_id=victim.id, voter_directory_id=directory_id))
-        self._note(kind, f"broker {victim.id}")
+        self._send(
+            healthy, RemoveRaftVoterRequest(cluster_id=None, voter_id=victim.id, voter_directory_id=directory_id)
+        )
+        self._record_fault(kind, f"broker {victim.id}")
 
-    def _lose_disk(self, kind: str, fine: list[Node]) -> None:
+    def _lose_disk(self, kind: str, healthy: list[Node]) -> None:
         if not self._is_calm(kind, lambda: self._all_vote() and all(map(self._knows_all_in_sync, self._nodes))):
             return
-        victim = self._chance.choice(fine)
+        victim = self._rng.choice(healthy)
         victim.kill()
         aside = self._cluster.directory / f"lost-{len(self._history.faults)}"
         self._cluster.data_of(victim.id).rename(
             aside
         )  # Renaming is fast on a busy disk and keeps the data for debugging.
-        self._note(kind, f"broker {victim.id}", self._chance.uniform(0.05, 2.0), victim.start)
+        self._record_fault(kind, f"broker {victim.id}", self._rng.uniform(0.05, 2.0), victim.start)
 
     def _is_calm(self, kind: str, condition: Callable[[], bool]) -> bool:
         """Heal all faults and wait for `condition`. If it stays false, postpone this fault type and return False."""
         self._undo(float("inf"))
-        is_calm = self._comes_true(condition, CALM_S)
-        self._struck = time.monotonic()
+        is_calm = self._wait_for(condition, CALM_S)
+        self._injected_at = time.monotonic()
         if not is_calm:
-            self._bag.insert(0, kind)
+            self._remaining_kinds.insert(0, kind)
         return is_calm
 
     # Cluster state
@@ -277,18 +279,18 @@ class Nemesis:
     def _describe_quorum(self) -> Any:
         topic = DescribeQuorumRequest.Topic
         partition = topic.Partition(partition_index=0)
-        answer = self._ask(
+        response = self._send(
             self._nodes,
             DescribeQuorumRequest(topics=[topic(topic_name="__cluster_metadata", partitions=[partition])]),
         )
-        return None if answer is None or not answer.topics else answer.topics[0].partitions[0]
+        return None if response is None or not response.topics else response.topics[0].partitions[0]
 
     def _voters(self) -> dict[int, bytes]:
         """Return the directory ID of each voter, by node ID."""
         quorum = self._describe_quorum()
         return {} if quorum is None else {v.replica_id: v.replica_directory_id for v in quorum.current_voters}
 
-    def _comes_true(self, condition: Callable[[], bool], within_s: float) -> bool:
+    def _wait_for(self, condition: Callable[[], bool], within_s: float) -> bool:
         deadline = time.monotonic() + within_s
         while not condition():
             if time.monotonic() > deadline:
@@ -306,22 +308,22 @@ class Nemesis:
         return decode_properties(properties.read_bytes())["directory.id"] if properties.exists() else None
 
     def _knows_all_in_sync(self, node: Node) -> bool:
-        answer = self._ask([node], MetadataRequest(topics=None))
-        return answer is not None and all(
-            len(partition.isr_nodes) == len(self._nodes) for topic in answer.topics for partition in topic.partitions
+        response = self._send([node], MetadataRequest(topics=None))
+        return response is not None and all(
+            len(partition.isr_nodes) == len(self._nodes) for topic in response.topics for partition in topic.partitions
         )
 
     def _leader(self) -> int | None:
-        answer = self._ask(self._nodes, MetadataRequest(topics=[MetadataRequest.Topic(name=self._topic)]))
-        if answer is None or not answer.topics[0].partitions:
+        response = self._send(self._nodes, MetadataRequest(topics=[MetadataRequest.Topic(name=self._topic)]))
+        if response is None or not response.topics[0].partitions:
             return None
-        return int(answer.topics[0].partitions[0].leader_id)
+        return int(response.topics[0].partitions[0].leader_id)
 
-    def _ask(self, nodes: list[Node], request: Request) -> Any:
+    def _send(self, nodes: list[Node], request: Request) -> Any:
         async def ask(node: Node) -> Any:
-            link = Link(Env.real(), HOST, node.client_port, client_id="nemesis")
+            link = NodeClient(Env.real(), HOST, node.client_port, client_id="nemesis")
             try:
-                async with asyncio.timeout(ASK_S):
+                async with asyncio.timeout(REQUEST_TIMEOUT_S):
                     return await link.send(request)
             except (LinkError, ProtocolError, TimeoutError):
                 return None
@@ -330,13 +332,13 @@ class Nemesis:
 
         for node in nodes:
             if not node.is_down and not node.is_paused:
-                answer = asyncio.run(ask(node))
-                if answer is not None:
-                    return answer
+                response = asyncio.run(ask(node))
+                if response is not None:
+                    return response
         return None
 
 
-_STRIKES: dict[str, Callable[[Nemesis, str, list[Node]], None]] = {
+_INJECTORS: dict[str, Callable[[Nemesis, str, list[Node]], None]] = {
     "kill": Nemesis._kill,
     "kill the controller": Nemesis._kill_controller,
     "kill a leader": Nemesis._kill_leader,
@@ -350,4 +352,4 @@ _STRIKES: dict[str, Callable[[Nemesis, str, list[Node]], None]] = {
     "remove a controller": Nemesis._remove_controller,
     "lose a disk": Nemesis._lose_disk,
 }
-assert set(_STRIKES) == set(KINDS)
+assert set(_INJECTORS) == set(KINDS)

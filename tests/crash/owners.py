@@ -25,7 +25,7 @@ from blumfeld.protocol.messages.offsets_log import (
     StreamsGroupMetadataKey,
 )
 
-Place: TypeAlias = tuple[bytes | str, int]
+PartitionOrTask: TypeAlias = tuple[bytes | str, int]
 """A topic ID and partition, or the subtopology ID and partition of a task."""
 
 
@@ -33,31 +33,31 @@ class _Group:
     def __init__(self) -> None:
         self.names: dict[str, str] = {}
         """The name of each member ID. A static member is named by its instance ID."""
-        self._holders: dict[Place, str] = {}
-        self._given: dict[tuple[int, Place], str] = {}
+        self._holders: dict[PartitionOrTask, str] = {}
+        self._given: dict[tuple[int, PartitionOrTask], str] = {}
 
-    def has(self, member_id: str, held: Mapping[Place, int]) -> list[str]:
+    def has(self, member_id: str, held: Mapping[PartitionOrTask, int]) -> list[str]:
         """Record a member's partitions and their assignment epochs, and return the violations."""
         name = self.names.get(member_id, member_id)
         before = {place for place, holder in self._holders.items() if holder == name}
-        wrong = []
+        errors = []
         for place in held.keys() - before:
             epoch, holder = held[place], self._holders.get(place)
             other = self._given.setdefault((epoch, place), name)
             if holder is not None:
-                wrong.append(f"{place[1]} was given to {name} in epoch {epoch} while {holder} had it")
+                errors.append(f"{place[1]} was given to {name} in epoch {epoch} while {holder} had it")
             elif other != name:
-                wrong.append(f"{place[1]} was given to both {other} and {name} in epoch {epoch}")
+                errors.append(f"{place[1]} was given to both {other} and {name} in epoch {epoch}")
         for place in before:
             del self._holders[place]
         self._holders.update(dict.fromkeys(held, name))
-        return wrong
+        return errors
 
 
 def check_owners(log: Iterable[LogRecord]) -> list[str]:
     """Return the violations in the records of `__consumer_offsets`, which must be in log order for each group."""
     groups: defaultdict[str, _Group] = defaultdict(_Group)
-    wrong: list[str] = []
+    errors: list[str] = []
     for key, value, *_ in log:
         if isinstance(key, (ConsumerGroupMetadataKey, StreamsGroupMetadataKey)) and value is None:
             groups.pop(key.group_id, None)
@@ -65,13 +65,13 @@ def check_owners(log: Iterable[LogRecord]) -> list[str]:
             groups[key.group_id].names[key.member_id] = value.instance_id or key.member_id
         elif isinstance(key, (ConsumerGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentKey)):
             found = groups[key.group_id].has(key.member_id, _held(value))
-            wrong += [f"{key.group_id}: partition {what}" for what in found]
-    return wrong
+            errors += [f"{key.group_id}: partition {what}" for what in found]
+    return errors
 
 
 def _held(
     value: ConsumerGroupCurrentMemberAssignmentValue | StreamsGroupCurrentMemberAssignmentValue | None,
-) -> dict[Place, int]:
+) -> dict[PartitionOrTask, int]:
     """Return the assignment epoch of each partition of a member, including those pending revocation."""
     if value is None:
         return {}

@@ -109,7 +109,7 @@ class ProxiedCluster:
 
         data = directory / "data"
         settings = tuple(f"{name}={value}" for name, value in config.items())
-        plan = Plan.make(brokers=brokers, data=str(data), profile="test", settings=settings)
+        plan = Plan.create(brokers=brokers, data=str(data), profile="test", settings=settings)
         plan.save(str(data / PLAN_FILE))
         taken.update(n for node in plan.nodes for n in (node.port, node.controller_port))
         for node in plan.nodes:

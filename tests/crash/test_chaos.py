@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.crash.chaos import Quota, journal, report, run
+from tests.crash.chaos import MinimumActivity, journal, report, run
 
 SECONDS = 30
 SEED = int(os.environ.get("CHAOS_SEED", "7"))
@@ -16,6 +16,6 @@ SEED = int(os.environ.get("CHAOS_SEED", "7"))
 @pytest.mark.slow
 @pytest.mark.timeout(600)  # A run takes up to five times as long on a slow machine.
 def test_acknowledged_records_survive_random_broker_faults_exactly_once(tmp_path: Path) -> None:
-    outcome = run(SECONDS, SEED, tmp_path, Quota())
+    outcome = run(SECONDS, SEED, tmp_path, MinimumActivity())
     print(report(outcome))
     assert outcome.passed, f"{report(outcome)}\n{journal(outcome)}"

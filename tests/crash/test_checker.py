@@ -18,8 +18,18 @@ from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
 from tests.crash.checker import check
-from tests.crash.exactly_once import LONGEST_MS, check_transactions, read_fates
-from tests.crash.history import Ack, Consuming, Fault, History, Place, Producing, Reading, Transaction, Transforming
+from tests.crash.exactly_once import MAX_OPEN_MS, check_transactions, read_outcomes
+from tests.crash.history import (
+    Ack,
+    CommittedReadHistory,
+    Fault,
+    GroupHistory,
+    History,
+    ProcessorHistory,
+    ProducerHistory,
+    RecordPosition,
+    Transaction,
+)
 from tests.crash.owners import check_owners
 from tests.crash.transformers import value_of as transformed
 from tests.crash.workload import value_of
@@ -36,11 +46,11 @@ class Run:
         self.exact = [value_of("exact-producer", 0, n) for n in range(COUNT)]
         self.loose = [value_of("loose-producer", 0, n) for n in range(COUNT)]
         self.history = History()
-        self.group = Consuming("group")
+        self.group = GroupHistory("group")
         self.history.groups.append(self.group)
         self.history.faults.append(Fault("kill", "broker 1", 100.0, 101.0))
         for name, topic, values in (("exact-producer", "exact", self.exact), ("loose-producer", "loose", self.loose)):
-            producing = Producing(name, topic, topic == "exact", sent=Counter({0: COUNT}))
+            producing = ProducerHistory(name, topic, topic == "exact", sent=Counter({0: COUNT}))
             producing.acks = [Ack((topic, 0, n), value, 50.0 + n) for n, value in enumerate(values)]
             self.history.producers.append(producing)
             for n, value in enumerate(values):
@@ -164,7 +174,7 @@ PLANTED: dict[Callable[[Run], None], str] = {
 }
 
 
-@pytest.mark.parametrize("spoil", PLANTED, ids=lambda spoil: spoil.__name__)
+@pytest.mark.parametrize("spoil", PLANTED, ids=lambda corrupt: corrupt.__name__)
 def test_checker_detects_violation(run: Run, spoil: Callable[[Run], None]) -> None:
     spoil(run)
     assert any(PLANTED[spoil] in violation for violation in run.violations()), run.violations()
@@ -210,9 +220,9 @@ class Transactions:
             Transaction(((0, 2), (0, 3)), committed=False),
             Transaction(((0, 2), (0, 3)), committing=30.0, committed=True),
         ]
-        self.transforming = Transforming("transformer", "source", "target", self.transactions, offsets={0: 4})
+        self.transforming = ProcessorHistory("transformer", "source", "target", self.transactions, offsets={0: 4})
         self.history.transformers.append(self.transforming)
-        self.source: list[Place] = [("source", 0, offset) for offset in range(4)]
+        self.source: list[RecordPosition] = [("source", 0, offset) for offset in range(4)]
         self.markers: dict[tuple[int, int], bool | None] = {
             (number, partition): transaction.committed
             for number, transaction in enumerate(self.transactions)
@@ -220,7 +230,7 @@ class Transactions:
         }
         """Whether the marker of each (transaction, partition) is a commit, or None if there is no marker."""
         self.marked_after_ms = 100
-        self.reader = Reading("reader")
+        self.reader = CommittedReadHistory("reader")
         self.history.readers.append(self.reader)
         for number, place in (
             (0, ("target", 0, 0)),
@@ -230,7 +240,7 @@ class Transactions:
         ):
             self.read(number, place, self.transactions[number].committing + 1)
 
-    def read(self, number: int, place: Place, at: float) -> None:
+    def read(self, number: int, place: RecordPosition, at: float) -> None:
         partition, offset = self.transactions[number].taken[place[1]]
         self.reader.saw(*place, transformed("transformer", number, partition, offset))
         self.reader.times[place] = at
@@ -256,7 +266,9 @@ class Transactions:
         return log
 
     def violations(self) -> list[str]:
-        written = [record for partition in range(2) for record in read_fates("target", partition, self.log(partition))]
+        written = [
+            record for partition in range(2) for record in read_outcomes("target", partition, self.log(partition))
+        ]
         return check_transactions(self.history, written, self.source)
 
 
@@ -286,7 +298,7 @@ def never_end(run: Transactions) -> None:
 
 
 def hang(run: Transactions) -> None:
-    run.marked_after_ms = LONGEST_MS + 1
+    run.marked_after_ms = MAX_OPEN_MS + 1
 
 
 def commit_without_offsets(run: Transactions) -> None:
@@ -341,7 +353,7 @@ BROKEN: dict[Callable[[Transactions], None], str] = {
 }
 
 
-@pytest.mark.parametrize("spoil", BROKEN, ids=lambda spoil: spoil.__name__)
+@pytest.mark.parametrize("spoil", BROKEN, ids=lambda corrupt: corrupt.__name__)
 def test_checker_detects_transaction_violation(spoil: Callable[[Transactions], None]) -> None:
     run = Transactions()
     spoil(run)
@@ -350,16 +362,16 @@ def test_checker_detects_transaction_violation(spoil: Callable[[Transactions], N
 
 def test_transaction_may_stay_open_during_an_outage() -> None:
     run = Transactions()
-    run.marked_after_ms = LONGEST_MS + 5000
+    run.marked_after_ms = MAX_OPEN_MS + 5000
     began = time.monotonic() - time.time()
     acks = [Ack(("exact", 0, n), b"", began + at) for n, at in enumerate((1.0, 7.0))]
-    run.history.producers.append(Producing("producer", "exact", exact=True, acks=acks))
+    run.history.producers.append(ProducerHistory("producer", "exact", exact=True, acks=acks))
     assert run.violations() == []
 
 
 def test_checker_detects_a_record_of_an_unknown_transaction() -> None:
     run = Transactions()
-    written = read_fates("target", 0, run.log(0))
+    written = read_outcomes("target", 0, run.log(0))
     del run.transactions[2]
     assert any("never wrote" in violation for violation in check_transactions(run.history, written, run.source))
 

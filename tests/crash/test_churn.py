@@ -31,8 +31,8 @@ def test_two_owners_in_one_epoch_are_a_violation_unless_epochs_restarted(
     """Epochs restart in a group with both protocols after it has been empty."""
     members: dict[str, Any] = {name: SimpleNamespace(kind=name, owned=[]) for name in ("ada", "bob", "eve")}
     told = Group(group, "topic", members=list(members.values()))
-    told.hears(members["ada"], "owns", 2, [0], [0])
-    told.hears(members["bob"], "owns", 2, [1], [1])
+    told.handle_event(members["ada"], "owns", 2, [0], [0])
+    told.handle_event(members["bob"], "owns", 2, [1], [1])
     told.members = [members[name] for name in (*stays, "eve")]
-    told.hears(members["eve"], "owns", 2, [0], [0])
-    assert bool(told.wrong) == is_wrong
+    told.handle_event(members["eve"], "owns", 2, [0], [0])
+    assert bool(told.errors) == is_wrong

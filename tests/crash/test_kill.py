@@ -47,7 +47,7 @@ class NumberedProducer(threading.Thread):
     def run(self) -> None:
         number = 0
         while not self._stop_sending.is_set():
-            if self.under_way > 2000:
+            if self.in_flight > 2000:
                 self._producer.poll(0.01)
                 continue
             for _ in range(20):
@@ -64,7 +64,7 @@ class NumberedProducer(threading.Thread):
             self.failed.append(str(error))
 
     @property
-    def under_way(self) -> int:
+    def in_flight(self) -> int:
         """The number of queued or in-flight records."""
         return len(self._producer)
 
@@ -144,7 +144,7 @@ def test_acknowledged_records_and_offsets_survive_sigkill_under_load(tmp_path: P
             )
             _wait_until(lambda before=commits: member.commits > before, "the group commits new offsets")
             time.sleep(LOAD_S)
-            _wait_until(lambda: all(p.under_way for p in producers), "requests are in flight")
+            _wait_until(lambda: all(p.in_flight for p in producers), "requests are in flight")
             cluster.broker.kill()
             known = dict(member.committed)
             cluster.broker.restart()

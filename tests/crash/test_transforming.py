@@ -12,7 +12,7 @@ from tests.crash import transforming
 from tests.crash.history import History, Transaction
 from tests.crash.transforming import Transformers
 
-TALE = """
+FAKE_PROCESSOR = """
 import time
 for said in (
     "took 0:1 2:7", "committing 12.5", "committed", "took 0:2", "aborted", "setback Why: not", "took 0:2", "left open"
@@ -31,7 +31,7 @@ def test_processor_output_is_recorded_and_a_silent_processor_is_restarted(
 
     def command(self: Transformers) -> list[str]:
         begun.append(real(self))
-        return [sys.executable, "-c", TALE if len(begun) == 1 else "input()"]
+        return [sys.executable, "-c", FAKE_PROCESSOR if len(begun) == 1 else "input()"]
 
     real = Transformers._command
     monkeypatch.setattr(Transformers, "_command", command)

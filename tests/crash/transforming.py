@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import IO
 
 from bench.peers.jars import JarsMissing, kafka_jars
-from tests.crash.history import History, Transaction, Transforming
+from tests.crash.history import History, ProcessorHistory, Transaction
 from tests.interop.java import java_command
 
 JAVA = "java"
@@ -31,12 +31,12 @@ PATIENCE_S = 30.0
 """How long a processor may be silent before it is restarted. Its own timeouts are at most 10 s, so silence means that
 the client or machine hangs. That is not a violation; a hung cluster shows up as transactions that stay open.
 """
-LOOK_S = 1.0
+POLL_INTERVAL_S = 1.0
 ABANDONED = 0.002
 """The fraction of transactions that are left open."""
 START_S = 60.0
 """The additional time allowed for a process to start on a busy machine."""
-FORGETFUL = {"kafka-python": 10.0}
+CLIENT_SILENCE_TIMEOUTS_S = {"kafka-python": 10.0}
 """Shorter silence timeouts for clients that are known to hang."""
 
 
@@ -66,13 +66,13 @@ class Transformers:
         partitions: int,
         abandoned: float = ABANDONED,
     ) -> None:
-        self._all = {f"{client}-{n}": Transforming(f"{client}-{n}", source, target) for n in range(count)}
+        self._all = {f"{client}-{n}": ProcessorHistory(f"{client}-{n}", source, target) for n in range(count)}
         history.transformers += self._all.values()
         self._log = log
         self._client = client
-        self._way = servers, source, target, str(partitions), str(abandoned)
+        self._arguments = servers, source, target, str(partitions), str(abandoned)
         self._lives = dict.fromkeys(self._all, 0)
-        self._heard_at: dict[str, float] = {}
+        self._last_event_at: dict[str, float] = {}
         self._ending = False
         self._process: subprocess.Popen[bytes] | None = None
         self._thread = threading.Thread(target=self._run, name=client, daemon=True)
@@ -88,7 +88,7 @@ class Transformers:
             self._thread.join(0.1)
 
     @property
-    def have_begun(self) -> bool:
+    def has_committed(self) -> bool:
         """Whether any of the processors has committed a transaction."""
         return any(transaction.committed for one in self._all.values() for transaction in one.transactions)
 
@@ -97,11 +97,11 @@ class Transformers:
             command = [*java_command(kafka_jars()), str(PROGRAM)]
         else:
             command = [sys.executable, "-m", "tests.crash.transformers", self._client]
-        who = [f"{name}:{self._lives[name]}:{len(one.transactions)}" for name, one in self._all.items()]
-        return [*command, *self._way, *who]
+        processors = [f"{name}:{self._lives[name]}:{len(one.transactions)}" for name, one in self._all.items()]
+        return [*command, *self._arguments, *processors]
 
     def _run(self) -> None:
-        patience_s = FORGETFUL.get(self._client, PATIENCE_S)
+        timeout_s = CLIENT_SILENCE_TIMEOUTS_S.get(self._client, PATIENCE_S)
         while not self._ending:
             with (
                 self._log.open("ab") as log,
@@ -109,35 +109,35 @@ class Transformers:
             ):
                 self._process = process
                 assert process.stdout is not None
-                silent = self._listen(process, process.stdout, patience_s)
+                silent = self._listen(process, process.stdout, timeout_s)
             if silent is not None:
-                self._note(silent, f"no output for {patience_s:.0f} s")
+                self._note(silent, f"no output for {timeout_s:.0f} s")
             elif not self._ending:
                 next(iter(self._all.values())).failures.append(f"the {self._client} process exited")
 
-    def _listen(self, process: subprocess.Popen[bytes], output: IO[bytes], patience_s: float) -> Transforming | None:
+    def _listen(self, process: subprocess.Popen[bytes], output: IO[bytes], timeout_s: float) -> ProcessorHistory | None:
         """Read events until the process exits. Return the processor whose silence caused a kill, if any."""
         silent, rest = None, b""
-        self._heard_at = dict.fromkeys(self._all, time.monotonic() + START_S)
+        self._last_event_at = dict.fromkeys(self._all, time.monotonic() + START_S)
         while True:
             if silent is None:
-                is_there = select.select([output], [], [], LOOK_S)[0]
-                name, at = min(self._heard_at.items(), key=lambda entry: entry[1])
-                if time.monotonic() - at > patience_s:
+                is_there = select.select([output], [], [], POLL_INTERVAL_S)[0]
+                name, at = min(self._last_event_at.items(), key=lambda entry: entry[1])
+                if time.monotonic() - at > timeout_s:
                     silent = self._all[name]
                     process.kill()
                 elif not is_there:
                     continue
-            said = os.read(output.fileno(), 1 << 16)
-            if not said:
+            chunk = os.read(output.fileno(), 1 << 16)
+            if not chunk:
                 return silent
-            *lines, rest = (rest + said).split(b"\n")
+            *lines, rest = (rest + chunk).split(b"\n")
             for line in lines:
                 name, _, what = line.decode().partition(" ")
-                self._heard_at[name] = time.monotonic()
-                self._heard(self._all[name], what)
+                self._last_event_at[name] = time.monotonic()
+                self._handle_event(self._all[name], what)
 
-    def _heard(self, one: Transforming, line: str) -> None:
+    def _handle_event(self, one: ProcessorHistory, line: str) -> None:
         match line.split(" "):
             case "took", *places:
                 taken = [place.split(":") for place in places]
@@ -161,5 +161,5 @@ class Transformers:
                 one.failures.append(f"{one.name} printed an unknown event: {line!r}")
 
     @staticmethod
-    def _note(one: Transforming, why: str) -> None:
+    def _note(one: ProcessorHistory, why: str) -> None:
         one.setbacks.append(f"{time.monotonic():.3f} {why}")

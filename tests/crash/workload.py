@@ -18,18 +18,18 @@ from kafka import KafkaConsumer as PythonConsumer
 from kafka import KafkaProducer as PythonProducer
 from kafka.errors import KafkaError
 
-from tests.crash.history import Ack, Consuming, History, Producing
+from tests.crash.history import Ack, GroupHistory, History, ProducerHistory
 
 BACKLOG = 4000
-TURN_S = 0.25
+SEND_INTERVAL_S = 0.25
 """The interval between sends. CPU cost depends on the number of requests, not records."""
-HASTE = 0.2
+PIPELINING_PROBABILITY = 0.2
 """The probability of sending while records are in flight. librdkafka's idempotent producer busy-polls in that state.
 """
 PADDING = b"." * 60
-GIVE_UP_MS = 600_000
+DELIVERY_TIMEOUT_MS = 600_000
 """The delivery timeout, long enough that no record expires during a run."""
-QUICK = {
+FAST_RECONNECT = {
     "reconnect.backoff.ms": 20,
     "reconnect.backoff.max.ms": 200,
     "socket.timeout.ms": 2500,
@@ -75,15 +75,15 @@ class _Sender:
         rate: float,
         *,
         exact: bool,
-        haste: float = HASTE,
+        haste: float = PIPELINING_PROBABILITY,
     ) -> None:
-        self.producing = Producing(name, topic, exact)
+        self.producing = ProducerHistory(name, topic, exact)
         history.producers.append(self.producing)
         self._partitions = partitions
         self._rate = rate
         self._haste = haste
         self._ending = threading.Event()
-        self._under_way = 0
+        self._in_flight = 0
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
 
     def start(self) -> None:
@@ -96,16 +96,16 @@ class _Sender:
             self.producing.failures.append("the producer did not stop within 120 s")
 
     def _run(self) -> None:
-        total, began, chance = 0, time.monotonic(), random.Random(self.producing.name)
+        total, began, rng = 0, time.monotonic(), random.Random(self.producing.name)
         while not self._ending.is_set():
             due = int((time.monotonic() - began) * self._rate)
-            waits = self._under_way and chance.random() >= self._haste
-            count = 0 if waits else min(due - total, BACKLOG - self._under_way)
+            waits = self._in_flight and rng.random() >= self._haste
+            count = 0 if waits else min(due - total, BACKLOG - self._in_flight)
             for n in range(total, total + max(count, 0)):
                 partition = n % self._partitions
                 number = self.producing.sent[partition]
                 self.producing.sent[partition] += 1
-                self._under_way += 1
+                self._in_flight += 1
                 self.send(partition, value_of(self.producing.name, partition, number))
             if count <= 0:
                 began = time.monotonic() - total / self._rate  # Do not catch up after an outage.
@@ -114,18 +114,18 @@ class _Sender:
         self.flush()
 
     def acknowledged(self, partition: int, offset: int, value: bytes) -> None:
-        self._under_way -= 1
+        self._in_flight -= 1
         self.producing.acks.append(Ack((self.producing.topic, partition, offset), value, time.monotonic()))
 
     def failed(self, error: object) -> None:
-        self._under_way -= 1
+        self._in_flight -= 1
         self.producing.failures.append(str(error))
 
     def send(self, partition: int, value: bytes) -> None:
         raise AssertionError
 
     def turn(self) -> None:
-        time.sleep(TURN_S)
+        time.sleep(SEND_INTERVAL_S)
 
     def flush(self) -> None:
         raise AssertionError
@@ -135,7 +135,13 @@ class ConfluentProducer(_Sender):
     """A librdkafka producer. `more` overrides its configuration."""
 
     def __init__(
-        self, history: History, servers: str, *args: Any, exact: bool, haste: float = HASTE, **more: Any
+        self,
+        history: History,
+        servers: str,
+        *args: Any,
+        exact: bool,
+        haste: float = PIPELINING_PROBABILITY,
+        **more: Any,
     ) -> None:
         super().__init__(history, *args, exact=exact, haste=haste)
         acks = {"enable.idempotence": True, "acks": "all"} if exact else {"acks": 1}
@@ -143,11 +149,11 @@ class ConfluentProducer(_Sender):
             {
                 "bootstrap.servers": servers,
                 "linger.ms": 3,
-                "message.timeout.ms": GIVE_UP_MS,
+                "message.timeout.ms": DELIVERY_TIMEOUT_MS,
                 "request.timeout.ms": 2000,
                 "retry.backoff.ms": 30,
                 "retry.backoff.max.ms": 200,
-                **QUICK,
+                **FAST_RECONNECT,
                 **acks,
                 **more,
             }
@@ -185,8 +191,8 @@ class KafkaPythonProducer(_Sender):
             enable_idempotence=exact,
             linger_ms=3,
             request_timeout_ms=3000,
-            delivery_timeout_ms=GIVE_UP_MS,
-            max_block_ms=GIVE_UP_MS,
+            delivery_timeout_ms=DELIVERY_TIMEOUT_MS,
+            max_block_ms=DELIVERY_TIMEOUT_MS,
             retry_backoff_ms=30,
             reconnect_backoff_ms=20,
             reconnect_backoff_max_ms=200,
@@ -195,14 +201,14 @@ class KafkaPythonProducer(_Sender):
 
     def send(self, partition: int, value: bytes) -> None:
         sending = self._producer.send(self.producing.topic, value, partition=partition)
-        sending.add_callback(lambda placed: self._placed(placed.partition, placed.offset, value))
-        sending.add_errback(self._refused)
+        sending.add_callback(lambda placed: self._on_ack(placed.partition, placed.offset, value))
+        sending.add_errback(self._on_error)
 
-    def _placed(self, partition: int, offset: int, value: bytes) -> None:
+    def _on_ack(self, partition: int, offset: int, value: bytes) -> None:
         with self._lock:
             self.acknowledged(partition, offset, value)
 
-    def _refused(self, error: object) -> None:
+    def _on_error(self, error: object) -> None:
         with self._lock:
             self.failed(repr(error))
 
@@ -218,7 +224,7 @@ class ConfluentMember:
     """A librdkafka group member that commits its offsets. `more` overrides its configuration."""
 
     def __init__(
-        self, servers: str, consuming: Consuming, topics: list[str], isolation: str = "read_uncommitted", **more: Any
+        self, servers: str, consuming: GroupHistory, topics: list[str], isolation: str = "read_uncommitted", **more: Any
     ) -> None:
         self._consuming = consuming
         self._ending = threading.Event()
@@ -232,7 +238,7 @@ class ConfluentMember:
                 "session.timeout.ms": 6000,
                 "heartbeat.interval.ms": 500,
                 "fetch.queue.backoff.ms": 10,
-                **QUICK,
+                **FAST_RECONNECT,
                 **DEBUG,
                 **more,
             },
@@ -267,7 +273,7 @@ class KafkaPythonMember:
     """A kafka-python group member that commits its offsets."""
 
     def __init__(
-        self, servers: str, consuming: Consuming, topics: list[str], isolation: str = "read_uncommitted"
+        self, servers: str, consuming: GroupHistory, topics: list[str], isolation: str = "read_uncommitted"
     ) -> None:
         self._consuming = consuming
         self._ending = threading.Event()

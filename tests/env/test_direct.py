@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import pytest
 
-from blumfeld.env.direct import MOST_UNSENT_BYTES, MOST_WITHIN_HOST_BYTES, DirectSocket, direct_socket
+from blumfeld.env.direct import LOCAL_SEND_BUFFER_BYTES, MAX_UNSENT_BYTES, DirectSocket, direct_socket
 
 
 async def test_direct_socket_is_unavailable_when_descriptors_run_out(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -44,7 +44,7 @@ async def test_unsent_bytes_are_bounded_when_the_peer_does_not_read() -> None:
     with suppress(BlockingIOError):
         while taken < 64 << 20:
             taken += found.send(bytes(64 << 10), more=False)
-    assert 0 < taken < 4 * MOST_UNSENT_BYTES
+    assert 0 < taken < 4 * MAX_UNSENT_BYTES
     found.close()
     writer.close()
     theirs.close()
@@ -61,8 +61,8 @@ async def test_send_buffer_is_capped_only_for_peers_on_the_same_host(source: str
         systems_choice = accepted.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
         direct = DirectSocket(accepted, asyncio.get_running_loop())
         assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) == systems_choice
-        direct.expect_much()
+        direct.prepare_large_send()
         direct.close()
         found = accepted.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
     assert (found != systems_choice) == is_bounded
-    assert not is_bounded or found <= 2 * MOST_WITHIN_HOST_BYTES
+    assert not is_bounded or found <= 2 * LOCAL_SEND_BUFFER_BYTES

@@ -17,13 +17,13 @@ from blumfeld.env import paths
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk, DiskBusy, File, RealDisk, make_durable_directories
 from blumfeld.env.faulty_disk import FaultyDisk
-from blumfeld.env.hasty_disk import HastyDisk
+from blumfeld.env.hasty_disk import NoSyncDisk
 from blumfeld.env.memory_disk import MemoryDisk
 
 _LARGE = 3 << 20
 
 
-class Place:
+class DiskDirectory:
     """A disk and a directory on it."""
 
     def __init__(self, disk: Disk, root: str) -> None:
@@ -41,21 +41,21 @@ class Place:
 
 
 @pytest.fixture(params=["real", "hasty", "memory", "faulty"])
-def workdir(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
+def workdir(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[DiskDirectory]:
     disk: Disk
     if request.param in ("real", "hasty"):
-        workdir = Place(RealDisk() if request.param == "real" else HastyDisk(), str(tmp_path))
+        workdir = DiskDirectory(RealDisk() if request.param == "real" else NoSyncDisk(), str(tmp_path))
     else:
         disk = MemoryDisk(clock=ManualClock(5)) if request.param == "memory" else FaultyDisk(1)
         disk.make_directories("/data/x")
-        workdir = Place(disk, "/data/x")
+        workdir = DiskDirectory(disk, "/data/x")
     yield workdir
     for file in workdir.files:
         file.close()
 
 
 @pytest.mark.skipif(not hasattr(os, "sendfile"), reason="requires os.sendfile")
-def test_send_to_streams_a_file_to_a_non_blocking_socket(workdir: Place) -> None:
+def test_send_to_streams_a_file_to_a_non_blocking_socket(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     data = os.urandom(_LARGE)
     file.append(data)
@@ -75,7 +75,7 @@ def content(file: File) -> bytes:
     return bytes(file.read_at(0, file.size))
 
 
-def test_append_is_sequential_and_returns_the_position(workdir: Place) -> None:
+def test_append_is_sequential_and_returns_the_position(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     assert file.append(b"abc") == 0
     assert file.append([b"de", memoryview(b"fgh"), bytearray(b"i")]) == 3
@@ -83,14 +83,14 @@ def test_append_is_sequential_and_returns_the_position(workdir: Place) -> None:
     assert (file.size, content(file)) == (9, b"abcdefghi")
 
 
-def test_append_accepts_more_buffers_than_iov_max(workdir: Place) -> None:
+def test_append_accepts_more_buffers_than_iov_max(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     parts = [str(i).encode() + b"." for i in range(3_000)]
     file.append(parts)
     assert content(file) == b"".join(parts)
 
 
-def test_read_is_short_at_end_of_file_and_empty_beyond(workdir: Place) -> None:
+def test_read_is_short_at_end_of_file_and_empty_beyond(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     file.append(b"0123456789")
     assert bytes(file.read_at(4, 3)) == b"456"
@@ -98,7 +98,7 @@ def test_read_is_short_at_end_of_file_and_empty_beyond(workdir: Place) -> None:
     assert bytes(file.read_at(10, 5)) == bytes(file.read_at(99, 5)) == b""
 
 
-def test_cached_read_returns_the_same_bytes_or_none(workdir: Place) -> None:
+def test_cached_read_returns_the_same_bytes_or_none(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     file.append(bytes(range(256)) * 100)
     for position, size in [(0, 10), (25_000, 600), (25_600, 1), (30_000, 9)]:
@@ -106,7 +106,7 @@ def test_cached_read_returns_the_same_bytes_or_none(workdir: Place) -> None:
         assert cached is None or bytes(cached) == bytes(file.read_at(position, size))
 
 
-def test_large_file_reads_back_correctly_at_any_range(workdir: Place) -> None:
+def test_large_file_reads_back_correctly_at_any_range(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     data = os.urandom(_LARGE)
     for start in range(0, _LARGE, 100_003):
@@ -116,7 +116,7 @@ def test_large_file_reads_back_correctly_at_any_range(workdir: Place) -> None:
         assert bytes(file.read_at(position, size)) == data[position : position + size]
 
 
-def test_write_at_overwrites_and_extends(workdir: Place) -> None:
+def test_write_at_overwrites_and_extends(workdir: DiskDirectory) -> None:
     file = workdir.create("0.index")
     file.append(b"aaaaaaaa")
     file.write_at(2, b"BB")
@@ -126,7 +126,7 @@ def test_write_at_overwrites_and_extends(workdir: Place) -> None:
     assert content(file) == b"aaBBaaaCCC" + bytes(10) + b"D"
 
 
-def test_preallocated_space_reads_as_zeros_and_is_writable(workdir: Place) -> None:
+def test_preallocated_space_reads_as_zeros_and_is_writable(workdir: DiskDirectory) -> None:
     file = workdir.create("0.index")
     file.preallocate(10_000)
     assert (file.size, bytes(file.read_at(9_990, 100))) == (10_000, bytes(10))
@@ -141,14 +141,14 @@ def test_preallocated_space_reads_as_zeros_and_is_writable(workdir: Place) -> No
     assert content(file) == b"entry!"
 
 
-def test_append_starts_after_preallocated_space(workdir: Place) -> None:
+def test_append_starts_after_preallocated_space(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     file.preallocate(300)
     assert file.append(b"x") == 300
     assert content(file) == bytes(300) + b"x"
 
 
-def test_truncate_shrinks_but_never_extends(workdir: Place) -> None:
+def test_truncate_shrinks_but_never_extends(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     file.append(b"0123456789")
     file.truncate(20)
@@ -160,7 +160,7 @@ def test_truncate_shrinks_but_never_extends(workdir: Place) -> None:
     assert (file.size, content(file)) == (0, b"")
 
 
-def test_preallocate_does_not_restore_truncated_bytes(workdir: Place) -> None:
+def test_preallocate_does_not_restore_truncated_bytes(workdir: DiskDirectory) -> None:
     file = workdir.create("0.index")
     file.append(b"old old old")
     file.truncate(3)
@@ -168,7 +168,7 @@ def test_preallocate_does_not_restore_truncated_bytes(workdir: Place) -> None:
     assert content(file) == b"old" + bytes(8)
 
 
-def test_write_is_visible_through_another_handle(workdir: Place) -> None:
+def test_write_is_visible_through_another_handle(workdir: DiskDirectory) -> None:
     writer = workdir.create("0.log")
     reader = workdir.disk.open(workdir.path("0.log"), read_only=True)
     workdir.files.append(reader)
@@ -176,7 +176,7 @@ def test_write_is_visible_through_another_handle(workdir: Place) -> None:
     assert bytes(reader.read_at(0, 3)) == b"abc"
 
 
-def test_open_honors_create_and_exclusive(workdir: Place) -> None:
+def test_open_honors_create_and_exclusive(workdir: DiskDirectory) -> None:
     with pytest.raises(FileNotFoundError):
         workdir.disk.open(workdir.path("missing"))
     workdir.create("here").append(b"x")
@@ -189,7 +189,7 @@ def test_open_honors_create_and_exclusive(workdir: Place) -> None:
         workdir.disk.open(workdir.path("no", "such", "directory"), create=True)
 
 
-def test_directories_are_created_listed_and_removed_recursively(workdir: Place) -> None:
+def test_directories_are_created_listed_and_removed_recursively(workdir: DiskDirectory) -> None:
     workdir.disk.make_directories(workdir.path("a", "b"))
     workdir.disk.make_directories(workdir.path("a", "b"))
     for name in ("z", "b/2", "b/1"):
@@ -205,7 +205,7 @@ def test_directories_are_created_listed_and_removed_recursively(workdir: Place) 
         workdir.disk.list(workdir.path("a"))
 
 
-def test_new_directories_can_be_made_durable(workdir: Place) -> None:
+def test_new_directories_can_be_made_durable(workdir: DiskDirectory) -> None:
     make_durable_directories(workdir.disk, workdir.path("a", "b", "c"))
     make_durable_directories(workdir.disk, workdir.path("a", "b", "c"))
     assert workdir.disk.is_directory(workdir.path("a", "b", "c"))
@@ -215,7 +215,7 @@ def test_new_directories_can_be_made_durable(workdir: Place) -> None:
         assert workdir.disk.is_directory("/one/two")
 
 
-def test_renaming_replaces_files_and_moves_directories(workdir: Place) -> None:
+def test_renaming_replaces_files_and_moves_directories(workdir: DiskDirectory) -> None:
     for name in ("old", "new"):
         workdir.disk.write_file_atomically(workdir.path(name), name.encode())
     workdir.disk.rename(workdir.path("old"), workdir.path("new"))
@@ -233,7 +233,7 @@ def test_renaming_replaces_files_and_moves_directories(workdir: Place) -> None:
         workdir.disk.rename(workdir.path("t-0.0123-delete"), workdir.path("full"))
 
 
-def test_removed_file_stays_readable_through_an_open_handle(workdir: Place) -> None:
+def test_removed_file_stays_readable_through_an_open_handle(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     file.append(b"still here")
     workdir.disk.remove(workdir.path("0.log"))
@@ -243,7 +243,7 @@ def test_removed_file_stays_readable_through_an_open_handle(workdir: Place) -> N
         workdir.disk.remove(workdir.path("0.log"))
 
 
-def test_atomic_write_replaces_the_file_and_leaves_no_temp_file(workdir: Place) -> None:
+def test_atomic_write_replaces_the_file_and_leaves_no_temp_file(workdir: DiskDirectory) -> None:
     path = workdir.path("checkpoint")
     workdir.disk.write_file_atomically(path, b"a longer first version")
     workdir.disk.write_file_atomically(path, b"short", sync=False)
@@ -252,18 +252,18 @@ def test_atomic_write_replaces_the_file_and_leaves_no_temp_file(workdir: Place) 
     assert workdir.disk.list(workdir.root) == ["checkpoint"]
 
 
-def test_lock_is_exclusive_until_released(workdir: Place) -> None:
+def test_lock_is_exclusive_until_released(workdir: DiskDirectory) -> None:
     lock = workdir.disk.lock(workdir.path(".lock"))
-    with pytest.raises(DiskBusy) as refusal:
+    with pytest.raises(DiskBusy) as raised:
         workdir.disk.lock(workdir.path(".lock"))
-    assert refusal.value.errno == errno.EBUSY
+    assert raised.value.errno == errno.EBUSY
     lock.release()
     lock.release()
     workdir.disk.lock(workdir.path(".lock")).release()
     assert workdir.disk.exists(workdir.path(".lock"))
 
 
-LOCKS_AS_JAVA_DOES = """
+JAVA_STYLE_LOCK_SCRIPT = """
 import fcntl, sys
 with open(sys.argv[1], "r+") as file:
     fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -276,7 +276,7 @@ with open(sys.argv[1], "r+") as file:
 def test_lock_conflicts_with_java_file_locks_in_both_directions(tmp_path: Path) -> None:
     path = tmp_path / ".lock"
     held = RealDisk().lock(str(path))
-    command = [sys.executable, "-c", LOCKS_AS_JAVA_DOES, str(path)]
+    command = [sys.executable, "-c", JAVA_STYLE_LOCK_SCRIPT, str(path)]
     refused = subprocess.run(command, input="", capture_output=True, text=True, timeout=20, check=False)
     assert refused.stdout == ""
     assert "BlockingIOError" in refused.stderr
@@ -289,7 +289,7 @@ def test_lock_conflicts_with_java_file_locks_in_both_directions(tmp_path: Path) 
     RealDisk().lock(str(path)).release()
 
 
-def test_sync_stat_and_repeated_close_succeed(workdir: Place) -> None:
+def test_sync_stat_and_repeated_close_succeed(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     file.append(b"x")
     file.sync()

@@ -6,7 +6,7 @@ import base64
 
 import pytest
 
-from blumfeld.env.entropy import Entropy, SeededEntropy, SystemEntropy, uuid_of
+from blumfeld.env.entropy import Entropy, SeededEntropy, SystemEntropy, uuid_from_bytes
 
 
 @pytest.fixture(params=["system", "seeded"])
@@ -23,8 +23,8 @@ def test_uuids_are_unique_version_4_and_never_start_with_a_dash(entropy: Entropy
 
 
 def test_uuid_of_rejects_bytes_that_encode_to_a_leading_dash() -> None:
-    assert uuid_of(bytes([62 << 2]) + bytes(15)) is None
-    assert uuid_of(bytes(16)) == bytes([0] * 6 + [0x40, 0, 0x80] + [0] * 7)
+    assert uuid_from_bytes(bytes([62 << 2]) + bytes(15)) is None
+    assert uuid_from_bytes(bytes(16)) == bytes([0] * 6 + [0x40, 0, 0x80] + [0] * 7)
 
 
 def test_numbers_stay_within_their_bounds(entropy: Entropy) -> None:

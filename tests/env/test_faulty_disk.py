@@ -12,12 +12,12 @@ from blumfeld.env.faulty_disk import SECTOR, FaultyDisk, PowerCut
 _SEEDS = range(300)
 
 
-def outcomes(story: Callable[[FaultyDisk], None], path: str) -> set[bytes | None]:
+def outcomes(scenario: Callable[[FaultyDisk], None], path: str) -> set[bytes | None]:
     """Return the contents of `path` after the scenario and a crash, for many seeds; None means the file is lost."""
     found: set[bytes | None] = set()
     for seed in _SEEDS:
         disk = FaultyDisk(seed)
-        story(disk)
+        scenario(disk)
         disk.crash()
         found.add(disk.read_file(path) if disk.exists(path) else None)
     return found
@@ -36,28 +36,28 @@ def test_synced_data_survives_every_crash() -> None:
 
 
 def test_new_file_may_be_lost_without_a_directory_sync() -> None:
-    def story(disk: FaultyDisk) -> None:
+    def scenario(disk: FaultyDisk) -> None:
         file = disk.open("f", create=True)
         file.append(b"x")
         file.sync()
 
-    assert outcomes(story, "f") == {b"x", None}
+    assert outcomes(scenario, "f") == {b"x", None}
 
 
 def test_an_unsynced_append_may_be_lost_kept_or_leave_zeros() -> None:
-    def story(disk: FaultyDisk) -> None:
+    def scenario(disk: FaultyDisk) -> None:
         durable_file(disk, b"old")
         disk.open("f").append(b"new")
 
-    assert outcomes(story, "f") == {b"old", b"oldnew", b"old\0\0\0"}
+    assert outcomes(scenario, "f") == {b"old", b"oldnew", b"old\0\0\0"}
 
 
 def test_a_write_is_torn_between_sectors_and_never_within_one() -> None:
-    def story(disk: FaultyDisk) -> None:
+    def scenario(disk: FaultyDisk) -> None:
         durable_file(disk, b"o" * 4 * SECTOR)
         disk.open("f").write_at(0, b"n" * 4 * SECTOR)
 
-    found = outcomes(story, "f")
+    found = outcomes(scenario, "f")
     assert b"o" * 4 * SECTOR in found
     assert b"n" * 4 * SECTOR in found
     assert len(found) == 16  # every combination of four sectors
@@ -67,42 +67,42 @@ def test_a_write_is_torn_between_sectors_and_never_within_one() -> None:
 
 
 def test_writes_to_different_sectors_may_persist_out_of_order() -> None:
-    def story(disk: FaultyDisk) -> None:
+    def scenario(disk: FaultyDisk) -> None:
         durable_file(disk, b"o" * 2 * SECTOR)
         file = disk.open("f")
         file.write_at(0, b"1")
         file.write_at(SECTOR, b"2")
 
-    firsts = {(content[:1], content[SECTOR : SECTOR + 1]) for content in outcomes(story, "f") if content}
+    firsts = {(content[:1], content[SECTOR : SECTOR + 1]) for content in outcomes(scenario, "f") if content}
     assert firsts == {(b"o", b"o"), (b"1", b"o"), (b"o", b"2"), (b"1", b"2")}
 
 
 def test_writes_to_one_sector_persist_in_order() -> None:
-    def story(disk: FaultyDisk) -> None:
+    def scenario(disk: FaultyDisk) -> None:
         durable_file(disk, b"ab")
         file = disk.open("f")
         file.write_at(0, b"A")
         file.write_at(1, b"B")
 
-    assert outcomes(story, "f") == {b"ab", b"Ab", b"AB"}
+    assert outcomes(scenario, "f") == {b"ab", b"Ab", b"AB"}
 
 
 def test_truncation_is_atomic() -> None:
-    def story(disk: FaultyDisk) -> None:
+    def scenario(disk: FaultyDisk) -> None:
         durable_file(disk, b"one two")
         file = disk.open("f")
         file.truncate(4)
         file.append(b"2")
 
-    assert outcomes(story, "f") == {b"one two", b"one ", b"one 2", b"one \0"}
+    assert outcomes(scenario, "f") == {b"one two", b"one ", b"one 2", b"one \0"}
 
 
 def test_unsynced_preallocation_persists_as_zeros_or_is_lost() -> None:
-    def story(disk: FaultyDisk) -> None:
+    def scenario(disk: FaultyDisk) -> None:
         durable_file(disk)
         disk.open("f").preallocate(5)
 
-    assert outcomes(story, "f") == {b"", bytes(5)}
+    assert outcomes(scenario, "f") == {b"", bytes(5)}
 
 
 def test_rename_is_atomic() -> None:
@@ -121,19 +121,19 @@ def test_rename_is_atomic() -> None:
 
 
 def test_synced_atomic_write_survives_every_crash() -> None:
-    def story(disk: FaultyDisk) -> None:
+    def scenario(disk: FaultyDisk) -> None:
         disk.write_file_atomically("f", b"old")
         disk.write_file_atomically("f", b"new")
 
-    assert outcomes(story, "f") == {b"new"}
+    assert outcomes(scenario, "f") == {b"new"}
 
 
 def test_removed_file_may_reappear_without_a_directory_sync() -> None:
-    def story(disk: FaultyDisk) -> None:
+    def scenario(disk: FaultyDisk) -> None:
         durable_file(disk, b"x")
         disk.remove("f")
 
-    assert outcomes(story, "f") == {b"x", None}
+    assert outcomes(scenario, "f") == {b"x", None}
 
 
 def test_renames_involving_one_path_persist_in_order() -> None:
@@ -222,7 +222,7 @@ def test_synced_data_survives_repeated_crashes() -> None:
 
 
 def test_crash_outcome_is_determined_by_the_seed() -> None:
-    def story(seed: int) -> list[tuple[str, bytes]]:
+    def scenario(seed: int) -> list[tuple[str, bytes]]:
         disk = FaultyDisk(seed)
         for number in range(20):
             file = disk.open(f"f{number % 7}", create=True)
@@ -232,8 +232,8 @@ def test_crash_outcome_is_determined_by_the_seed() -> None:
         disk.crash()
         return [(name, disk.read_file(name)) for name in disk.list("")]
 
-    assert story(3) == story(3)
-    assert len({repr(story(seed)) for seed in range(10)}) > 5
+    assert scenario(3) == scenario(3)
+    assert len({repr(scenario(seed)) for seed in range(10)}) > 5
 
 
 def test_errors_are_injected_by_operation_path_and_count() -> None:
@@ -312,6 +312,6 @@ def test_cached_reads_miss_with_the_configured_probability() -> None:
     disk = FaultyDisk(0, cold=0.5)
     file = disk.open("f", create=True)
     file.append(b"x")
-    answers = [file.read_cached(0, 1) for _ in range(100)]
-    assert 20 < answers.count(None) < 80
-    assert all(answer in (None, b"x") for answer in answers)
+    results = [file.read_cached(0, 1) for _ in range(100)]
+    assert 20 < results.count(None) < 80
+    assert all(result in (None, b"x") for result in results)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.env.key_files import lent
+from blumfeld.env.key_files import temporary_key_file
 
 
 def blocked(name):
@@ -21,6 +21,6 @@ def test_key_file_is_readable_and_removed_afterwards(monkeypatch, memfd_create):
         monkeypatch.delattr(os, "memfd_create", raising=False)
     elif memfd_create == "blocked":
         monkeypatch.setattr(os, "memfd_create", blocked, raising=False)
-    with lent(b"key") as path:
+    with temporary_key_file(b"key") as path:
         assert Path(path).read_bytes() == b"key"
     assert not os.path.exists(path)

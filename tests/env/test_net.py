@@ -9,18 +9,18 @@ from itertools import pairwise
 import pytest
 
 from blumfeld.env.environment import Env
-from blumfeld.env.net import ACCEPTED_AT_ONCE, RealNetwork
+from blumfeld.env.net import SERVERS_PER_SOCKET, RealNetwork
 
 
 class Recorder(asyncio.Protocol):
     """A protocol that records the events of one connection."""
 
-    def __init__(self, answer: bytes = b"") -> None:
-        self.answer = answer
+    def __init__(self, reply: bytes = b"") -> None:
+        self.reply = reply
         self.received = b""
         self.transport: asyncio.Transport | None = None
         self.lost = asyncio.get_running_loop().create_future()
-        self.answered = asyncio.get_running_loop().create_future()
+        self.has_received = asyncio.get_running_loop().create_future()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -29,10 +29,10 @@ class Recorder(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self.received += data
         assert self.transport is not None
-        if self.answer:
-            self.transport.write(self.answer)
-        if not self.answered.done():
-            self.answered.set_result(None)
+        if self.reply:
+            self.transport.write(self.reply)
+        if not self.has_received.done():
+            self.has_received.set_result(None)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.lost.set_result(exc)
@@ -50,7 +50,7 @@ async def test_connection_on_an_ephemeral_port_carries_data_both_ways() -> None:
     assert listener.port > 0
     transport, client = await network.connect("127.0.0.1", listener.port, Recorder, timeout=5)
     transport.write(b"ping")
-    await asyncio.wait_for(client.answered, 5)
+    await asyncio.wait_for(client.has_received, 5)
     assert (client.received, served[0].received) == (b"pong", b"ping")
     await listener.close()
     transport.write(b"after closing the listener")
@@ -123,7 +123,7 @@ def test_real_and_in_memory_environments_can_be_created() -> None:
     assert memory.entropy.uuid() != memory.entropy.uuid()
 
 
-class Guest(Recorder):
+class PassiveRecorder(Recorder):
     """A recorder that does not keep its transport."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -134,14 +134,14 @@ def test_listener_accepts_several_connections_per_loop_iteration() -> None:
     uvloop = pytest.importorskip("uvloop")
 
     async def accepted_by_turn() -> list[int]:
-        served: list[Guest] = []
+        served: list[PassiveRecorder] = []
 
-        def serve() -> Guest:
-            served.append(Guest())
+        def serve() -> PassiveRecorder:
+            served.append(PassiveRecorder())
             return served[-1]
 
         listener = await RealNetwork().listen("127.0.0.1", 0, serve)
-        clients = [socket.create_connection(("127.0.0.1", listener.port)) for _ in range(4 * ACCEPTED_AT_ONCE)]
+        clients = [socket.create_connection(("127.0.0.1", listener.port)) for _ in range(4 * SERVERS_PER_SOCKET)]
         counts = [0]
         async with asyncio.timeout(60):
             while len(served) < len(clients):
@@ -154,7 +154,7 @@ def test_listener_accepts_several_connections_per_loop_iteration() -> None:
             await asyncio.gather(*(one.lost for one in served))
         return counts
 
-    assert max(after - before for before, after in pairwise(uvloop.run(accepted_by_turn()))) == ACCEPTED_AT_ONCE
+    assert max(after - before for before, after in pairwise(uvloop.run(accepted_by_turn()))) == SERVERS_PER_SOCKET
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])

@@ -11,10 +11,10 @@ from blumfeld.env import process
 
 
 def test_cpu_time_increases() -> None:
-    before = process.processor_s(), process.own_processor_s()
+    before = process.process_cpu_s(), process.thread_cpu_s()
     sum(range(100_000))
-    assert process.processor_s() > before[0]
-    assert process.own_processor_s() > before[1]
+    assert process.process_cpu_s() > before[0]
+    assert process.thread_cpu_s() > before[1]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="requires /proc (Linux)")

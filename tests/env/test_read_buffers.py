@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.env.disk import RealDisk
-from blumfeld.env.read_buffers import KEPT_BYTES, SMALLEST_BYTES, ReadBuffers
+from blumfeld.env.read_buffers import MAX_POOLED_BYTES, MIN_POOLED_SIZE, ReadBuffers
 
 MIB = 1 << 20
 needs_counts = pytest.mark.skipif(not hasattr(sys, "getrefcount"), reason="requires reference counting")
@@ -38,7 +38,16 @@ def test_buffer_is_not_reused_while_a_slice_of_it_exists() -> None:
 
 def test_view_has_the_requested_size() -> None:
     buffers = ReadBuffers()
-    for size in (0, 1, SMALLEST_BYTES - 1, SMALLEST_BYTES, SMALLEST_BYTES + 1, MIB, KEPT_BYTES, KEPT_BYTES + 1):
+    for size in (
+        0,
+        1,
+        MIN_POOLED_SIZE - 1,
+        MIN_POOLED_SIZE,
+        MIN_POOLED_SIZE + 1,
+        MIB,
+        MAX_POOLED_BYTES,
+        MAX_POOLED_BYTES + 1,
+    ):
         assert len(buffers.take(size)) == size
 
 
@@ -46,10 +55,10 @@ def test_view_has_the_requested_size() -> None:
 def test_pool_size_is_bounded() -> None:
     buffers = ReadBuffers()
     in_use = [buffers.take(MIB) for _ in range(100)]
-    assert sum(map(len, buffers._buffers)) == KEPT_BYTES
+    assert sum(map(len, buffers._buffers)) == MAX_POOLED_BYTES
     in_use.clear()
     large = [buffers.take(5 * MIB) for _ in range(4)]
-    assert sum(map(len, buffers._buffers)) <= KEPT_BYTES
+    assert sum(map(len, buffers._buffers)) <= MAX_POOLED_BYTES
     assert sum(len(buffer) == 5 * MIB for buffer in buffers._buffers) == 3
     assert len(large) == 4
 
@@ -59,9 +68,9 @@ def test_threads_never_share_memory() -> None:
 
     def work(number: int) -> bool:
         for _ in range(200):
-            view = buffers.take(SMALLEST_BYTES)
-            view[:] = bytes([number]) * SMALLEST_BYTES
-            if bytes(view) != bytes([number]) * SMALLEST_BYTES:
+            view = buffers.take(MIN_POOLED_SIZE)
+            view[:] = bytes([number]) * MIN_POOLED_SIZE
+            if bytes(view) != bytes([number]) * MIN_POOLED_SIZE:
                 return False
         return True
 

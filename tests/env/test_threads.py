@@ -13,6 +13,6 @@ from blumfeld.env.threads import RealThreads
 @pytest.mark.skipif(sys.platform != "linux", reason="requires per-thread resource usage (Linux)")
 def test_blocking_increments_the_wait_count() -> None:
     threads = RealThreads()
-    before = threads.waits()
+    before = threads.voluntary_switches()
     time.sleep(0.001)
-    assert threads.waits() > before
+    assert threads.voluntary_switches() > before

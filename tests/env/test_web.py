@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
-from blumfeld.env.web import ask
+from blumfeld.env.web import http_request
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 async def test_endless_response_times_out() -> None:
-    has_gone = asyncio.Event()
+    disconnected = asyncio.Event()
 
     async def drip(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
@@ -21,12 +21,12 @@ async def test_endless_response_times_out() -> None:
         while not gone.done():
             writer.write(b"x")
             await asyncio.wait([gone], timeout=0.02)
-        has_gone.set()
+        disconnected.set()
         writer.close()
 
     server = await asyncio.start_server(drip, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     with pytest.raises(TimeoutError, match=r"no response within 0\.2 s"):
-        await ask(f"http://127.0.0.1:{port}/keys", timeout_s=0.2)
-    await asyncio.wait_for(has_gone.wait(), PATIENCE_S)
+        await http_request(f"http://127.0.0.1:{port}/keys", timeout_s=0.2)
+    await asyncio.wait_for(disconnected.wait(), TIMEOUT_S)
     server.close()

@@ -8,9 +8,9 @@ import pytest
 
 from blumfeld.testing import Cluster
 from tests.interop.clients.all import CLIENTS
-from tests.interop.clients.face import PATIENCE_S, Client
+from tests.interop.clients.face import TIMEOUT_S, Client
 
-UNHURRIED = {"group.initial.rebalance.delay.ms": "500"}
+REBALANCE_DELAY_CONFIG = {"group.initial.rebalance.delay.ms": "500"}
 """A sole kafka-python member that joins before it has topic metadata assigns nothing and never retries. On a busy
 machine, fetching the metadata can take longer than the profile's 150 ms delay.
 """
@@ -19,7 +19,9 @@ machine, fetching the metadata can take longer than the profile's 150 ms delay.
 @pytest.fixture(scope="session")
 def durable_broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A broker process that stores its data on disk."""
-    with Cluster(data=tmp_path_factory.mktemp("durable"), timeout_s=PATIENCE_S, config=UNHURRIED) as cluster:
+    with Cluster(
+        data=tmp_path_factory.mktemp("durable"), timeout_s=TIMEOUT_S, config=REBALANCE_DELAY_CONFIG
+    ) as cluster:
         yield cluster
 
 

@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from bench.peers.jars import JarsMissing, kafka_jars
-from tests.interop.java_classes import common_classes
+from tests.interop.java_classes import class_archive_options
 
 QUICK = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-Dfile.encoding=UTF-8")
 
@@ -29,4 +29,4 @@ def class_path(jars: list[str]) -> str:
 
 def java_command(jars: list[str], *options: str) -> list[str]:
     """Return the start of a `java` command tuned for short-lived programs. `options` are JVM options."""
-    return ["java", *QUICK, *common_classes(jars), *options, "-cp", class_path(jars)]
+    return ["java", *QUICK, *class_archive_options(jars), *options, "-cp", class_path(jars)]

@@ -20,17 +20,17 @@ from blumfeld.launch.ports import free_port
 PROGRAM = Path(__file__).parent / "java" / "Common.java"
 HOST = "127.0.0.1"
 TIMEOUT_S = 200
-NOT_A_WORD = "-Xlog:disable"
+DISABLE_JVM_LOG = "-Xlog:disable"
 """Suppresses JVM warnings about the archive, because tests parse the programs' output."""
 
 
-def common_classes(jars: list[str]) -> list[str]:
+def class_archive_options(jars: list[str]) -> list[str]:
     """Return the JVM options that enable the archive. The class path must start with these jars."""
     archive = _archive(tuple(jars))
     if not archive.exists():
         with suppress(OSError):  # the directory is read-only, or another process holds the lock
-            _make(archive, jars)
-    return [f"-XX:SharedArchiveFile={archive}", NOT_A_WORD] if archive.exists() and archive.stat().st_size else []
+            _create_archive(archive, jars)
+    return [f"-XX:SharedArchiveFile={archive}", DISABLE_JVM_LOG] if archive.exists() and archive.stat().st_size else []
 
 
 @cache
@@ -41,7 +41,7 @@ def _archive(jars: tuple[str, ...]) -> Path:
     return Path(jars[0]).parent / f"classes-{hashlib.sha256(repr(known).encode()).hexdigest()[:16]}.jsa"
 
 
-def _make(archive: Path, jars: list[str]) -> None:
+def _create_archive(archive: Path, jars: list[str]) -> None:
     """Create the archive, or an empty file on failure. Raises OSError if another process is creating it."""
     import fcntl
 
@@ -66,7 +66,7 @@ offsets.topic.num.partitions=1
 group.initial.rebalance.delay.ms=0
 """
         )
-        options = [f"-XX:ArchiveClassesAtExit={made}", NOT_A_WORD, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+        options = [f"-XX:ArchiveClassesAtExit={made}", DISABLE_JVM_LOG, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
         command = ["java", *options, "-cp", os.pathsep.join(jars), str(PROGRAM), str(settings), f"{HOST}:{port}"]
         with suppress(subprocess.TimeoutExpired):
             subprocess.run(command, capture_output=True, timeout=TIMEOUT_S, check=False)

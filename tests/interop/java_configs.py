@@ -19,8 +19,8 @@ class JavaConfigs:
         """Return the properties that `java.util.Properties` parses from `content`, or its error message."""
         return self._program.ask("file", b64encode(content).decode())  # type: ignore[no-any-return]
 
-    def refusal(self, broker: Mapping[str, str], topic: Mapping[str, str] | None = None) -> str | None:
+    def validation_error(self, broker: Mapping[str, str], topic: Mapping[str, str] | None = None) -> str | None:
         """Return Apache Kafka's error for the broker config, or for the topic config if given. None means valid."""
-        matter = ["broker", dict(broker)] if topic is None else ["topic", dict(broker), dict(topic)]
-        answer = self._program.ask(*matter)
-        return None if answer is None else str(answer)
+        request = ["broker", dict(broker)] if topic is None else ["topic", dict(broker), dict(topic)]
+        response = self._program.ask(*request)
+        return None if response is None else str(response)

@@ -15,7 +15,7 @@ from tests.interop.java_program import PROGRAMS
 TIMEOUT_S = 90
 
 
-class Taken(NamedTuple):
+class DeliveredRecord(NamedTuple):
     """A record delivered to a share consumer."""
 
     value: str
@@ -48,14 +48,14 @@ class JavaShares:
         member.ask("open", servers, group, topics, {name.replace("_", "."): str(v) for name, v in settings.items()})
         return member
 
-    def send(self, member: int, what: str, *words: Any) -> Future[Any]:
+    def send(self, member: int, command: str, *arguments: Any) -> Future[Any]:
         """Send a command to a member and return a future for the result."""
         number = next(self._ids)
-        answer = self._waiting[number] = Future()
+        response = self._waiting[number] = Future()
         assert self._process.stdin is not None
         with self._writing:  # members run in threads, and two requests on one line would end the Java program's loop
-            print(json.dumps([number, what, member, *words]), file=self._process.stdin, flush=True)
-        return answer
+            print(json.dumps([number, command, member, *arguments]), file=self._process.stdin, flush=True)
+        return response
 
     def close(self) -> None:
         """Kill the JVM without closing its members."""
@@ -71,12 +71,12 @@ class JavaShares:
         assert self._process.stdout is not None
         for line in self._process.stdout:
             if line.startswith("{"):
-                answer = json.loads(line)
-                waiting = self._waiting.pop(answer["id"])
-                if "failed" in answer:
-                    waiting.set_exception(AssertionError(answer["failed"]))
+                response = json.loads(line)
+                waiting = self._waiting.pop(response["id"])
+                if "failed" in response:
+                    waiting.set_exception(AssertionError(response["failed"]))
                 else:
-                    waiting.set_result(answer["answer"])
+                    waiting.set_result(response["answer"])
         for waiting in self._waiting.values():
             waiting.set_exception(AssertionError("the Java process exited"))
 
@@ -88,12 +88,12 @@ class JavaShareConsumer:
         self._java = java
         self._number = number
 
-    def ask(self, what: str, *words: Any) -> Any:
-        return self._java.send(self._number, what, *words).result(TIMEOUT_S)
+    def ask(self, command: str, *arguments: Any) -> Any:
+        return self._java.send(self._number, command, *arguments).result(TIMEOUT_S)
 
-    def poll(self, timeout_ms: int = 500) -> list[Taken]:
+    def poll(self, timeout_ms: int = 500) -> list[DeliveredRecord]:
         """Poll once. In implicit acknowledgement mode, this accepts the records of the previous poll."""
-        return [Taken(*record) for record in self.ask("poll", timeout_ms)]
+        return [DeliveredRecord(*record) for record in self.ask("poll", timeout_ms)]
 
     def acknowledge(self, kind: str, *values: str) -> None:
         """Acknowledge the records with these values as ACCEPT, RELEASE, REJECT or RENEW."""
@@ -104,10 +104,10 @@ class JavaShareConsumer:
         errors: dict[str, str] = self.ask("commit")
         return errors
 
-    def refused(self) -> list[str]:
+    def acknowledgement_errors(self) -> list[str]:
         """Return the errors passed to the acknowledgement callback since the last call."""
-        refused: list[str] = self.ask("refused")
-        return refused
+        acknowledgement_errors: list[str] = self.ask("refused")
+        return acknowledgement_errors
 
     def close(self) -> None:
         self.ask("close")

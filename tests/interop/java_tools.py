@@ -25,13 +25,13 @@ class JavaTools:
         if not self._programs:
             self._programs.append(JavaProgram("Tools.java"))
         try:
-            answer = self._programs[0].ask(tool if "." in tool else f"{TOOLS}.{tool}", *arguments)
+            response = self._programs[0].ask(tool if "." in tool else f"{TOOLS}.{tool}", *arguments)
         except BaseException:  # after a test timeout, the next test would read the pending response as its own
             self._programs.pop().kill()
             raise
-        if answer["code"]:
-            raise ToolFailed(f"{tool} {' '.join(arguments)}: {answer['code']}\n{answer['out']}{answer['err']}")
-        return str(answer["out"])
+        if response["code"]:
+            raise ToolFailed(f"{tool} {' '.join(arguments)}: {response['code']}\n{response['out']}{response['err']}")
+        return str(response["out"])
 
     def close(self) -> None:
         """Stop the JVM unless it is shared."""

@@ -15,6 +15,6 @@ class JavaTransactions:
         self.close = self._program.close
 
     def ask(self, *words: Any) -> dict[str, Any]:
-        answer: dict[str, Any] = self._program.ask(*words)
-        assert "failed" not in answer, answer["failed"]
-        return answer
+        response: dict[str, Any] = self._program.ask(*words)
+        assert "failed" not in response, response["failed"]
+        return response

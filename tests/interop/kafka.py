@@ -13,7 +13,7 @@ from pathlib import Path
 from blumfeld.launch.plan import PLAN_FILE, Plan
 from blumfeld.launch.ports import free_port
 from tests.interop.java import class_path
-from tests.interop.java_classes import common_classes
+from tests.interop.java_classes import class_archive_options
 
 CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 START_TIMEOUT_S = 300
@@ -41,7 +41,7 @@ class KafkaServer:
         self._log = log
         logging = log.with_suffix(".log4j2.properties")
         self.java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", f"-Dlog4j2.configurationFile={logging}"]
-        self.java += [*common_classes(jars), "-cp", class_path(jars)]
+        self.java += [*class_archive_options(jars), "-cp", class_path(jars)]
         logging.write_text(LOGGING)
         self._process: subprocess.Popen[bytes] | None = None
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.interop.clients.face import PATIENCE_S
+from tests.interop.clients.face import TIMEOUT_S
 
 PROGRAMS = Path(__file__).parent / "node"
 MODULES = Path.home() / ".cache" / "blumfeld-node"
@@ -43,7 +43,7 @@ def run_node(program: str, words: Any) -> Any:
         env=environment,
         capture_output=True,
         text=True,
-        timeout=2 * PATIENCE_S,
+        timeout=2 * TIMEOUT_S,
         check=True,
     )
     return json.loads(done.stdout)

@@ -8,29 +8,29 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from tests.cluster_e2e.story import wait_until
 from tests.raw import Raw
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
-def place(address: str, topic: str, replicas: list[int]) -> None:
+def reassign_topic(address: str, topic: str, replicas: list[int]) -> None:
     """Assign these replicas to every partition of the topic and make the first replica the leader."""
-    with Raw(address, PATIENCE_S) as raw:
+    with Raw(address, TIMEOUT_S) as raw:
 
         def leaders() -> dict[int, int]:
-            asked = MetadataRequest(topics=[MetadataRequest.Topic(name=topic)])
-            return {found.partition_index: found.leader_id for found in raw.ask(asked, 9).topics[0].partitions}
+            request = MetadataRequest(topics=[MetadataRequest.Topic(name=topic)])
+            return {found.partition_index: found.leader_id for found in raw.ask(request, 9).topics[0].partitions}
 
-        wait_until(lambda: bool(leaders()), f"topic {topic} exists", PATIENCE_S)
+        wait_until(lambda: bool(leaders()), f"topic {topic} exists", TIMEOUT_S)
         indexes = sorted(leaders())
         wanted = AlterPartitionReassignmentsRequest.Topic
         places = [wanted.Partition(partition_index=index, replicas=replicas) for index in indexes]
-        answer = raw.ask(AlterPartitionReassignmentsRequest(topics=[wanted(name=topic, partitions=places)]), 0)
-        assert answer.error_code == 0, answer
+        response = raw.ask(AlterPartitionReassignmentsRequest(topics=[wanted(name=topic, partitions=places)]), 0)
+        assert response.error_code == 0, response
         election = ElectLeadersRequest(
             topic_partitions=[ElectLeadersRequest.TopicPartitions(topic=topic, partitions=indexes)]
         )
 
-        def are_led() -> bool:
+        def elect_and_check() -> bool:
             raw.ask(election, 2)
             return set(leaders().values()) == {replicas[0]}
 
-        wait_until(are_led, f"broker {replicas[0]} leads {topic}", PATIENCE_S)
+        wait_until(elect_and_check, f"broker {replicas[0]} leads {topic}", TIMEOUT_S)

@@ -25,12 +25,12 @@ from tests.interop.clients.face import Client
 from tests.interop.clients.kafka_python import KafkaPython
 from tests.interop.golden import aiokafka_calls, confluent_calls, kafka_python_calls
 from tests.interop.golden.common import Step, common_steps, last_steps
-from tests.interop.golden.logs import harvest
+from tests.interop.golden.logs import read_internal_logs
 from tests.interop.kafka import ApacheKafka
 from tests.interop.proxy import Connection, RecordingProxy
 from tests.protocol.golden import logged
 from tests.protocol.golden.exchanges import Exchange, write
-from tests.protocol.golden.logged import Logged
+from tests.protocol.golden.logged import LogRecord
 
 CLIENTS: dict[str, tuple[type[Client], Callable[[str], Iterator[Step]]]] = {
     "kafka-python": (KafkaPython, kafka_python_calls.steps),
@@ -56,32 +56,32 @@ WANTED_BYTES = 1_200
 def main(names: list[str]) -> None:
     jars = kafka_jars()
     release = next(found[1] for jar in jars if (found := re.search(r"kafka-clients-([\d.]+)\.jar", jar)))
-    of_the_broker: list[Exchange] = []
-    in_logs: list[Logged] = []
+    broker_exchanges: list[Exchange] = []
+    in_logs: list[LogRecord] = []
     for name in names or CLIENTS:
         with tempfile.TemporaryDirectory() as directory, RecordingProxy() as proxy:
             kafka = ApacheKafka(Path(directory) / "kafka", jars, advertised_port=proxy.port, properties=BROKER)
             with kafka:
                 proxy.forward_to("127.0.0.1", kafka.port)
-                lead(name, f"127.0.0.1:{proxy.port}")
-            in_logs += harvest(kafka.data)
+                run_steps(name, f"127.0.0.1:{proxy.port}")
+            in_logs += read_internal_logs(kafka.data)
             recorded = [exchange for connection in proxy.connections for exchange in exchanges(connection)]
         own = [exchange for exchange in recorded if exchange.client_id.startswith(CLIENT_IDS[name])]
-        of_the_broker += [exchange for exchange in recorded if exchange not in own]
-        keep(name, f"{name} {version(name)}", release, own)
+        broker_exchanges += [exchange for exchange in recorded if exchange not in own]
+        save_exchanges(name, f"{name} {version(name)}", release, own)
     if not names:
-        keep(KAFKA, f"Apache Kafka {release}", release, of_the_broker)
+        save_exchanges(KAFKA, f"Apache Kafka {release}", release, broker_exchanges)
         logged.write(logged.choose(in_logs))
 
 
-def keep(name: str, client: str, release: str, recorded: list[Exchange]) -> None:
+def save_exchanges(name: str, client: str, release: str, recorded: list[Exchange]) -> None:
     """Write the selected exchanges to the client's golden file."""
     chosen = choose(recorded)
     write(name, client, f"Apache Kafka {release}", chosen)
     print(f"{name}: {len(chosen)} exchanges, {len({exchange.key for exchange in chosen})} APIs")
 
 
-def lead(name: str, servers: str) -> None:
+def run_steps(name: str, servers: str) -> None:
     """Run all steps of one client."""
     kind, more_steps = CLIENTS[name]
     client = kind(servers)

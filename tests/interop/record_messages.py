@@ -33,8 +33,10 @@ def main() -> None:
 def record(kafka: Kafka, subject: Versioned, release: str) -> list[Recording]:
     """Return distinct samples as Apache Kafka encodes them, or none if this release lacks the message."""
     asked = {message.encode(subject.version): None for message in samples(subject)}
-    answers = [kafka.ask(subject, data) for data in asked]
-    return [Recording(subject, answer.data, answer.fields, release) for answer in answers if answer is not None]
+    responses = [kafka.ask(subject, data) for data in asked]
+    return [
+        Recording(subject, response.data, response.fields, release) for response in responses if response is not None
+    ]
 
 
 if __name__ == "__main__":

@@ -24,8 +24,8 @@ from kafka.errors import TopicAuthorizationFailedError
 
 from blumfeld.launch.process import BrokerProcess
 from tests.cli.shell import Shell
-from tests.guarded import PASSWORD, USER, Guarded
-from tests.interop.clients.face import PATIENCE_S
+from tests.guarded import PASSWORD, USER, SecuredBroker
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.java_tools import JavaTools
 
 ALICE = {
@@ -37,10 +37,10 @@ ALICE = {
 
 
 @pytest.fixture(scope="module")
-def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
+def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecuredBroker]:
     """A secured broker on which clients of the plaintext listener are super users."""
     authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-    guarded = Guarded(
+    guarded = SecuredBroker(
         tmp_path_factory.mktemp("guarded"), authorizer_class_name=authorizer, super_users="User:ANONYMOUS"
     )
     with guarded.cluster:
@@ -48,21 +48,21 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
 
 
 @pytest.fixture
-def shell(guarded: Guarded) -> Shell:
+def shell(guarded: SecuredBroker) -> Shell:
     """The command line, run as a super user."""
     return Shell(guarded.cluster)
 
 
 def kafka_python(address: str, topic: str, *, consume: bool) -> bytes | None:
-    there: dict[str, Any] = {"bootstrap_servers": address, **ALICE}
+    settings: dict[str, Any] = {"bootstrap_servers": address, **ALICE}
     if not consume:
-        producer = KafkaProducer(**there)
+        producer = KafkaProducer(**settings)
         try:
-            producer.send(topic, b"hello").get(PATIENCE_S)
+            producer.send(topic, b"hello").get(TIMEOUT_S)
         finally:
             producer.close()
         return None
-    consumer = KafkaConsumer(topic, group_id=topic, auto_offset_reset="earliest", **there)
+    consumer = KafkaConsumer(topic, group_id=topic, auto_offset_reset="earliest", **settings)
     try:
         value: bytes | None = next(iter(consumer)).value
         return value
@@ -71,17 +71,17 @@ def kafka_python(address: str, topic: str, *, consume: bool) -> bytes | None:
 
 
 def confluent(address: str, topic: str, *, consume: bool) -> bytes | None:
-    who = {"sasl.mechanism": "PLAIN", "sasl.username": USER, "sasl.password": PASSWORD}
-    there = {"bootstrap.servers": address, "security.protocol": "SASL_PLAINTEXT", **who}
+    credentials = {"sasl.mechanism": "PLAIN", "sasl.username": USER, "sasl.password": PASSWORD}
+    settings = {"bootstrap.servers": address, "security.protocol": "SASL_PLAINTEXT", **credentials}
     if not consume:
         reports: list[Any] = []
-        producer = Producer(there)
+        producer = Producer(settings)
         producer.produce(topic, b"hello", on_delivery=lambda error, _: reports.append(error))
-        assert producer.flush(PATIENCE_S) == 0
+        assert producer.flush(TIMEOUT_S) == 0
         if reports[0] is not None:
             raise KafkaException(reports[0])
         return None
-    consumer = Consumer({**there, "group.id": topic, "auto.offset.reset": "earliest"})
+    consumer = Consumer({**settings, "group.id": topic, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic])
     try:
         while True:
@@ -96,14 +96,14 @@ def confluent(address: str, topic: str, *, consume: bool) -> bytes | None:
 
 
 def aiokafka(address: str, topic: str, *, consume: bool) -> bytes | None:
-    there: dict[str, Any] = {"bootstrap_servers": address, **ALICE}
+    settings: dict[str, Any] = {"bootstrap_servers": address, **ALICE}
 
     async def talk() -> bytes | None:
         if not consume:
-            async with AIOKafkaProducer(**there) as producer:
+            async with AIOKafkaProducer(**settings) as producer:
                 await producer.send_and_wait(topic, b"hello")
             return None
-        consumer = AIOKafkaConsumer(topic, group_id=topic, auto_offset_reset="earliest", **there)
+        consumer = AIOKafkaConsumer(topic, group_id=topic, auto_offset_reset="earliest", **settings)
         try:
             await consumer.start()
             value: bytes | None = (await consumer.getone()).value
@@ -116,7 +116,7 @@ def aiokafka(address: str, topic: str, *, consume: bool) -> bytes | None:
 
 @pytest.mark.parametrize("client", [kafka_python, confluent, aiokafka], ids=lambda client: client.__name__)
 def test_client_can_produce_and_consume_only_after_acls_are_added(
-    guarded: Guarded, shell: Shell, client: Callable[..., bytes | None]
+    guarded: SecuredBroker, shell: Shell, client: Callable[..., bytes | None]
 ) -> None:
     topic, address = guarded.cluster.kafka.topic(), guarded.addresses["SASL_PLAINTEXT"]
     with pytest.raises(Exception, match=r"(?i)topic.?authorization.?failed"):
@@ -129,7 +129,7 @@ def test_client_can_produce_and_consume_only_after_acls_are_added(
     assert client(address, topic, consume=True) == b"hello"
 
 
-def test_removing_read_acl_fails_a_running_consumer(guarded: Guarded, shell: Shell) -> None:
+def test_removing_read_acl_fails_a_running_consumer(guarded: SecuredBroker, shell: Shell) -> None:
     topic = guarded.cluster.kafka.topic()
     shell("acls", "add", "alice", "--consumer", "--topic", topic, "--group", topic)
     consumer = KafkaConsumer(
@@ -141,12 +141,12 @@ def test_removing_read_acl_fails_a_running_consumer(guarded: Guarded, shell: She
         assert next(iter(consumer)).value == b"hello"
         shell("acls", "remove", "alice", "--topic", topic)
         with pytest.raises(TopicAuthorizationFailedError):
-            consumer.poll(PATIENCE_S * 1000)
+            consumer.poll(TIMEOUT_S * 1000)
     finally:
         consumer.close()
 
 
-def test_admin_client_creates_describes_and_deletes_acls(guarded: Guarded) -> None:
+def test_admin_client_creates_describes_and_deletes_acls(guarded: SecuredBroker) -> None:
     admin = AdminClient({"bootstrap.servers": guarded.cluster.bootstrap_servers})
     binding = AclBinding(
         ResourceType.TOPIC,
@@ -157,8 +157,8 @@ def test_admin_client_creates_describes_and_deletes_acls(guarded: Guarded) -> No
         AclOperation.READ,
         AclPermissionType.ALLOW,
     )
-    for made in admin.create_acls([binding]).values():
-        made.result(PATIENCE_S)
+    for result in admin.create_acls([binding]).values():
+        result.result(TIMEOUT_S)
     wanted = AclBindingFilter(
         ResourceType.ANY,
         None,
@@ -168,12 +168,12 @@ def test_admin_client_creates_describes_and_deletes_acls(guarded: Guarded) -> No
         AclOperation.ANY,
         AclPermissionType.ANY,
     )
-    assert admin.describe_acls(wanted).result(PATIENCE_S) == [binding]
-    assert [removed.result(PATIENCE_S) for removed in admin.delete_acls([wanted]).values()] == [[binding]]
-    assert admin.describe_acls(wanted).result(PATIENCE_S) == []
+    assert admin.describe_acls(wanted).result(TIMEOUT_S) == [binding]
+    assert [removed.result(TIMEOUT_S) for removed in admin.delete_acls([wanted]).values()] == [[binding]]
+    assert admin.describe_acls(wanted).result(TIMEOUT_S) == []
 
 
-def test_acls_command_adds_lists_and_removes_acls(guarded: Guarded, shell: Shell) -> None:
+def test_acls_command_adds_lists_and_removes_acls(guarded: SecuredBroker, shell: Shell) -> None:
     shell("acls", "add", "dora", "--operation", "read", "--operation", "describe", "--group", "d", "--prefixed")
     shell("acls", "add", "--deny-principal", "User:dora", "--deny-host", "10.0.0.1", "--cluster")
     rows = shell.json("acls", "list", "dora")
@@ -199,40 +199,42 @@ def test_acl_option_sets_the_initial_acls(tmp_path: Path) -> None:
     )
     process.start()
     try:
-        ready = process.wait_ready(PATIENCE_S)
+        ready = process.wait_ready(TIMEOUT_S)
         lines = Path(ready.clients["librdkafka"]).read_text().splitlines()
         producer = Producer(
             {"bootstrap.servers": ready.bootstrap_servers, **dict(line.split("=", 1) for line in lines)}
         )
-        told = dict[str, Any]()
+        errors = dict[str, Any]()
         for topic in ("orders", "others"):
-            producer.produce(topic, b"hello", on_delivery=lambda error, message: told.update({message.topic(): error}))
-        assert producer.flush(PATIENCE_S) == 0
-        assert told["orders"] is None
-        assert told["others"].name() == "TOPIC_AUTHORIZATION_FAILED"
+            producer.produce(
+                topic, b"hello", on_delivery=lambda error, message: errors.update({message.topic(): error})
+            )
+        assert producer.flush(TIMEOUT_S) == 0
+        assert errors["orders"] is None
+        assert errors["others"].name() == "TOPIC_AUTHORIZATION_FAILED"
         assert "User:alice is denied DESCRIBE on topic 'others'" in process.tail()
     finally:
         process.stop()
 
 
 @pytest.mark.java
-def test_kafka_acl_command_adds_lists_and_removes_acls(guarded: Guarded) -> None:
+def test_kafka_acl_command_adds_lists_and_removes_acls(guarded: SecuredBroker) -> None:
     tools = JavaTools()
 
     def acls(*arguments: str) -> str:
         return tools.run("AclCommand", "--bootstrap-server", guarded.cluster.bootstrap_servers, *arguments)
 
     try:
-        who = ("--allow-principal", "User:eve")
-        made = acls("--add", *who, "--producer", "--idempotent", "--topic", "e", "--transactional-id", "e")
-        assert "operation=IDEMPOTENT_WRITE" in made
-        acls("--add", *who, "--consumer", "--topic", "e", "--group", "*")
+        credentials = ("--allow-principal", "User:eve")
+        result = acls("--add", *credentials, "--producer", "--idempotent", "--topic", "e", "--transactional-id", "e")
+        assert "operation=IDEMPOTENT_WRITE" in result
+        acls("--add", *credentials, "--consumer", "--topic", "e", "--group", "*")
         acls("--add", "--deny-principal", "User:eve", "--deny-host", "10.0.0.1", "--operation", "Read", "--topic", "e",
              "--resource-pattern-type", "prefixed")  # fmt: skip
         listed = acls("--list", "--principal", "User:eve")
         assert listed.count("principal=User:eve") == 9
         assert "(principal=User:eve, host=10.0.0.1, operation=READ, permissionType=DENY)" in listed
-        acls("--remove", "--force", *who, "--consumer", "--topic", "e", "--group", "*")
+        acls("--remove", "--force", *credentials, "--consumer", "--topic", "e", "--group", "*")
         acls("--remove", "--force", "--topic", "e", "--resource-pattern-type", "match")
         assert acls("--list", "--principal", "User:eve").count("principal=User:eve") == 3
     finally:

@@ -20,7 +20,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.releases import RELEASES
 from blumfeld.testing import Cluster
-from tests.launch.brokers import refused, running
+from tests.launch.brokers import failed_start_output, running
 from tests.raw import Closed, Raw, decoded, framed
 
 HELLO = ApiVersionsRequest(client_software_name="test", client_software_version="1")
@@ -28,7 +28,7 @@ HELLO = ApiVersionsRequest(client_software_name="test", client_software_version=
 
 def test_option_accepts_exactly_the_known_releases():
     assert KAFKA_RELEASES == RELEASES
-    assert "one of 3.0" in refused("--as-version", "2.8")
+    assert "one of 3.0" in failed_start_output("--as-version", "2.8")
 
 
 def test_api_versions_match_apache_kafka_3_9(tmp_path):

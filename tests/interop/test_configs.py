@@ -6,17 +6,17 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.cluster.controller.config_rules import ConfigRules
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.config.listeners import check_roles, parse_bootstrap, parse_listeners
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.rules import check_rules
-from blumfeld.config.sources import Config, Layer, is_own
+from blumfeld.config.sources import Config, Layer, is_blumfeld_option
 from blumfeld.config.values import ConfigError, Option, Type
 from tests.config.test_properties import LINES
-from tests.config.test_rules import ACCEPTED, NODE, REFUSED
+from tests.config.test_rules import ACCEPTED, NODE, REJECTED
 from tests.interop.java_configs import JavaConfigs
 
 pytestmark = pytest.mark.java
@@ -31,7 +31,7 @@ TEXTS = {
 }
 WORDS = ["", "a", "a,b", "a,a", "a,,b", "a,", "*"]
 
-OTHERWISE = {
+KNOWN_DIFFERENCES = {
     "process.roles": "a controller-only node ignores listeners other than the controller's",
     "controller.quorum.voters": "without configured voters, the node itself is the voter",
     "default.replication.factor": "no topic can be created with fewer than one replica",
@@ -56,7 +56,7 @@ def java() -> Iterator[JavaConfigs]:
     configs.close()
 
 
-def refusal(properties: Mapping[str, str]) -> str | None:
+def validation_error(properties: Mapping[str, str]) -> str | None:
     """Return the error that would stop a broker from starting with these properties, or None."""
     try:
         config = Config([Layer("test", properties)])
@@ -64,7 +64,7 @@ def refusal(properties: Mapping[str, str]) -> str | None:
         parse_bootstrap(config)
         check_roles(config, config.node_id or 0)
         check_rules(config)
-        Admission(config)
+        ConnectionLimits(config)
     except ConfigError as error:
         return str(error)
     return None
@@ -81,8 +81,8 @@ def test_properties_file_fixtures_match_java_parsing(java: JavaConfigs) -> None:
 
 
 def test_property_combinations_are_validated_as_in_apache_kafka(java: JavaConfigs) -> None:
-    assert [properties for properties, _ in REFUSED if java.refusal({**NODE, **properties}) is None] == []
-    refused = {str(properties): java.refusal({**NODE, **properties}) for properties in ACCEPTED}
+    assert [properties for properties, _ in REJECTED if java.validation_error({**NODE, **properties}) is None] == []
+    refused = {str(properties): java.validation_error({**NODE, **properties}) for properties in ACCEPTED}
     assert {properties: reason for properties, reason in refused.items() if reason} == {}
 
 
@@ -90,12 +90,12 @@ def test_broker_property_values_are_validated_as_in_apache_kafka(java: JavaConfi
     differences = {}
     for name, option in BROKER_OPTIONS.items():
         for text in texts(option):
-            ours, theirs = refusal({**NODE, name: text}), None
-            if not is_own(option):
-                theirs = java.refusal({**NODE, name: text})
+            ours, theirs = validation_error({**NODE, name: text}), None
+            if not is_blumfeld_option(option):
+                theirs = java.validation_error({**NODE, name: text})
                 if (ours is None) is not (theirs is None):
                     differences[name, text] = (ours, theirs)
-    assert {key: why for key, why in differences.items() if key[0] not in OTHERWISE} == {}
+    assert {key: why for key, why in differences.items() if key[0] not in KNOWN_DIFFERENCES} == {}
 
 
 def test_topic_property_values_are_validated_as_in_apache_kafka(java: JavaConfigs) -> None:
@@ -103,7 +103,10 @@ def test_topic_property_values_are_validated_as_in_apache_kafka(java: JavaConfig
     differences = {}
     for name, option in TOPIC_OPTIONS.items():
         for text in texts(option):
-            ours, theirs = rules.validate(MetadataImage(), topic, {name: text}), java.refusal(NODE, {name: text})
+            ours, theirs = (
+                rules.validate(MetadataImage(), topic, {name: text}),
+                java.validation_error(NODE, {name: text}),
+            )
             if ours.is_failure is (theirs is None):
                 differences[name, text] = (ours, theirs)
-    assert {key: why for key, why in differences.items() if key[0] not in OTHERWISE} == {}
+    assert {key: why for key, why in differences.items() if key[0] not in KNOWN_DIFFERENCES} == {}

@@ -7,26 +7,26 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.interop.clients.confluent import ConfluentConsumerProtocol
-from tests.interop.clients.face import PATIENCE_S, Sent
+from tests.interop.clients.face import TIMEOUT_S, ProducerRecord
 from tests.interop.test_groups import PARTITIONS, owned_once, wait_for
 from tests.interop.test_transactions import coordinator_of
 
 
 def test_members_keep_consuming_after_coordinator_is_killed() -> None:
-    with Cluster(3, timeout_s=PATIENCE_S) as cluster:
+    with Cluster(3, timeout_s=TIMEOUT_S) as cluster:
         topic, group = cluster.kafka.topic(partitions=PARTITIONS), unique_name("group")
         client = ConfluentConsumerProtocol(cluster.bootstrap_servers)
         members = [client.join(group, topic) for _ in range(2)]
         wait_for(
             lambda: owned_once(members, topic) and all(m.assignment() for m in members), "both members have partitions"
         )
-        client.produce(topic, [Sent(b"%d" % n, partition=n % PARTITIONS) for n in range(30)])
+        client.produce(topic, [ProducerRecord(b"%d" % n, partition=n % PARTITIONS) for n in range(30)])
         wait_for(lambda: sum(len(m.received()) for m in members) == 30, "30 records are consumed")
         for member in members:
             member.commit(wait=True)
         had = [member.assignment() for member in members]
         cluster.brokers[coordinator_of(cluster.kafka, group, 0)].kill()
-        client.produce(topic, [Sent(b"%d" % n, partition=n % PARTITIONS) for n in range(30, 60)])
+        client.produce(topic, [ProducerRecord(b"%d" % n, partition=n % PARTITIONS) for n in range(30, 60)])
         wait_for(lambda: sum(len(m.received()) for m in members) == 60, "60 records are consumed")
         members.append(client.join(group, topic))
         wait_for(
@@ -51,14 +51,14 @@ def test_transactional_offsets_are_visible_only_after_commit(durable_broker: Clu
         message = consumer.poll(0.1)
         read += message is not None and message.error() is None
     producer = Producer({**servers, "transactional.id": unique_name("id")})
-    producer.init_transactions(PATIENCE_S)
+    producer.init_transactions(TIMEOUT_S)
     position = [TopicPartition(topic, 0, 3)]
     producer.begin_transaction()
-    producer.send_offsets_to_transaction(position, consumer.consumer_group_metadata(), PATIENCE_S)
-    producer.abort_transaction(PATIENCE_S)
+    producer.send_offsets_to_transaction(position, consumer.consumer_group_metadata(), TIMEOUT_S)
+    producer.abort_transaction(TIMEOUT_S)
     assert durable_broker.kafka.committed(group) == {}
     producer.begin_transaction()
-    producer.send_offsets_to_transaction(position, consumer.consumer_group_metadata(), PATIENCE_S)
-    producer.commit_transaction(PATIENCE_S)
+    producer.send_offsets_to_transaction(position, consumer.consumer_group_metadata(), TIMEOUT_S)
+    producer.commit_transaction(TIMEOUT_S)
     assert durable_broker.kafka.committed(group) == {(topic, 0): 3}
     consumer.close()

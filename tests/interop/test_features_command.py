@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.cluster.metadata.features import KRAFT_VERSION, first_levels
+from blumfeld.cluster.metadata.features import KRAFT_VERSION, default_levels
 from blumfeld.cluster.metadata.releases import level_of
 from blumfeld.testing import Cluster
 from tests.interop.java_tools import JavaTools, ToolFailed
@@ -31,7 +31,7 @@ def test_initial_feature_levels_match_apache_kafka_version_mapping(tools: JavaTo
     del levels[KRAFT_VERSION]
     metadata_version = level_of(release)
     assert metadata_version is not None
-    assert {name: level for name, level in levels.items() if level} == first_levels(metadata_version)
+    assert {name: level for name, level in levels.items() if level} == default_levels(metadata_version)
 
 
 def test_features_upgrade_and_downgrade_but_4_3_cannot_be_downgraded(tools: JavaTools, tmp_path: Path) -> None:

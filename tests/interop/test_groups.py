@@ -13,13 +13,13 @@ import pytest
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.interop.clients.all import GROUP_CLIENTS
-from tests.interop.clients.face import PATIENCE_S, Client, Member, Sent
+from tests.interop.clients.face import TIMEOUT_S, Client, Member, ProducerRecord
 
 ROOT = Path(__file__).parents[2]
 PARTITIONS = 3
 
 
-def wait_for(condition: Callable[[], bool], what: str, timeout_s: float = PATIENCE_S) -> None:
+def wait_for(condition: Callable[[], bool], what: str, timeout_s: float = TIMEOUT_S) -> None:
     deadline = time.monotonic() + timeout_s
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting until {what}"
@@ -55,14 +55,14 @@ def test_each_partition_is_owned_by_exactly_one_member(
     members = [client.join(group, topic) for _ in range(size)]
     try:
         # Produce only after all members have joined, or a temporary owner would cause duplicate reads.
-        durable_broker.kafka.wait_for_assignment(group, members=size, timeout=PATIENCE_S)
+        durable_broker.kafka.wait_for_assignment(group, members=size, timeout=TIMEOUT_S)
         assert client.group_members(group) == size
         idle = max(0, size - PARTITIONS)
         wait_for(
             lambda: owned_once(members, topic) and sum(not m.assignment() for m in members) == idle,
             f"each partition is owned once, {idle} members are idle",
         )
-        client.produce(topic, [Sent(str(n).encode(), partition=n % PARTITIONS) for n in range(30)])
+        client.produce(topic, [ProducerRecord(str(n).encode(), partition=n % PARTITIONS) for n in range(30)])
         wait_for(
             lambda: sorted(int(r.value or b"-1") for m in members for r in m.received()) == list(range(30)),
             "every record is consumed exactly once",
@@ -106,12 +106,12 @@ def test_partitions_of_a_killed_member_are_reassigned(
 
 @pytest.mark.parametrize("reset", ["earliest", "latest"])
 def test_group_without_offsets_follows_auto_offset_reset(client: Client, topic: str, group: str, reset: str) -> None:
-    client.produce(topic, [Sent(b"old", partition=0) for _ in range(3)])
+    client.produce(topic, [ProducerRecord(b"old", partition=0) for _ in range(3)])
     member = client.join(group, topic, reset=reset)
     wait_for(lambda: bool(member.assignment()), "the member has its assignment")
 
     def hears_of_new_ones() -> bool:
-        client.produce(topic, [Sent(b"new", partition=0)])
+        client.produce(topic, [ProducerRecord(b"new", partition=0)])
         return any(record.value == b"new" for record in member.received())
 
     wait_for(hears_of_new_ones, "a new record is consumed")
@@ -158,13 +158,13 @@ def test_cooperative_rebalance_on_join_and_leave(
 
 @pytest.mark.parametrize("wait", [True, False], ids=["sync", "async"])
 def test_new_member_resumes_from_committed_offset(client: Client, topic: str, group: str, wait: bool) -> None:
-    client.produce(topic, [Sent(str(n).encode(), partition=0) for n in range(10)])
+    client.produce(topic, [ProducerRecord(str(n).encode(), partition=0) for n in range(10)])
     first = client.join(group, topic)
     wait_for(lambda: len(first.received()) == 10, "10 records are consumed")
     first.commit(wait=wait)
     wait_for(lambda: client.committed(group, topic).get(0) == 10, "the offset is committed")
     first.close()
-    client.produce(topic, [Sent(str(n).encode(), partition=0) for n in range(10, 15)])
+    client.produce(topic, [ProducerRecord(str(n).encode(), partition=0) for n in range(10, 15)])
     second = client.join(group, topic)
     wait_for(lambda: len(second.received()) >= 5, "the next 5 records are consumed")
     assert [record.value for record in second.received()] == [str(n).encode() for n in range(10, 15)]
@@ -173,15 +173,15 @@ def test_new_member_resumes_from_committed_offset(client: Client, topic: str, gr
 
 @pytest.mark.parametrize("kind", GROUP_CLIENTS, ids=lambda kind: kind.name)
 def test_offsets_and_groups_survive_broker_restart(kind: type[Client], tmp_path: Path) -> None:
-    with Cluster(data=tmp_path / "data", timeout_s=PATIENCE_S) as cluster:
+    with Cluster(data=tmp_path / "data", timeout_s=TIMEOUT_S) as cluster:
         topic, group = cluster.kafka.topic(partitions=PARTITIONS), unique_name("group")
         client = kind(cluster.bootstrap_servers)
-        client.produce(topic, [Sent(str(n).encode(), partition=n % PARTITIONS) for n in range(30)])
+        client.produce(topic, [ProducerRecord(str(n).encode(), partition=n % PARTITIONS) for n in range(30)])
         member = client.join(group, topic)
         wait_for(lambda: len(member.received()) == 30, "30 records are consumed")
         member.commit(wait=True)
         cluster.broker.restart()
-        client.produce(topic, [Sent(str(n).encode(), partition=n % PARTITIONS) for n in range(30, 45)])
+        client.produce(topic, [ProducerRecord(str(n).encode(), partition=n % PARTITIONS) for n in range(30, 45)])
         wait_for(
             lambda: {int(r.value or b"-1") for r in member.received()} >= set(range(45)),
             "the member resumes after the restart",

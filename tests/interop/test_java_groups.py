@@ -15,7 +15,7 @@ from tests.interop.java_tools import JavaTools
 pytestmark = pytest.mark.java
 
 GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 class JavaMembers:
@@ -41,7 +41,7 @@ class JavaMembers:
         return list(self._program.ask("failed"))
 
     def wait(self, condition: Callable[[dict[str, list[str]]], bool], what: str) -> None:
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while not condition(owned := self._program.ask("owned")):
             assert time.monotonic() < deadline, f"timed out waiting until {what}: {owned} {self.failures}"
             time.sleep(0.05)

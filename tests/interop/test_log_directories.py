@@ -42,34 +42,34 @@ def test_reassignment_adds_a_replica_and_moves_log_directories(tmp_path: Path) -
             servers = ("--bootstrap-server", f"{HOST}:{ports[ONE]}")
             tools.run("TopicCommand", *servers, "--create", "--topic", "t", "--replica-assignment", "1")
             kafka.produce("t", *map(str, range(500)))
-            wait_until(lambda: len(places(tools, servers)) == 1, "the partition has a log directory")
-            (place,) = places(tools, servers)
-            other = str(tmp_path / ("1b" if place.endswith("a") else "1a"))
+            wait_until(lambda: len(log_dirs_of_partition(tools, servers)) == 1, "the partition has a log directory")
+            (log_dir,) = log_dirs_of_partition(tools, servers)
+            other = str(tmp_path / ("1b" if log_dir.endswith("a") else "1a"))
             plan = tmp_path / "plan.json"
             partition = {"topic": "t", "partition": 0, "replicas": [1, 2], "log_dirs": [other, f"{tmp_path}/2b"]}
             plan.write_text(json.dumps({"version": 1, "partitions": [partition]}))
-            what = (*servers, "--reassignment-json-file", str(plan))
+            arguments = (*servers, "--reassignment-json-file", str(plan))
             throttles = ("--throttle", "100000000", "--replica-alter-log-dirs-throttle", "100000000")
-            done = tools.run(REASSIGN, *what, "--execute", *throttles)
+            done = tools.run(REASSIGN, *arguments, "--execute", *throttles)
             assert "Successfully started partition reassignment for t-0" in done
             assert f"Successfully started moving log directory to {other} for replica t-0 with broker 1" in done
             wait_until(
-                lambda: "still in progress" not in tools.run(REASSIGN, *what, "--verify"),
+                lambda: "still in progress" not in tools.run(REASSIGN, *arguments, "--verify"),
                 "the reassignment is complete",
             )
-            said = tools.run(REASSIGN, *what, "--verify")
-            assert "Reassignment of partition t-0 is completed." in said
+            output = tools.run(REASSIGN, *arguments, "--verify")
+            assert "Reassignment of partition t-0 is completed." in output
             for replica in ("t-0-1", "t-0-2"):
-                assert f"Reassignment of replica {replica} completed successfully." in said
-            assert sorted(places(tools, servers)) == sorted(partition["log_dirs"])
+                assert f"Reassignment of replica {replica} completed successfully." in output
+            assert sorted(log_dirs_of_partition(tools, servers)) == sorted(partition["log_dirs"])
             assert kafka.isr("t") == [ONE, TWO]
             assert [record.value for record in kafka.consume("t")] == [b"%d" % n for n in range(500)]
     finally:
         tools.close()
 
 
-def places(tools: JavaTools, servers: tuple[str, ...]) -> list[str]:
+def log_dirs_of_partition(tools: JavaTools, servers: tuple[str, ...]) -> list[str]:
     """Return the log directories that contain the partition."""
-    said = tools.run("LogDirsCommand", *servers, "--describe", "--topic-list", "t")
-    brokers = json.loads(said.splitlines()[-1])["brokers"]
+    output = tools.run("LogDirsCommand", *servers, "--describe", "--topic-list", "t")
+    brokers = json.loads(output.splitlines()[-1])["brokers"]
     return [directory["logDir"] for broker in brokers for directory in broker["logDirs"] if directory["partitions"]]

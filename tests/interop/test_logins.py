@@ -27,18 +27,18 @@ from confluent_kafka.admin import (
 )
 
 from blumfeld.cluster.controller.activation import feature_records
-from blumfeld.cluster.metadata.features import first_levels
+from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.env.environment import Env
-from blumfeld.launch.bootstrap_metadata import parse_user, read_first_records, write_first_records
-from blumfeld.security.sasl.scram import KINDS, credential
+from blumfeld.launch.bootstrap_metadata import parse_user, read_bootstrap_records, write_bootstrap_records
+from blumfeld.security.sasl.scram import SCRAM_MECHANISMS, credential
 from blumfeld.testing.kafka import unique_name
-from tests.certificates import HERE
-from tests.guarded import PASSWORD, USER, Guarded, jaas
-from tests.interop.clients.face import PATIENCE_S
+from tests.certificates import LOCAL_HOSTS
+from tests.guarded import PASSWORD, USER, SecuredBroker, jaas
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.java_tools import JavaTools, ToolFailed
 
 
-class Broker(Guarded):
+class Broker(SecuredBroker):
     """A secured broker with an admin client for changing SCRAM credentials."""
 
     @property
@@ -53,7 +53,7 @@ class Broker(Guarded):
         info = ScramCredentialInfo(mechanism, 4096)
         change = UserScramCredentialUpsertion(user, info, password.encode())
         for done in self.administrator.alter_user_scram_credentials([change]).values():
-            done.result(PATIENCE_S)
+            done.result(TIMEOUT_S)
 
 
 @pytest.fixture(scope="module")
@@ -63,42 +63,42 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
         yield guarded
 
 
-def refusal(settings: dict[str, Any]) -> str:
+def authentication_error(settings: dict[str, Any]) -> str:
     """Return librdkafka's error message for a failed authentication."""
     errors: list[KafkaError] = []
     client = AdminClient({**settings, "error_cb": errors.append})
     with pytest.raises(KafkaException):
         client.list_topics(timeout=1)
-    deadline = time.monotonic() + PATIENCE_S
-    while not (refused := [error for error in errors if error.code() == KafkaError._AUTHENTICATION]):
+    deadline = time.monotonic() + TIMEOUT_S
+    while not (failures := [error for error in errors if error.code() == KafkaError._AUTHENTICATION]):
         assert time.monotonic() < deadline, errors
         client.poll(0.1)
-    return refused[0].str()
+    return failures[0].str()
 
 
 def test_password_change_affects_only_new_connections(guarded: Broker) -> None:
     topic = guarded.cluster.kafka.topic()
     kind = ScramMechanism.SCRAM_SHA_256
     guarded.set_password("bob", "old", kind)
-    who = {"sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "bob", "sasl.password": "old"}
-    there = {"bootstrap.servers": guarded.address, "security.protocol": "SASL_PLAINTEXT", **who}
-    producer = Producer(there)
+    credentials = {"sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "bob", "sasl.password": "old"}
+    settings = {"bootstrap.servers": guarded.address, "security.protocol": "SASL_PLAINTEXT", **credentials}
+    producer = Producer(settings)
     producer.produce(topic, b"1")
-    assert producer.flush(PATIENCE_S) == 0
+    assert producer.flush(TIMEOUT_S) == 0
     guarded.set_password("bob", "new", kind)
     producer.produce(topic, b"2")
-    assert producer.flush(PATIENCE_S) == 0  # authenticated connections stay open
-    assert "invalid credentials with SASL mechanism SCRAM-SHA-256" in refusal(there)
-    client = AdminClient({**there, "sasl.password": "new"})
-    assert topic in client.list_topics(timeout=PATIENCE_S).topics
+    assert producer.flush(TIMEOUT_S) == 0  # authenticated connections stay open
+    assert "invalid credentials with SASL mechanism SCRAM-SHA-256" in authentication_error(settings)
+    client = AdminClient({**settings, "sasl.password": "new"})
+    assert topic in client.list_topics(timeout=TIMEOUT_S).topics
     administrator = guarded.administrator
-    described = administrator.describe_user_scram_credentials(["bob"])["bob"].result(PATIENCE_S)
+    described = administrator.describe_user_scram_credentials(["bob"])["bob"].result(TIMEOUT_S)
     assert [(info.mechanism, info.iterations) for info in described.scram_credential_infos] == [(kind, 4096)]
     for done in administrator.alter_user_scram_credentials([UserScramCredentialDeletion("bob", kind)]).values():
-        done.result(PATIENCE_S)
-    assert "bob" not in administrator.describe_user_scram_credentials().result(PATIENCE_S)
+        done.result(TIMEOUT_S)
+    assert "bob" not in administrator.describe_user_scram_credentials().result(TIMEOUT_S)
     producer.produce(topic, b"3")
-    assert producer.flush(PATIENCE_S) == 0
+    assert producer.flush(TIMEOUT_S) == 0
 
 
 def certificate(guarded: Broker) -> str:
@@ -110,10 +110,10 @@ def test_rotating_certificates_and_passwords_under_load_loses_no_records(guarded
     """One producer and one consumer stay connected; after each rotation, a new producer uses the new password."""
     topic, kind, shown = guarded.cluster.kafka.topic(), ScramMechanism.SCRAM_SHA_512, {certificate(guarded)}
 
-    def there(password: str) -> dict[str, Any]:
-        who = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "dora", "sasl.password": password}
+    def settings(password: str) -> dict[str, Any]:
+        credentials = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "dora", "sasl.password": password}
         tls = {"security.protocol": "SASL_SSL", "ssl.ca.location": guarded.certificates.ca}
-        return {"bootstrap.servers": guarded.addresses["SASL_SSL"], "linger.ms": 1, **tls, **who}
+        return {"bootstrap.servers": guarded.addresses["SASL_SSL"], "linger.ms": 1, **tls, **credentials}
 
     def write(producer: Producer, name: str, is_over: Callable[[int], bool]) -> list[bytes]:
         written: list[bytes] = []
@@ -121,22 +121,22 @@ def test_rotating_certificates_and_passwords_under_load_loses_no_records(guarded
             written.append(f"{name} {len(written)}".encode())
             producer.produce(topic, written[-1])
             producer.poll(0.001)
-        assert producer.flush(PATIENCE_S) == 0
+        assert producer.flush(TIMEOUT_S) == 0
         return written
 
     guarded.set_password("dora", "first", kind)
-    consumer = Consumer({**there("first"), "group.id": topic, "auto.offset.reset": "earliest"})
+    consumer = Consumer({**settings("first"), "group.id": topic, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic])
-    producer, ended = Producer(there("first")), Event()
+    producer, ended = Producer(settings("first")), Event()
     sent = [write(producer, "first", lambda count: count == 1)]
-    found = [message.value() or b"" for message in consumer.consume(1, PATIENCE_S)]
+    found = [message.value() or b"" for message in consumer.consume(1, TIMEOUT_S)]
     with ThreadPoolExecutor(1) as pool:
         standing = pool.submit(write, producer, "standing", lambda _: ended.is_set())
         try:
             for turn in range(5):
-                guarded.certificates.issue("server.pem", "localhost", HERE)
+                guarded.certificates.issue("server.pem", "localhost", LOCAL_HOSTS)
                 guarded.set_password("dora", f"turn {turn}", kind)
-                sent.append(write(Producer(there(f"turn {turn}")), f"turn {turn}", lambda count: count == 100))
+                sent.append(write(Producer(settings(f"turn {turn}")), f"turn {turn}", lambda count: count == 100))
                 shown.add(certificate(guarded))
         finally:
             ended.set()
@@ -162,7 +162,7 @@ def test_blumfeld_commands_authenticate_with_command_config(guarded: Broker, tmp
     def topics(mechanism: str, password: str) -> subprocess.CompletedProcess[str]:
         config = properties(tmp_path / "client.properties", mechanism, password)
         command = [sys.executable, "-m", "blumfeld", "topics", "-b", guarded.address, "--command-config", str(config)]
-        return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+        return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
     assert topic in topics("SCRAM-SHA-512", PASSWORD).stdout
     assert "rejected authentication with PLAIN: Authentication failed: Invalid username" in topics("PLAIN", "no").stderr
@@ -182,11 +182,11 @@ def test_java_tools_authenticate_and_manage_scram_credentials(guarded: Broker, t
         assert "SCRAM" not in tools.run(*configs, "--describe", *carol)
         topic = guarded.cluster.kafka.topic()
         config = str(properties(tmp_path / "client.properties", "SCRAM-SHA-256", PASSWORD))
-        there = ("--bootstrap-server", guarded.address, "--command-config", config, "--topic", topic)
-        tools.run("ProducerPerformance", *there, "--num-records", "9", "--record-size", "5", "--throughput", "-1")
+        settings = ("--bootstrap-server", guarded.address, "--command-config", config, "--topic", topic)
+        tools.run("ProducerPerformance", *settings, "--num-records", "9", "--record-size", "5", "--throughput", "-1")
         consume = (
             "org.apache.kafka.tools.consumer.ConsoleConsumer",
-            *there,
+            *settings,
             "--group",
             topic,
             "--from-beginning",
@@ -227,12 +227,12 @@ def test_bootstrap_scram_records_are_compatible_with_apache_kafka(tmp_path: Path
         user = "SCRAM-SHA-256=[name=alice,password=secret]"
         cluster = ("-t", "AAAAAAAAQAC5AAAAAAAAAA", "-c", str(config))
         tools.run("kafka.tools.StorageTool", "format", *cluster, "--add-scram", user)
-        *features, theirs = read_first_records(env.disk, str(data))
-        assert features == feature_records(first_levels()), "the initial feature levels differ from Apache Kafka's"
-        kind = KINDS["SCRAM-SHA-256"]
+        *features, theirs = read_bootstrap_records(env.disk, str(data))
+        assert features == feature_records(default_levels()), "the initial feature levels differ from Apache Kafka's"
+        kind = SCRAM_MECHANISMS["SCRAM-SHA-256"]
         salted = kind.salted("secret", bytes(theirs.salt), theirs.iterations)
         assert theirs == credential(kind, "alice", salted, bytes(theirs.salt), theirs.iterations)
-        write_first_records(env, str(data), [parse_user(user.replace("alice", "bob"), env.entropy)])
+        write_bootstrap_records(env, str(data), [parse_user(user.replace("alice", "bob"), env.entropy)])
         dumped = tools.run(
             "DumpLogSegments", "--cluster-metadata-decoder", "--files", str(data / "bootstrap.checkpoint")
         )

@@ -25,15 +25,15 @@ pytestmark = [pytest.mark.java, pytest.mark.slow]
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides" / "migration.md"
 MAIN = "org.apache.kafka.connect.mirror.MirrorMaker"
-PATIENCE_S = 60
-SOON = """
+TIMEOUT_S = 60
+FAST_SYNC = """
 refresh.topics.interval.seconds = 1
 emit.checkpoints.interval.seconds = 1
 sync.group.offsets.interval.seconds = 1
 plugin.discovery = service_load
 """
 """Settings that minimize replication delays and halve MirrorMaker's start-up time."""
-OF_EACH = """
+CLUSTER_TEMPLATE = """
 {name}.bootstrap.servers = {servers}
 {name}.plugin.discovery = service_load
 {name}.offset.storage.partitions = 1
@@ -46,16 +46,16 @@ READ = 20
 CONFIG = {"retention.ms": "123456789", "max.message.bytes": "2000000"}
 Clusters = dict[str, Kafka]
 """Clients by the cluster aliases used in the guide."""
-Told = tuple[Any, ...]
+RecordTuple = tuple[Any, ...]
 
 
 @pytest.fixture(scope="module")
 def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
     home = tmp_path_factory.mktemp("mirror")
     with (
-        Cluster(data=home / "ours", timeout_s=PATIENCE_S) as ours,
+        Cluster(data=home / "ours", timeout_s=TIMEOUT_S) as ours,
         ApacheKafka(home / "theirs", require_java()) as theirs,
-        Kafka(theirs.bootstrap_servers, timeout_s=PATIENCE_S) as kafka,
+        Kafka(theirs.bootstrap_servers, timeout_s=TIMEOUT_S) as kafka,
     ):
         yield {"blumfeld": ours.kafka, "kafka": kafka}
 
@@ -65,9 +65,9 @@ def mirror_maker(home: Path, clusters: Clusters) -> Iterator[None]:
     """Run MirrorMaker with the guide's properties for the duration of the block."""
     (printed,) = re.findall(r"^```properties\n(clusters = .*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     for name, kafka in clusters.items():
-        printed += OF_EACH.format(name=name, servers=kafka.bootstrap_servers)
+        printed += CLUSTER_TEMPLATE.format(name=name, servers=kafka.bootstrap_servers)
     properties, log = home / "mirror.properties", home / "log"
-    properties.write_text(printed + SOON)
+    properties.write_text(printed + FAST_SYNC)
     with log.open("ab") as output:
         command = [*java_command(require_java()), MAIN, str(properties)]
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
@@ -79,13 +79,13 @@ def mirror_maker(home: Path, clusters: Clusters) -> Iterator[None]:
     finally:
         process.terminate()
         try:
-            process.wait(PATIENCE_S)
+            process.wait(TIMEOUT_S)
         finally:
             process.kill()
             process.wait()
 
 
-def told(kafka: Kafka, topic: str, partition: int = 0, offset: int | None = None) -> list[Told]:
+def committed_records(kafka: Kafka, topic: str, partition: int = 0, offset: int | None = None) -> list[RecordTuple]:
     """Return the committed records without offsets, which differ in the mirror because of transaction markers."""
     found = kafka.consume(topic, partition=partition, offset=offset, read_committed=True)
     return [(record.key, record.value, record.timestamp, tuple(record.headers)) for record in found]
@@ -113,7 +113,7 @@ def fill(kafka: Kafka, topic: str) -> None:
 
 
 @dataclass(frozen=True)
-class Way:
+class Mirror:
     """A source topic and its mirror in the other cluster."""
 
     source: Kafka
@@ -121,34 +121,40 @@ class Way:
     topic: str
     copy: str
 
-    def copied(self, partition: int = 0) -> list[Told]:
-        return told(self.target, self.copy, partition) if self.copy in self.target.topics() else []
+    def copied(self, partition: int = 0) -> list[RecordTuple]:
+        return committed_records(self.target, self.copy, partition) if self.copy in self.target.topics() else []
 
     def wait_until_copied(self, partition: int = 0) -> None:
-        expected = told(self.source, self.topic, partition)
+        expected = committed_records(self.source, self.topic, partition)
         what = f"{self.copy}-{partition} has the same {len(expected)} records"
         self.target.wait_until(lambda: self.copied(partition) == expected, what)
 
-    def left(self, partition: int) -> list[Told]:
+    def unread_records(self, partition: int) -> list[RecordTuple]:
         """Return the mirrored records after the group's translated offset, or all if it has no offset yet."""
-        return told(self.target, self.copy, partition, self.target.committed(GROUP).get((self.copy, partition), 0))
+        return committed_records(
+            self.target, self.copy, partition, self.target.committed(GROUP).get((self.copy, partition), 0)
+        )
 
-    def wait_until_left(self, values: list[bytes]) -> None:
+    def wait_until_unread(self, values: list[bytes]) -> None:
         """Wait until the group's unread records in partition 0 of the mirror equal `values`."""
         what = f"group {GROUP} has only {values} left to read in {self.copy}"
-        self.target.wait_until(lambda: [value for _, value, *_ in self.left(0)] == values, what)
+        self.target.wait_until(lambda: [value for _, value, *_ in self.unread_records(0)] == values, what)
 
 
 def configs(kafka: Kafka, topic: str) -> dict[str, str | None]:
     """Return the topic's config overrides."""
-    from blumfeld.client.admin.configs import Configs, Owner
+    from blumfeld.client.admin.configs import ConfigResourceType, Configs
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.env.environment import Env
 
     async def ask() -> dict[str, str | None]:
         client = ClusterClient(Env.real(), kafka.bootstrap_servers)
         try:
-            return {each.name: each.value for each in await Configs(client).of(Owner.TOPIC, topic) if each.is_own}
+            return {
+                each.name: each.value
+                for each in await Configs(client).describe(ConfigResourceType.TOPIC, topic)
+                if each.is_own
+            }
         finally:
             await client.close()
 
@@ -157,23 +163,23 @@ def configs(kafka: Kafka, topic: str) -> dict[str, str | None]:
 
 def test_topics_and_group_offsets_are_mirrored_in_both_directions(clusters: Clusters, tmp_path: Path) -> None:
     ours, theirs = clusters.values()
-    ways = [Way(ours, theirs, "orders", "blumfeld.orders"), Way(theirs, ours, "bills", "kafka.bills")]
-    for way in ways:
-        fill(way.source, way.topic)
+    mirrors = [Mirror(ours, theirs, "orders", "blumfeld.orders"), Mirror(theirs, ours, "bills", "kafka.bills")]
+    for mirror in mirrors:
+        fill(mirror.source, mirror.topic)
     beats = [
-        Way(ours, theirs, "heartbeats", "blumfeld.heartbeats"),
-        Way(theirs, ours, "heartbeats", "kafka.heartbeats"),
+        Mirror(ours, theirs, "heartbeats", "blumfeld.heartbeats"),
+        Mirror(theirs, ours, "heartbeats", "kafka.heartbeats"),
     ]
     with mirror_maker(tmp_path, clusters):
-        for way in ways:
+        for mirror in mirrors:
             for partition in (0, 1):
-                way.wait_until_copied(partition)
-            assert configs(way.target, way.copy).items() >= CONFIG.items()
-        for way in beats:
-            way.target.wait_until(way.copied, f"{way.copy} has records")
+                mirror.wait_until_copied(partition)
+            assert configs(mirror.target, mirror.copy).items() >= CONFIG.items()
+        for mirror in beats:
+            mirror.target.wait_until(mirror.copied, f"{mirror.copy} has records")
         # MirrorMaker has found every topic, so its tasks no longer restart and new records yield offset syncs.
-        for way in ways:
-            way.source.produce(way.topic, "later", partition=0)
-            way.wait_until_left([b"later"])
-            unread = told(way.source, way.topic, 1, READ)
-            assert way.left(1)[-len(unread) :] == unread
+        for mirror in mirrors:
+            mirror.source.produce(mirror.topic, "later", partition=0)
+            mirror.wait_until_unread([b"later"])
+            unread = committed_records(mirror.source, mirror.topic, 1, READ)
+            assert mirror.unread_records(1)[-len(unread) :] == unread

@@ -118,7 +118,9 @@ def test_broker_authenticates_to_and_joins_apache_kafka_controller(tmp_path: Pat
         broker,
         Kafka(f"{HOST}:{ports[OURS]}", timeout_s=READY_S, security=admin) as kafka,
     ):
-        assert refusal(as_user(tmp_path, "guest", ports[OURS])).code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+        assert (
+            create_topic_error(as_user(tmp_path, "guest", ports[OURS])).code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+        )
         topic = kafka.topic(partitions=1)
         kafka.produce(topic, b"first", b"second")
         assert kafka.isr(topic) == [OURS]
@@ -226,12 +228,12 @@ def secured(home: Path) -> dict[str, str]:
 
 
 def as_user(home: Path, user: str, port: int) -> dict[str, str]:
-    who = {"sasl.username": user, "sasl.password": user[0], "sasl.mechanism": "PLAIN"}
+    credentials = {"sasl.username": user, "sasl.password": user[0], "sasl.mechanism": "PLAIN"}
     there = {"bootstrap.servers": f"{HOST}:{port}", "ssl.ca.location": str(home / "ca.pem")}
-    return {**there, "security.protocol": "SASL_SSL", **who}
+    return {**there, "security.protocol": "SASL_SSL", **credentials}
 
 
-def refusal(client: Mapping[str, str]) -> KafkaError:
+def create_topic_error(client: Mapping[str, str]) -> KafkaError:
     """Return the error that an unauthorized client gets for a forwarded CreateTopics request."""
     admin = AdminClient(dict(client))
     with pytest.raises(KafkaException) as refused:
@@ -253,7 +255,10 @@ def test_mixed_cluster_authenticates_nodes_over_sasl_ssl(tmp_path: Path) -> None
             "both brokers are registered",
             READY_S,
         )
-        assert refusal(as_user(tmp_path, "guest", ports[THEIRS])).code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+        assert (
+            create_topic_error(as_user(tmp_path, "guest", ports[THEIRS])).code()
+            == KafkaError.TOPIC_AUTHORIZATION_FAILED
+        )
         theirs = AdminClient(as_user(tmp_path, "admin", ports[THEIRS]))
         theirs.create_topics([NewTopic("t", 4, 2, config={"min.insync.replicas": "2"})])["t"].result(READY_S)
         reports: list[object] = []
@@ -301,11 +306,11 @@ def test_added_controller_listener_is_propagated_in_a_mixed_quorum(tmp_path: Pat
             process.start()
             try:
                 process.wait_ready(READY_S)
-                wait_until(partial(are_known, known, ports), "the leader knows the listeners", READY_S)
+                wait_until(partial(leader_knows_listeners, known, ports), "the leader knows the listeners", READY_S)
             finally:
                 process.stop()
 
 
-def are_known(listeners: set[str], ports: Ports) -> bool:
+def leader_knows_listeners(listeners: set[str], ports: Ports) -> bool:
     """Return whether the quorum leader lists these listeners for the Blumfeld voter."""
     return any(voters_known_at(ports[node]).get(OURS) == listeners for node in (CONTROLLER, OURS))

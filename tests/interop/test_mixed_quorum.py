@@ -79,7 +79,7 @@ class Quorum:
         wait_until(lambda: self.voters() == {CONTROLLER, OURS} - {node}, f"node {node} is no longer a voter", READY_S)
 
 
-def refusals(port: int) -> list[int]:
+def invalid_change_errors(port: int) -> list[int]:
     """Return the error codes with which a sole voter rejects invalid voter changes."""
     ((node, directory_id),) = voters(port).items()
     other = b"another directory"[:16]
@@ -95,8 +95,10 @@ def refusals(port: int) -> list[int]:
             for directory in (directory_id, other)
         ),
         *(
-            ask(port, RemoveRaftVoterRequest(cluster_id=None, voter_id=who, voter_directory_id=directory)).error_code
-            for who, directory in ((77, other), (node, other), (node, directory_id))
+            ask(
+                port, RemoveRaftVoterRequest(cluster_id=None, voter_id=voter_id, voter_directory_id=directory)
+            ).error_code
+            for voter_id, directory in ((77, other), (node, other), (node, directory_id))
         ),
     ]
 
@@ -110,10 +112,10 @@ def test_apache_kafka_and_blumfeld_controllers_replace_each_other(tmp_path: Path
             wait_until(
                 lambda: quorum.voters() == {CONTROLLER}, "the Apache Kafka controller is the only voter", READY_S
             )
-            refused = refusals(quorum.ports[CONTROLLER])
+            errors = invalid_change_errors(quorum.ports[CONTROLLER])
             quorum.add(OURS)
             quorum.remove(CONTROLLER)  # removing the leader makes the Blumfeld controller the leader
-            assert refusals(quorum.ports[OURS]) == refused == [126, 126, 127, 127, 127]
+            assert invalid_change_errors(quorum.ports[OURS]) == errors == [126, 126, 127, 127, 127]
             quorum.add(CONTROLLER)
             quorum.remove(OURS)
         with quorum.ours("--set", "controller.quorum.auto.join.enable=true"):

@@ -13,7 +13,7 @@ import pytest
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.story import wait_until
 from tests.interop.clients.shares import Java, set_group_config, take
-from tests.interop.placing import place
+from tests.interop.placing import reassign_topic
 from tests.interop.test_mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
 from tests.interop.test_raft import HOST
 
@@ -63,7 +63,7 @@ def test_share_group_survives_moving_leader_and_coordinators(servers: str) -> No
             member.acknowledge("ACCEPT", *values)
             assert member.commit() == {}, values
             for topic, broker in zip((TOPIC, "__share_group_state", "__consumer_offsets"), places, strict=True):
-                place(address, topic, [broker, THEIRS if broker == OURS else OURS])
+                reassign_topic(address, topic, [broker, THEIRS if broker == OURS else OURS])
             new = [f"{number}-{n}" for n in range(5)]
             kafka.produce(TOPIC, *[value.encode() for value in new])
             taken = take(member, 5)

@@ -18,7 +18,7 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.story import wait_until
 from tests.interop.clients.transactions import ConfluentTransactions, Java, Transactions, read_with_confluent
-from tests.interop.placing import place
+from tests.interop.placing import reassign_topic
 from tests.interop.test_mixed_cluster import (
     CONTROLLER,
     OURS,
@@ -34,16 +34,16 @@ from tests.raw import Raw
 
 pytestmark = pytest.mark.java
 
-AWAY = 7
+PAUSABLE = 7
 """A second Blumfeld broker, which holds unreplicated partitions and is paused by the tests."""
 LONG_MS = 600_000
-PATIENT = {"broker.session.timeout.ms": "600000"}
+LONG_SESSION = {"broker.session.timeout.ms": "600000"}
 """A long session keeps a paused broker the leader. Apache Kafka 4.3 treats a leaderless partition as deleted, and would
 complete the transaction without writing its marker there.
 """
 
 
-class Mixed:
+class MixedCluster:
     """A cluster with a Blumfeld controller, an Apache Kafka broker and two Blumfeld brokers, one of them pausable."""
 
     def __init__(self, kafka: Kafka, servers: str, away: BrokerProcess) -> None:
@@ -53,7 +53,7 @@ class Mixed:
 
     def coordinate_on(self, broker: int) -> None:
         """Make `broker` the coordinator of every transactional ID."""
-        place(self.servers.split(",")[0], "__transaction_state", [broker, THEIRS if broker == OURS else OURS])
+        reassign_topic(self.servers.split(",")[0], "__transaction_state", [broker, THEIRS if broker == OURS else OURS])
 
     def topic(self, name: str, *replicas: int) -> str:
         """Create a single-partition topic on these replicas and wait for its leader."""
@@ -73,18 +73,18 @@ class Mixed:
 
 
 @pytest.fixture(scope="module")
-def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mixed]:
+def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MixedCluster]:
     home = tmp_path_factory.mktemp("mixed")
-    ports = Ports(CONTROLLER, OURS, THEIRS, AWAY)
+    ports = Ports(CONTROLLER, OURS, THEIRS, PAUSABLE)
     with ExitStack() as stack:
-        for node in (CONTROLLER, OURS, AWAY):
-            process = stack.enter_context(ours(home, node, {**ports.properties(home, node), **PATIENT}))
+        for node in (CONTROLLER, OURS, PAUSABLE):
+            process = stack.enter_context(ours(home, node, {**ports.properties(home, node), **LONG_SESSION}))
         stack.enter_context(kafka_broker(home, ports.properties(home, THEIRS)))
         servers = f"{HOST}:{ports[OURS]},{HOST}:{ports[THEIRS]}"
         kafka = stack.enter_context(Kafka(servers, timeout_s=READY_S))
-        wait_until(lambda: nodes(kafka) == {OURS, THEIRS, AWAY}, "all brokers are registered", READY_S)
+        wait_until(lambda: nodes(kafka) == {OURS, THEIRS, PAUSABLE}, "all brokers are registered", READY_S)
         ConfluentTransactions(servers, "creates-the-transaction-state-topic").close()
-        yield Mixed(kafka, servers, process)
+        yield MixedCluster(kafka, servers, process)
 
 
 @pytest.fixture(params=[(OURS, THEIRS), (THEIRS, OURS)], ids=["ours-to-theirs", "theirs-to-ours"])
@@ -100,7 +100,7 @@ CLIENTS = (ConfluentTransactions, pytest.param(Java, marks=pytest.mark.full))
 
 @pytest.mark.parametrize("client", CLIENTS, ids=lambda client: client.name)
 def test_ongoing_transactions_continue_on_the_new_coordinator(
-    mixed: Mixed, way: tuple[int, int], client: type[Transactions]
+    mixed: MixedCluster, way: tuple[int, int], client: type[Transactions]
 ) -> None:
     name = f"open-{client.name}-{way[0]}"
     topics = [mixed.topic(f"{name}-at-{leader}", leader, other) for leader, other in (way, way[::-1])]
@@ -129,10 +129,10 @@ def test_ongoing_transactions_continue_on_the_new_coordinator(
 
 @pytest.mark.parametrize("client", CLIENTS, ids=lambda client: client.name)
 def test_prepared_transactions_are_completed_by_the_new_coordinator(
-    mixed: Mixed, way: tuple[int, int], client: type[Transactions]
+    mixed: MixedCluster, way: tuple[int, int], client: type[Transactions]
 ) -> None:
     name = f"decided-{client.name}-{way[0]}"
-    here, away = mixed.topic(f"{name}-here", *way), mixed.topic(f"{name}-away", AWAY)
+    here, away = mixed.topic(f"{name}-here", *way), mixed.topic(f"{name}-away", PAUSABLE)
     mixed.coordinate_on(way[0])
     committed, aborted = (client(mixed.servers, f"{name}-{end}", LONG_MS) for end in ("committed", "aborted"))
     for app, value in ((committed, b"counts"), (aborted, b"does not")):

@@ -26,14 +26,14 @@ from blumfeld.launch.plan import PLAN_FILE, Plan
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import Record, build_batch, read_records
-from blumfeld.storage.cleaner.compaction import Limits, Round, assess
+from blumfeld.storage.cleaner.compaction import CompactionLimits, CompactionRound, find_cleanable_range
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.log_manager import LogManager
 from blumfeld.storage.producer_state.state_manager import Verification
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.interop.clients.confluent import Confluent
-from tests.interop.clients.face import Sent
+from tests.interop.clients.face import ProducerRecord
 from tests.interop.java import require_java
 from tests.interop.kafka import SHORT_SESSION, ApacheKafka
 from tests.storage.builders import marker
@@ -51,18 +51,18 @@ THEIRS = {"log.index.interval.bytes": "512"}
 QUICK_CLEANER = {"log.cleaner.backoff.ms": "50", "log.cleaner.threads": "1"}
 NO_INDEX_YET = re.compile(r"partition=(empty|__consumer_offsets)-\d+, .*Could not find offset index file")
 """Blumfeld's empty segments have no index files. Apache Kafka creates them and logs a harmless error."""
-LEADS_NO_MORE = re.compile(r"Failed to load metadata from .* because the partition is not online")
+PARTITION_NOT_ONLINE = re.compile(r"Failed to load metadata from .* because the partition is not online")
 """After a kill, Apache Kafka briefly leads its old partitions until its controller elects leaders again."""
 NOT_ACTIVE_YET = re.compile(r"Unexpected error handling request .*CONTROLLER_REGISTRATION|RegistrationResponseHandler:")
 """Apache Kafka's controller registers with itself, and retries if it was not active yet."""
 GROUP = "movers"
-Told = tuple[Any, ...]
+RecordTuple = tuple[Any, ...]
 
 
 # Reading the cluster's contents
 
 
-def told(kafka: Kafka, *, read_committed: bool = False) -> dict[str, list[Told]]:
+def read_all_records(kafka: Kafka, *, read_committed: bool = False) -> dict[str, list[RecordTuple]]:
     """Return every record of every topic."""
     return {
         topic: sorted(
@@ -73,11 +73,11 @@ def told(kafka: Kafka, *, read_committed: bool = False) -> dict[str, list[Told]]
     }
 
 
-def everything(kafka: Kafka) -> dict[str, Any]:
+def read_cluster_contents(kafka: Kafka) -> dict[str, Any]:
     topics = kafka.topics()
     return {
-        "records": told(kafka),
-        "committed records": told(kafka, read_committed=True),
+        "records": read_all_records(kafka),
+        "committed records": read_all_records(kafka, read_committed=True),
         "ends": {topic: kafka.offsets(topic) for topic in topics},
         "starts": {topic: kafka.offsets(topic, -2) for topic in topics},
         "group": kafka.committed(GROUP),
@@ -87,17 +87,17 @@ def everything(kafka: Kafka) -> dict[str, Any]:
 # Populating a Blumfeld broker
 
 
-def live(cluster: Cluster) -> None:
+def populate(cluster: Cluster) -> None:
     """Create topics, records in every codec and committed offsets, then delete some records and a topic."""
     kafka, client = cluster.kafka, Confluent(cluster.bootstrap_servers)
     kafka.topic("plain", partitions=3, config={"segment.bytes": "1048576"})
     for codec in client.codecs:
         records = [
-            Sent(b"%s-%d" % (codec.encode(), n) * 40, key=b"k%d" % n, headers=(("codec", codec.encode()),))
+            ProducerRecord(b"%s-%d" % (codec.encode(), n) * 40, key=b"k%d" % n, headers=(("codec", codec.encode()),))
             for n in range(200)
         ]
         client.produce("plain", records, codec=codec, idempotent=True)
-    big = [Sent(bytes([n]) * 40_000, key=b"big%d" % n, partition=0) for n in range(100)]
+    big = [ProducerRecord(bytes([n]) * 40_000, key=b"big%d" % n, partition=0) for n in range(100)]
     client.produce("plain", big)
     kafka.topic("empty", partitions=2)
     kafka.topic("gone")
@@ -192,21 +192,21 @@ def overwrite(log: Log) -> None:
 def compact(log: Log) -> int:
     """Compact the whole log once and return the first offset that was not cleaned."""
     now_ms = SystemClock().time_ms()
-    due = assess(log, 0, now_ms)
+    due = find_cleanable_range(log, 0, now_ms)
     assert due is not None
     before = log.size
-    for step in Round(due, now_ms, Limits(1 << 20, 65_536)).steps():
+    for step in CompactionRound(due, now_ms, CompactionLimits(1 << 20, 65_536)).steps():
         step()
     assert log.size < before
     return due.upper
 
 
-def records_in(log: Log) -> list[Told]:
-    found: list[Told] = []
+def records_in(log: Log) -> list[RecordTuple]:
+    found: list[RecordTuple] = []
     offset = log.log_start_offset
     while offset < log.log_end_offset:
         result = log.read(offset, 1 << 20)
-        batches = (result.cold() if result.cold is not None else result).records
+        batches = (result.blocking_read() if result.blocking_read is not None else result).records
         for batch in iterate_batches(batches):
             found += [(0, r.offset, r.timestamp, r.key, r.value, tuple(r.headers)) for r in read_records(batch)]
             offset = batch.next_offset
@@ -220,7 +220,7 @@ def records_in(log: Log) -> list[Told]:
 def test_blumfeld_data_directory_moves_to_apache_kafka_and_back(tmp_path: Path, end: str) -> None:
     data, jars = tmp_path / "data", require_java()
     with Cluster(data=data, config=OURS) as cluster:
-        live(cluster)
+        populate(cluster)
     with logs_of(data) as manager:
         transact(log_of(manager, "transactions"))
         overwrite(log_of(manager, "compacted", COMPACT))
@@ -232,7 +232,7 @@ def test_blumfeld_data_directory_moves_to_apache_kafka_and_back(tmp_path: Path, 
         overwrite(log_of(manager, "for-both-cleaners", COMPACT))
     with Cluster(data=data, config=OURS) as cluster:
         cluster.kafka.produce("plain", *[b"after the restart %d" % n for n in range(50)], partition=1)
-        expected = everything(cluster.kafka)
+        expected = read_cluster_contents(cluster.kafka)
         assert len(expected["records"]["plain"]) > 1_000
         assert len(expected["committed records"]["transactions"]) < len(expected["records"]["transactions"])
         assert expected["group"] == {("plain", 0): 7, ("plain", 1): 9}
@@ -246,15 +246,15 @@ def test_blumfeld_data_directory_moves_to_apache_kafka_and_back(tmp_path: Path, 
     with ApacheKafka.in_place_of(tmp_path / "kafka", jars, data, properties=QUICK_CLEANER) as theirs:
         with Kafka(theirs.bootstrap_servers) as kafka:
             wait_until_cleaned(kafka, theirs.data, f"for-both-cleaners 0 {upper}")
-            assert everything(kafka) == expected
+            assert read_cluster_contents(kafka) == expected
             placed = kafka.produce("plain", b"by Kafka", partition=0)
             commit(theirs.bootstrap_servers, {0: 8})
         errors = [line for line in theirs.log.read_text().splitlines() if line.startswith("ERROR")]
-        harmless = [NO_INDEX_YET, NOT_ACTIVE_YET, *([LEADS_NO_MORE] if end == "killed" else [])]
+        harmless = [NO_INDEX_YET, NOT_ACTIVE_YET, *([PARTITION_NOT_ONLINE] if end == "killed" else [])]
         assert [line for line in errors if not any(known.search(line) for known in harmless)] == []
 
     with Cluster(data=data, config=OURS) as cluster:
-        found = everything(cluster.kafka)
+        found = read_cluster_contents(cluster.kafka)
         assert found["records"]["plain"][placed[0][1]][4] == b"by Kafka"
         assert found["group"] == {("plain", 0): 8, ("plain", 1): 9}
         for topic in ("compacted", "transactions", "for-both-cleaners"):
@@ -288,7 +288,7 @@ def clean_a_copy(data: Path, copy: Path, expected: dict[str, Any]) -> int:
 # From Apache Kafka to Blumfeld and back
 
 
-def our_broker(theirs: ApacheKafka, directory: Path) -> BrokerProcess:
+def blumfeld_broker(theirs: ApacheKafka, directory: Path) -> BrokerProcess:
     """Return a Blumfeld broker process that uses an Apache Kafka node's server.properties."""
     return BrokerProcess(
         ["up", "--config", str(theirs.settings)],
@@ -305,28 +305,28 @@ def test_apache_kafka_data_directory_moves_to_blumfeld_and_back(tmp_path: Path, 
         client = Confluent(theirs.bootstrap_servers)
         client.create_topic("plain", 3, {"segment.bytes": "1048576"})
         for codec in client.codecs:
-            records = [Sent(b"%s-%d" % (codec.encode(), n) * 40, key=b"k%d" % n) for n in range(200)]
+            records = [ProducerRecord(b"%s-%d" % (codec.encode(), n) * 40, key=b"k%d" % n) for n in range(200)]
             client.produce("plain", records, codec=codec, idempotent=True)
-        client.produce("plain", [Sent(bytes([n]) * 40_000, partition=0) for n in range(100)])
+        client.produce("plain", [ProducerRecord(bytes([n]) * 40_000, partition=0) for n in range(100)])
         client.create_topic("transactions", 1)
         transact_as_a_client(theirs.bootstrap_servers, "transactions")
         commit(theirs.bootstrap_servers, {0: 7, 1: 9})
         if end == "stopped":  # Apache Kafka checkpoints log start offsets once a minute, so a kill would undo this
             trim(theirs.bootstrap_servers, "plain", 2, 20)
-        expected = everything(kafka)
+        expected = read_cluster_contents(kafka)
         if end == "killed":
             theirs.kill()
     assert len(expected["records"]["plain"]) > 1_000
     assert len(expected["committed records"]["transactions"]) < len(expected["records"]["transactions"])
 
-    ours = our_broker(theirs, tmp_path)
+    ours = blumfeld_broker(theirs, tmp_path)
     ours.start()
     try:
         with Kafka(ours.wait_ready(60).bootstrap_servers) as kafka:
-            assert everything(kafka) == expected
+            assert read_cluster_contents(kafka) == expected
             kafka.produce("plain", b"by us", partition=0)
             commit(theirs.bootstrap_servers, {0: 8})
-            expected = everything(kafka)
+            expected = read_cluster_contents(kafka)
     finally:
         code = ours.stop()
     assert code == 0, ours.tail()
@@ -339,7 +339,7 @@ def test_apache_kafka_data_directory_moves_to_blumfeld_and_back(tmp_path: Path, 
         format_options=None,
     )
     with again, Kafka(again.bootstrap_servers) as kafka:
-        assert everything(kafka) == expected
+        assert read_cluster_contents(kafka) == expected
 
 
 def transact_as_a_client(servers: str, topic: str) -> None:
@@ -366,13 +366,13 @@ def test_newer_metadata_version_is_rejected_without_damaging_the_directory(tmp_p
     with theirs, Kafka(theirs.bootstrap_servers) as kafka:
         kafka.topic("t")
         kafka.produce("t", b"1", b"2")
-    ours = our_broker(theirs, tmp_path)
+    ours = blumfeld_broker(theirs, tmp_path)
     ours.start()
     assert ours.wait(60) == 1
-    said = ours.tail()
-    assert "metadata.version at level" in said
-    assert "kafka-features.sh downgrade --release-version 4.3" in said
-    assert "Traceback" not in said
+    output = ours.tail()
+    assert "metadata.version at level" in output
+    assert "kafka-features.sh downgrade --release-version 4.3" in output
+    assert "Traceback" not in output
     ports = (theirs.port, theirs.controller_port)
     again = ApacheKafka(tmp_path / "kafka", jars, ports=ports, properties=properties, format_options=None)
     with again, Kafka(again.bootstrap_servers) as kafka:

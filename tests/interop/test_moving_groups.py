@@ -13,11 +13,11 @@ import pytest
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.interop.clients.confluent import ConfluentConsumerProtocol
-from tests.interop.clients.face import PATIENCE_S, Member, Sent
+from tests.interop.clients.face import TIMEOUT_S, Member, ProducerRecord
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
 from tests.interop.test_groups import wait_for
-from tests.interop.test_moving import our_broker
+from tests.interop.test_moving import blumfeld_broker
 
 pytestmark = pytest.mark.java
 
@@ -26,16 +26,16 @@ TOPIC, GROUP = "moved", "movers"
 QUICK = {"group.consumer.min.heartbeat.interval.ms": "500", "group.consumer.heartbeat.interval.ms": "500"}
 
 
-class Life:
+class Scenario:
     """Three group members that run before and after the broker swap."""
 
     def __init__(self, servers: str) -> None:
         self.client = ConfluentConsumerProtocol(servers)
-        with Kafka(servers, timeout_s=PATIENCE_S) as kafka:
+        with Kafka(servers, timeout_s=TIMEOUT_S) as kafka:
             kafka.topic(TOPIC, partitions=6)
         self.members = [self.client.join(GROUP, TOPIC, instance="one" if n == 0 else None) for n in range(3)]
         wait_for(lambda: self._is_shared(2), "three members have partitions")
-        self.client.produce(TOPIC, [Sent(b"%d" % n, partition=n % 6) for n in range(12)])
+        self.client.produce(TOPIC, [ProducerRecord(b"%d" % n, partition=n % 6) for n in range(12)])
         wait_for(lambda: self._count() == 12, "12 records are consumed")
         for member in self.members:
             member.commit(wait=True)
@@ -48,9 +48,9 @@ class Life:
         owned = [place for member in self.members for place in member.assignment()]
         return len(set(owned)) == len(owned) == 6 and all(len(m.assignment()) >= each for m in self.members)
 
-    def go_on(self) -> None:
+    def verify_after_swap(self) -> None:
         """Check on the new broker that assignments are unchanged, nothing is reread, and rebalances work."""
-        self.client.produce(TOPIC, [Sent(b"%d" % n, partition=n % 6) for n in range(12, 24)])
+        self.client.produce(TOPIC, [ProducerRecord(b"%d" % n, partition=n % 6) for n in range(12, 24)])
         wait_for(lambda: self._count() == 24, "24 records are consumed")
         time.sleep(2)
         assert [member.assignment() for member in self.members] == self.had
@@ -67,11 +67,11 @@ class Life:
 
 def test_consumer_group_survives_swap_to_apache_kafka(tmp_path: Path) -> None:
     jars, data = require_java(), tmp_path / "data"
-    with Cluster(data=data, timeout_s=PATIENCE_S) as cluster:
-        life = Life(cluster.bootstrap_servers)
+    with Cluster(data=data, timeout_s=TIMEOUT_S) as cluster:
+        scenario = Scenario(cluster.bootstrap_servers)
         cluster.broker.kill()
     with ApacheKafka.in_place_of(tmp_path / "kafka", jars, data, properties=QUICK) as theirs:
-        life.go_on()
+        scenario.verify_after_swap()
         errors = [line for line in theirs.log.read_text().splitlines() if line.startswith("ERROR")]
         assert not [line for line in errors if "coordinator" in line.lower()]
 
@@ -79,12 +79,12 @@ def test_consumer_group_survives_swap_to_apache_kafka(tmp_path: Path) -> None:
 def test_consumer_group_survives_swap_from_apache_kafka(tmp_path: Path) -> None:
     theirs = ApacheKafka(tmp_path / "kafka", require_java(), format_options=AT_KAFKA_4_0, properties=QUICK)
     with theirs:
-        life = Life(theirs.bootstrap_servers)
+        scenario = Scenario(theirs.bootstrap_servers)
         theirs.kill()
-    ours = our_broker(theirs, tmp_path)
+    ours = blumfeld_broker(theirs, tmp_path)
     ours.start()
     try:
         ours.wait_ready(60)
-        life.go_on()
+        scenario.verify_after_swap()
     finally:
         ours.stop()

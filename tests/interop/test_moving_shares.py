@@ -12,11 +12,11 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
-from tests.interop.clients.face import PATIENCE_S
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.clients.shares import Java, set_group_config, take
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
-from tests.interop.test_moving import our_broker
+from tests.interop.test_moving import blumfeld_broker
 
 pytestmark = pytest.mark.java
 
@@ -30,13 +30,13 @@ def java() -> Iterator[Java]:
     found.close()
 
 
-class Life:
+class Scenario:
     """A share group member that runs before and after the broker swap."""
 
     def __init__(self, java: Java, servers: str) -> None:
         """Leave the member holding unacknowledged records. The caller then kills the broker."""
         self.servers = servers
-        with Kafka(servers, timeout_s=PATIENCE_S) as kafka:
+        with Kafka(servers, timeout_s=TIMEOUT_S) as kafka:
             kafka.topic(TOPIC)
             kafka.produce(TOPIC, *[b"%d" % n for n in range(10)])
         set_group_config(servers, GROUP, share_auto_offset_reset="earliest")
@@ -48,12 +48,12 @@ class Life:
         assert self.member.commit() == {}
         assert [record.value for record in take(self.member, 5)] == ["4", "6", "7", "8", "9"]
 
-    def go_on(self, java: Java) -> None:
+    def verify_after_swap(self, java: Java) -> None:
         """Check on the new broker that records with a committed acknowledgement are not redelivered."""
         self.member.acknowledge("ACCEPT", "4", "6", "7", "8", "9")
         self.member.commit()  # may fail, because the broker that delivered the records was killed
         self.member.close()
-        with Kafka(self.servers, timeout_s=PATIENCE_S) as kafka:
+        with Kafka(self.servers, timeout_s=TIMEOUT_S) as kafka:
             kafka.produce(TOPIC, b"new")
         member = java.member(self.servers, GROUP, TOPIC)
         values = []
@@ -67,22 +67,22 @@ class Life:
 
 def test_share_group_survives_swap_to_apache_kafka(java: Java, tmp_path: Path) -> None:
     jars, data = require_java(), tmp_path / "data"
-    with Cluster(data=data, timeout_s=PATIENCE_S) as cluster:
-        life = Life(java, cluster.bootstrap_servers)
+    with Cluster(data=data, timeout_s=TIMEOUT_S) as cluster:
+        scenario = Scenario(java, cluster.bootstrap_servers)
         cluster.broker.kill()
     with ApacheKafka.in_place_of(tmp_path / "kafka", jars, data):
-        life.go_on(java)
+        scenario.verify_after_swap(java)
 
 
 def test_share_group_survives_swap_from_apache_kafka(java: Java, tmp_path: Path) -> None:
     theirs = ApacheKafka(tmp_path / "kafka", require_java())
     with theirs:
-        life = Life(java, theirs.bootstrap_servers)
+        scenario = Scenario(java, theirs.bootstrap_servers)
         theirs.kill()
-    ours = our_broker(theirs, tmp_path)
+    ours = blumfeld_broker(theirs, tmp_path)
     ours.start()
     try:
         ours.wait_ready(60)
-        life.go_on(java)
+        scenario.verify_after_swap(java)
     finally:
         ours.stop()

@@ -13,8 +13,8 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
-from tests.interop.test_moving import our_broker
-from tests.interop.test_streams import PATIENCE_S, WordCount
+from tests.interop.test_moving import blumfeld_broker
+from tests.interop.test_streams import TIMEOUT_S, WordCount
 
 pytestmark = [pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -29,21 +29,21 @@ QUICK = {
 }
 
 
-class Life:
+class Scenario:
     """A Kafka Streams application that runs before and after the broker swap."""
 
     def __init__(self, servers: str, directory: Path) -> None:
         self.servers = servers
-        with Kafka(servers, timeout_s=PATIENCE_S) as kafka:
+        with Kafka(servers, timeout_s=TIMEOUT_S) as kafka:
             self.app = WordCount(kafka, "movers", directory, "streams")
             kafka.topic(self.app.source, partitions=2)
             kafka.topic(self.app.target, partitions=2)
         self.lines = 0
         self.had: dict[str, bool] = {}
 
-    def go_on(self) -> None:
+    def verify_after_swap(self) -> None:
         """Produce more lines, and check that they are counted and that the members are unchanged."""
-        with Kafka(self.servers, timeout_s=PATIENCE_S) as kafka:
+        with Kafka(self.servers, timeout_s=TIMEOUT_S) as kafka:
             for partition in (0, 1):
                 kafka.produce(self.app.source, *[b"one two"] * 10, partition=partition)
             self.lines += 20
@@ -53,7 +53,7 @@ class Life:
                 return {record.key.decode(): int(record.value) for record in found}
 
             kafka.wait_until(
-                lambda: counts() == {"one": self.lines, "two": self.lines}, "all words are counted", PATIENCE_S
+                lambda: counts() == {"one": self.lines, "two": self.lines}, "all words are counted", TIMEOUT_S
             )
             members = sorted(kafka.members(self.app.name))
             assert len(members) == 2
@@ -64,13 +64,13 @@ class Life:
 @pytest.mark.full
 def test_streams_application_survives_swap_to_apache_kafka(tmp_path: Path) -> None:
     jars, data = require_java(), tmp_path / "data"
-    with Cluster(data=data, timeout_s=PATIENCE_S) as cluster:
-        life = Life(cluster.bootstrap_servers, tmp_path)
-        with life.app.running():
-            life.go_on()
+    with Cluster(data=data, timeout_s=TIMEOUT_S) as cluster:
+        scenario = Scenario(cluster.bootstrap_servers, tmp_path)
+        with scenario.app.running():
+            scenario.verify_after_swap()
             cluster.broker.kill()
             with ApacheKafka.in_place_of(tmp_path / "kafka", jars, data, properties=QUICK) as theirs:
-                life.go_on()
+                scenario.verify_after_swap()
                 errors = [line for line in theirs.log.read_text().splitlines() if line.startswith("ERROR")]
                 assert not [line for line in errors if "coordinator" in line.lower()]
 
@@ -78,14 +78,14 @@ def test_streams_application_survives_swap_to_apache_kafka(tmp_path: Path) -> No
 def test_streams_application_survives_swap_from_apache_kafka(tmp_path: Path) -> None:
     theirs = ApacheKafka(tmp_path / "kafka", require_java(), format_options=AT_KAFKA_4_0, properties=QUICK)
     with theirs:
-        life = Life(theirs.bootstrap_servers, tmp_path)
-        with life.app.running():
-            life.go_on()
+        scenario = Scenario(theirs.bootstrap_servers, tmp_path)
+        with scenario.app.running():
+            scenario.verify_after_swap()
             theirs.kill()
-            ours = our_broker(theirs, tmp_path)
+            ours = blumfeld_broker(theirs, tmp_path)
             ours.start()
             try:
                 ours.wait_ready(60)
-                life.go_on()
+                scenario.verify_after_swap()
             finally:
                 ours.stop()

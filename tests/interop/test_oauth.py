@@ -20,7 +20,7 @@ from confluent_kafka import Consumer, KafkaException, Producer
 from kafka import KafkaConsumer, KafkaProducer
 
 from blumfeld.launch.process import BrokerProcess
-from tests.interop.clients.face import PATIENCE_S
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.java_tools import JavaTools, ToolFailed
 
 SETTINGS = (
@@ -30,7 +30,7 @@ SETTINGS = (
 )
 
 
-class Guarded:
+class OAuthBroker:
     """A broker with the built-in OAuth token issuer."""
 
     def __init__(self, directory: Path, *arguments: str) -> None:
@@ -41,7 +41,7 @@ class Guarded:
             log_file=str(directory / "log"),
         )
         self.process.start()
-        self.ready = self.process.wait_ready(PATIENCE_S)
+        self.ready = self.process.wait_ready(TIMEOUT_S)
         self.servers = self.ready.bootstrap_servers
         self.properties = dict(
             line.split("=", 1) for line in Path(self.ready.clients["librdkafka"]).read_text().splitlines()
@@ -54,30 +54,30 @@ class Guarded:
         if token is not None:
             environment["BLUMFELD_TOKEN"] = token
         command = [sys.executable, "-m", "blumfeld", *arguments]
-        return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S)
+        return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=TIMEOUT_S)
 
 
 @pytest.fixture(scope="module")
-def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
-    found = Guarded(tmp_path_factory.mktemp("oauth"))
+def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[OAuthBroker]:
+    found = OAuthBroker(tmp_path_factory.mktemp("oauth"))
     yield found
     found.process.stop()
 
 
-def test_clients_authenticate_with_the_generated_config_files(guarded: Guarded) -> None:
+def test_clients_authenticate_with_the_generated_config_files(guarded: OAuthBroker) -> None:
     producer = Producer({"bootstrap.servers": guarded.servers, **guarded.properties})
     producer.produce("orders", b"of librdkafka")
-    assert producer.flush(PATIENCE_S) == 0
+    assert producer.flush(TIMEOUT_S) == 0
     settings = runpy.run_path(guarded.ready.clients["python"])["SETTINGS"]
     with KafkaProducer(bootstrap_servers=guarded.servers, **settings) as sender:
-        sender.send("orders", b"of kafka-python").get(PATIENCE_S)
-    reading = {"auto_offset_reset": "earliest", "consumer_timeout_ms": 100 * PATIENCE_S, "group_id": "readers"}
+        sender.send("orders", b"of kafka-python").get(TIMEOUT_S)
+    reading = {"auto_offset_reset": "earliest", "consumer_timeout_ms": 100 * TIMEOUT_S, "group_id": "readers"}
     reader = KafkaConsumer("orders", bootstrap_servers=guarded.servers, **reading, **settings)
     assert {next(reader).value for _ in range(2)} == {b"of librdkafka", b"of kafka-python"}
     reader.close()
 
 
-async def test_aiokafka_authenticates_with_output_of_token_command(guarded: Guarded) -> None:
+async def test_aiokafka_authenticates_with_output_of_token_command(guarded: OAuthBroker) -> None:
     printed = guarded.run("token", "bob", "--expires", "10m", "--scope", "a")
 
     class Printed(AbstractTokenProvider):
@@ -91,7 +91,7 @@ async def test_aiokafka_authenticates_with_output_of_token_command(guarded: Guar
         assert (await producer.send_and_wait("payments", b"one")).offset == 0
 
 
-def test_invalid_credentials_are_rejected_and_tokens_are_not_logged(guarded: Guarded) -> None:
+def test_invalid_credentials_are_rejected_and_tokens_are_not_logged(guarded: OAuthBroker) -> None:
     late = guarded.run("token", "carol", "--expires", "1ms").stdout.strip()
     other = guarded.run("topics", token=late[:-9] + "AAAAAAAAA")
     assert '{"status":"invalid_token"}' in other.stderr
@@ -101,19 +101,19 @@ def test_invalid_credentials_are_rejected_and_tokens_are_not_logged(guarded: Gua
     with pytest.raises(KafkaException):
         consumer.list_topics(timeout=2)
     consumer.close()
-    said = guarded.process.tail()
-    assert "signature does not match key 'blumfeld'" in said
-    assert not any(part in said for part in late.split("."))
+    output = guarded.process.tail()
+    assert "signature does not match key 'blumfeld'" in output
+    assert not any(part in output for part in late.split("."))
 
 
 @pytest.mark.parametrize("headers", [{"Origin": "http://evil"}, {"Sec-Fetch-Site": "cross-site"}, {"Host": "evil:80"}])
 def test_token_endpoint_rejects_cross_site_requests_and_wrong_secrets(
-    guarded: Guarded, headers: dict[str, str]
+    guarded: OAuthBroker, headers: dict[str, str]
 ) -> None:
     secret = guarded.properties["sasl.oauthbearer.client.secret"]
     form = f"grant_type=client_credentials&client_id=x&client_secret={secret}".encode()
-    with urlopen(Request(guarded.url, form)) as answer:
-        assert json.load(answer)["token_type"] == "Bearer"
+    with urlopen(Request(guarded.url, form)) as response:
+        assert json.load(response)["token_type"] == "Bearer"
     with pytest.raises(HTTPError, match="403"):
         urlopen(Request(guarded.url, form, headers))
     with pytest.raises(HTTPError, match="401"):
@@ -122,7 +122,7 @@ def test_token_endpoint_rejects_cross_site_requests_and_wrong_secrets(
 
 @pytest.mark.java
 def test_delegation_token_command_creates_renews_and_expires_tokens(
-    guarded: Guarded, tmp_path: Path, request: pytest.FixtureRequest
+    guarded: OAuthBroker, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     tools = JavaTools(f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={guarded.url}")
     request.addfinalizer(tools.close)
@@ -131,8 +131,8 @@ def test_delegation_token_command_creates_renews_and_expires_tokens(
         return tools.run(tool, "--bootstrap-server", guarded.servers, "--command-config", file, *arguments)
 
     def command(*arguments: str, file: str = guarded.ready.clients["java"]) -> list[list[str]]:
-        said = run("DelegationTokenCommand", *arguments, file=file)
-        return [line.split() for line in said.splitlines() if "User:" in line and "Calling" not in line]
+        output = run("DelegationTokenCommand", *arguments, file=file)
+        return [line.split() for line in output.splitlines() if "User:" in line and "Calling" not in line]
 
     ((token_id, proof, owner, requester, renewer, *_),) = command(
         "--create", "--max-life-time-period", "-1", "--renewer-principal", "User:bob"

@@ -40,15 +40,15 @@ def _echo(connection: socket.socket) -> None:
             connection.sendall(data)
 
 
-def say(port: int, *pieces: bytes) -> bytes:
+def round_trip(port: int, *pieces: bytes) -> bytes:
     """Send the pieces and read back the same number of bytes."""
     with socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
         for piece in pieces:
             connection.sendall(piece)
-        answer = b""
-        while len(answer) < sum(map(len, pieces)):
-            answer += connection.recv(1 << 16)
-        return answer
+        response = b""
+        while len(response) < sum(map(len, pieces)):
+            response += connection.recv(1 << 16)
+        return response
 
 
 def wait_until(condition: Callable[[], bool]) -> None:
@@ -63,7 +63,7 @@ def test_fragmented_frames_are_recorded_in_order(echo: int) -> None:
     with RecordingProxy() as proxy:
         proxy.forward_to("127.0.0.1", echo)
         sent = frame(b"one") + frame(b"") + frame(b"three")
-        assert say(proxy.port, sent[:5], sent[5:9], sent[9:]) == sent
+        assert round_trip(proxy.port, sent[:5], sent[5:9], sent[9:]) == sent
         [connection] = proxy.connections
         wait_until(lambda: connection.requests == connection.responses == [b"one", b"", b"three"])
 
@@ -71,8 +71,8 @@ def test_fragmented_frames_are_recorded_in_order(echo: int) -> None:
 def test_frames_are_recorded_per_connection(echo: int) -> None:
     with RecordingProxy() as proxy:
         proxy.forward_to("127.0.0.1", echo)
-        say(proxy.port, frame(b"first"))
-        say(proxy.port, frame(b"second"))
+        round_trip(proxy.port, frame(b"first"))
+        round_trip(proxy.port, frame(b"second"))
         wait_until(lambda: [c.requests for c in proxy.connections] == [[b"first"], [b"second"]])
 
 
@@ -80,7 +80,7 @@ def test_large_frame_is_forwarded_but_not_recorded(echo: int) -> None:
     with RecordingProxy() as proxy:
         proxy.forward_to("127.0.0.1", echo)
         large = frame(bytes(KEPT_BYTES + 1))
-        assert say(proxy.port, large, frame(b"small")) == large + frame(b"small")
+        assert round_trip(proxy.port, large, frame(b"small")) == large + frame(b"small")
         wait_until(lambda: proxy.connections[0].requests == [b"small"])
 
 

@@ -38,14 +38,14 @@ def broker() -> Iterator[Cluster]:
 
 def alter(cluster: Cluster, entity: Mapping[str, str | None], quotas: Mapping[str, float | None]) -> None:
     """Set quotas, or remove those that are None."""
-    made = AlterClientQuotasRequest.Entry
-    entry = made(
-        entity=[made.Entity(entity_type=kind, entity_name=name) for kind, name in entity.items()],
-        ops=[made.Op(key=key, value=value or 0.0, remove=value is None) for key, value in quotas.items()],
+    entry_type = AlterClientQuotasRequest.Entry
+    entry = entry_type(
+        entity=[entry_type.Entity(entity_type=kind, entity_name=name) for kind, name in entity.items()],
+        ops=[entry_type.Op(key=key, value=value or 0.0, remove=value is None) for key, value in quotas.items()],
     )
     with Raw(cluster.bootstrap_servers) as raw:
-        (answer,) = raw.ask(AlterClientQuotasRequest(entries=[entry], validate_only=False), 1).entries
-    assert answer.error_code == ErrorCode.NONE, answer.error_message
+        (response,) = raw.ask(AlterClientQuotasRequest(entries=[entry], validate_only=False), 1).entries
+    assert response.error_code == ErrorCode.NONE, response.error_message
 
 
 @pytest.fixture
@@ -72,35 +72,35 @@ def kafka_python(address: str, client_id: str, topic: str) -> float:
 
 
 def librdkafka(address: str, client_id: str, topic: str) -> float:
-    told = [0.0]
+    reported = [0.0]
     settings = {"bootstrap.servers": address, "client.id": client_id, "linger.ms": 0}
-    producer = Producer({**settings, "throttle_cb": lambda event: told.append(event.throttle_time)})
+    producer = Producer({**settings, "throttle_cb": lambda event: reported.append(event.throttle_time)})
     for _ in range(3):
         producer.produce(topic, bytes(80_000))
         assert producer.flush(60) == 0
     producer.poll(0.1)
-    return max(told)
+    return max(reported)
 
 
 def aiokafka(address: str, client_id: str, topic: str) -> float:
     """Return the longest throttle time, read from raw responses because aiokafka does not expose it."""
-    told = [0]
+    reported = [0]
 
     async def talk() -> None:
         async with AIOKafkaProducer(bootstrap_servers=address, client_id=client_id, acks="all") as producer:
             send = producer.client.send
 
             async def listen(*words: Any, **options: Any) -> Any:
-                answer = await send(*words, **options)
-                told.append(getattr(answer, "throttle_time_ms", 0))
-                return answer
+                response = await send(*words, **options)
+                reported.append(getattr(response, "throttle_time_ms", 0))
+                return response
 
             producer.client.send = listen
             for _ in range(3):
                 await producer.send_and_wait(topic, bytes(80_000))
 
     asyncio.run(talk())
-    return max(told) / 1000
+    return max(reported) / 1000
 
 
 def kafkajs(address: str, client_id: str, topic: str) -> float:
@@ -113,9 +113,9 @@ def test_only_the_producer_over_its_quota_is_throttled(
     broker: Cluster, limit: SetQuotas, client: Callable[[str, str, str], float]
 ) -> None:
     """The quota allows 200 kB per 10 s, so the third 80 kB record is throttled for about 2 s."""
-    held, free, topic = unique_name("held"), unique_name("free"), broker.kafka.topic()
-    limit({"user": "ANONYMOUS", "client-id": held}, producer_byte_rate=20_000)
-    assert 1 < client(broker.bootstrap_servers, held, topic) < 6
+    throttled, free, topic = unique_name("held"), unique_name("free"), broker.kafka.topic()
+    limit({"user": "ANONYMOUS", "client-id": throttled}, producer_byte_rate=20_000)
+    assert 1 < client(broker.bootstrap_servers, throttled, topic) < 6
     assert client(broker.bootstrap_servers, free, topic) == 0
     assert len(broker.kafka.consume(topic)) == 6
 
@@ -184,11 +184,11 @@ def test_kafka_configs_manages_quotas_and_java_producer_is_throttled(broker: Clu
                 configs(*entity, "--alter", "--delete-config", name)
                 assert f"{name}=" not in configs(*entity, "--describe")
         topic = broker.kafka.topic()
-        told = java.run(
+        reported = java.run(
             *(PERFORMANCE, "--topic", topic, "--num-records", "3", "--record-size", "80000", "--throughput", "-1"),
             *("--print-metrics", "--command-property", f"bootstrap.servers={broker.bootstrap_servers}"),
             *("client.id=java", "batch.size=1"),
         )
-        (line,) = [line for line in told.splitlines() if "produce-throttle-time-max" in line]
+        (line,) = [line for line in reported.splitlines() if "produce-throttle-time-max" in line]
         assert float(line.rpartition(":")[2]) > 1000
         configs("--entity-type", "clients", "--entity-name", "java", "--alter", "--delete-config", "producer_byte_rate")

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.broker.api.api_versions import announce
+from blumfeld.broker.api.api_versions import build_api_versions_response
 from blumfeld.broker.dispatch import Api, Dispatcher
 from blumfeld.broker.network.listener import Listener
 from blumfeld.cluster.raft.core.options import RaftOptions
@@ -37,7 +37,7 @@ from blumfeld.protocol.messages.metadata_log import (
 )
 from blumfeld.protocol.primitives import uuid_from_text
 from blumfeld.rpc.connection_pool import AddressPool
-from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.rpc.node_client import LinkError, NodeClient
 from tests.cluster.raft.drivers import Recorder, wait_for
 from tests.interop.java import java_command, require_java
 from tests.interop.test_java_tools import DUMP, tool
@@ -46,7 +46,7 @@ pytestmark = pytest.mark.java
 
 CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 HOST = "127.0.0.1"
-PATIENCE_S = 100
+TIMEOUT_S = 100
 HANDOVERS = 4
 """The maximum number of attempts to transfer leadership from the Apache Kafka controller."""
 METADATA = "__cluster_metadata-0"
@@ -89,9 +89,9 @@ def kafka_controller(
         process.wait()
 
 
-async def answers(env: Env, port: int) -> None:
+async def wait_for_port(env: Env, port: int) -> None:
     """Wait until the port accepts connections."""
-    link = Link(env, HOST, port, connect_timeout_ms=500)
+    link = NodeClient(env, HOST, port, connect_timeout_ms=500)
     for _ in range(600):
         try:
             await link.connect()
@@ -102,7 +102,7 @@ async def answers(env: Env, port: int) -> None:
     raise AssertionError("timed out waiting for the controller to start")
 
 
-class Ours:
+class Replica:
     """A Blumfeld Raft replica with its own listener."""
 
     def __init__(self, env: Env, driver: RaftDriver, recorder: Recorder) -> None:
@@ -112,7 +112,7 @@ class Ours:
 @asynccontextmanager
 async def our_replica(
     directory: Path, node_id: int, port: int, raft: RaftOptions | None = None, **options: Any
-) -> AsyncIterator[Ours]:
+) -> AsyncIterator[Replica]:
     env = Env.real()
     links = AddressPool(env, client_id="raft")
     recorder = Recorder()
@@ -135,13 +135,16 @@ async def our_replica(
         for key, first, last in RAFT_APIS
     }
     table[int(ApiKey.API_VERSIONS)] = Api(
-        ApiKey.API_VERSIONS, 0, 4, lambda: lambda raft, context, request: announce(table.values(), context, request)
+        ApiKey.API_VERSIONS,
+        0,
+        4,
+        lambda: lambda raft, context, request: build_api_versions_response(table.values(), context, request),
     )
     listener = Listener(NAME, env, Config(), Dispatcher(driver, table))
     await listener.start(HOST, port)
     await driver.start()
     try:
-        yield Ours(env, driver, recorder)
+        yield Replica(env, driver, recorder)
     finally:
         await driver.stop()
         await listener.stop()
@@ -157,7 +160,7 @@ async def test_observer_replicates_apache_kafka_controller_log(tmp_path: Path) -
     bootstrap = f"{HOST}:{port}"
     settings = {"controller_quorum_bootstrap_servers": bootstrap}
     with kafka_controller(tmp_path / "kafka", port, "--standalone", **settings):
-        await answers(Env.real(), port)
+        await wait_for_port(Env.real(), port)
         async with our_replica(tmp_path / "ours", 7, free_port(HOST), bootstrap=[(HOST, port)]) as ours:
             await wait_for(lambda: len(ours.recorder.records) > 5, timeout_s=60)
             assert ours.driver.leader_id == 1
@@ -174,7 +177,7 @@ async def test_observer_replicates_apache_kafka_controller_log(tmp_path: Path) -
 
 async def _describe(env: Env, port: int) -> Any:
     kind = DescribeQuorumRequest.Topic
-    link = Link(env, HOST, port)
+    link = NodeClient(env, HOST, port)
     topic = kind(topic_name="__cluster_metadata", partitions=[kind.Partition(partition_index=0)])
     response = await link.send(DescribeQuorumRequest(topics=[topic]))
     link.close()
@@ -200,19 +203,19 @@ async def test_two_voter_quorum_with_apache_kafka_controller(tmp_path: Path) -> 
     }
     async with our_replica(tmp_path / "ours", 2, own_port, patient, **options) as ours:
         with kafka_controller(kafka, port, **properties) as controller:
-            await wait_for(lambda: len(ours.recorder.records) > 3, timeout_s=PATIENCE_S)
+            await wait_for(lambda: len(ours.recorder.records) > 3, timeout_s=TIMEOUT_S)
             assert ours.driver.leader_id == 1
             assert (await _describe(ours.env, port)).leader_id == 1
-            await _commits_go_on(ours)
+            await _wait_for_commit(ours)
             await _resign(ours, controller)
         for _ in range(HANDOVERS):
             with kafka_controller(kafka, port, **properties) as controller:
-                await _commits_go_on(ours)
+                await _wait_for_commit(ours)
                 if ours.driver.leader_id == 1:
                     await _resign(ours, controller)
                     continue
                 ours.driver.append([encode_metadata_record(NoOpRecord(), 0)], ours.recorder.leaders[-1].epoch)
-                await _commits_go_on(ours)
+                await _wait_for_commit(ours)
                 described = await _describe(ours.env, own_port)
                 assert (described.leader_id, [voter.replica_id for voter in described.current_voters]) == (2, [1, 2])
                 break
@@ -223,15 +226,15 @@ async def test_two_voter_quorum_with_apache_kafka_controller(tmp_path: Path) -> 
     assert mine.startswith(theirs)
 
 
-async def _commits_go_on(ours: Ours) -> None:
+async def _wait_for_commit(ours: Replica) -> None:
     committed = ours.driver.high_watermark
-    await wait_for(lambda: ours.driver.high_watermark > committed, timeout_s=PATIENCE_S)
+    await wait_for(lambda: ours.driver.high_watermark > committed, timeout_s=TIMEOUT_S)
 
 
-async def _resign(ours: Ours, controller: subprocess.Popen[bytes]) -> None:
+async def _resign(ours: Replica, controller: subprocess.Popen[bytes]) -> None:
     """Stop the Apache Kafka controller. It resigns and grants a vote within 5 s, which a busy machine may miss."""
     controller.terminate()
-    await wait_for(lambda: ours.driver.leader_id == 2 or controller.poll() is not None, timeout_s=PATIENCE_S)
+    await wait_for(lambda: ours.driver.leader_id == 2 or controller.poll() is not None, timeout_s=TIMEOUT_S)
     await asyncio.get_running_loop().run_in_executor(None, controller.wait)
 
 

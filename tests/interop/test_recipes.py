@@ -23,19 +23,19 @@ GO = Path(__file__).parent / "go"
 AND_THEN = f"{sys.executable} -m blumfeld consume orders --from-start && {sys.executable} -m blumfeld fault list --json"
 
 
-def printed(language: str, file: Path) -> None:
+def write_recipe(language: str, file: Path) -> None:
     """Write the guide's recipe for `language` to `file`."""
     (recipe,) = re.findall(rf"^```{language}\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     file.write_text(recipe)
 
 
-def counts_once(command: str, **environment: str) -> None:
+def assert_written_once(command: str, **environment: str) -> None:
     """Run a recipe against a broker and check that the fault fired and the order was written exactly once."""
     done = blumfeld("run", "--", "sh", "-c", f"{command} && {AND_THEN}", **environment)
     assert done.returncode == 0, done.stdout + done.stderr
-    said = re.fullmatch(r"taken at offset 0\ntwo coffees\n(.*)", done.stdout, re.DOTALL)
-    assert said, done.stdout + done.stderr
-    assert [(fault["api"], fault["times"]) for fault in json.loads(said[1])] == [("PRODUCE", 1)]
+    output = re.fullmatch(r"taken at offset 0\ntwo coffees\n(.*)", done.stdout, re.DOTALL)
+    assert output, done.stdout + done.stderr
+    assert [(fault["api"], fault["times"]) for fault in json.loads(output[1])] == [("PRODUCE", 1)]
 
 
 def test_curl_recipe(tmp_path: Path) -> None:
@@ -61,15 +61,15 @@ def test_curl_recipe(tmp_path: Path) -> None:
 
 def test_javascript_recipe(tmp_path: Path) -> None:
     modules = require_kafkajs()
-    printed("javascript", tmp_path / "order.js")
-    counts_once(f"node {tmp_path}/order.js", NODE_PATH=str(modules), KAFKAJS_NO_PARTITIONER_WARNING="1")
+    write_recipe("javascript", tmp_path / "order.js")
+    assert_written_once(f"node {tmp_path}/order.js", NODE_PATH=str(modules), KAFKAJS_NO_PARTITIONER_WARNING="1")
 
 
 @pytest.mark.java
 def test_java_recipe(tmp_path: Path) -> None:
     jars = require_java()
-    printed("java", tmp_path / "Order.java")
-    counts_once(f"java {tmp_path}/Order.java", CLASSPATH=class_path(jars))
+    write_recipe("java", tmp_path / "Order.java")
+    assert_written_once(f"java {tmp_path}/Order.java", CLASSPATH=class_path(jars))
 
 
 @pytest.mark.full
@@ -78,6 +78,6 @@ def test_go_recipe(tmp_path: Path) -> None:
         pytest.skip("needs Go: no `go` on the path")
     for name in ("go.mod", "go.sum"):
         shutil.copy(GO / name, tmp_path)
-    printed("go", tmp_path / "main.go")
+    write_recipe("go", tmp_path / "main.go")
     subprocess.run(["go", "build", "-o", "order", "."], cwd=tmp_path, check=True)
-    counts_once(str(tmp_path / "order"))
+    assert_written_once(str(tmp_path / "order"))

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 import pytest
 
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.interop.clients.face import PATIENCE_S
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.clients.shares import Java, set_group_config, take
 from tests.interop.java_tools import JavaTools
 
@@ -28,10 +28,10 @@ FORMATTER = "org.apache.kafka.tools.consumer.ShareGroupMessageFormatter"
 @pytest.fixture(scope="module")
 def kafka() -> Iterator[Kafka]:
     if others := os.environ.get("SHARES_OF"):
-        with Kafka(others, timeout_s=PATIENCE_S) as found:
+        with Kafka(others, timeout_s=TIMEOUT_S) as found:
             yield found
         return
-    with Cluster(profile="none", timeout_s=PATIENCE_S) as cluster:
+    with Cluster(profile="none", timeout_s=TIMEOUT_S) as cluster:
         yield cluster.kafka
 
 
@@ -55,11 +55,11 @@ class Command:
     def __init__(self, tools: JavaTools, servers: str) -> None:
         self._tools, self._servers = tools, servers
 
-    def say(self, *arguments: str) -> str:
+    def output(self, *arguments: str) -> str:
         return self._tools.run(COMMAND, "--bootstrap-server", self._servers, *arguments)
 
     def __call__(self, *arguments: str) -> list[list[str]]:
-        lines = [line.split() for line in self.say(*arguments).splitlines() if line.strip()]
+        lines = [line.split() for line in self.output(*arguments).splitlines() if line.strip()]
         return lines[1:]
 
 
@@ -82,15 +82,15 @@ def test_share_group_command_lists_describes_resets_and_deletes(command: Command
     member.acknowledge("RELEASE", *values[15:])
     assert member.commit() == {}
 
-    assert group in command.say("--list").split()
+    assert group in command.output("--list").split()
     assert [group, "Stable"] in command("--list", "--state")
     [[_, name, partition, _, lag]] = command("--describe", "--group", group)
     assert (name, partition, lag) == (topic, "0", "5")
     [[_, _, host, _, count, assignment]] = command("--describe", "--group", group, "--members")
     assert (host, count, assignment) == ("/127.0.0.1", "1", f"{topic}:0")
     assert command("--describe", "--group", group, "--state")[0][-2:] == ["Stable", "1"]
-    assert "The group still has members" in command.say("--delete-offsets", "--group", group, "--topic", topic)
-    assert "is not EMPTY" in command.say("--delete", "--group", group)
+    assert "The group still has members" in command.output("--delete-offsets", "--group", group, "--topic", topic)
+    assert "is not EMPTY" in command.output("--delete", "--group", group)
     member.close()
 
     assert command("--describe", "--group", group, "--state")[0][-2:] == ["Empty", "0"]
@@ -99,18 +99,18 @@ def test_share_group_command_lists_describes_resets_and_deletes(command: Command
         assert reset == [[group, topic, "0", offset]]
         assert command("--describe", "--group", group) == [[group, topic, "0", offset, str(20 - int(offset))]]
     assert command("--delete-offsets", "--group", group, "--topic", topic) == [[topic, "Successful"]]
-    assert "no offset information" in command.say("--describe", "--group", group)
-    assert "was successful" in command.say("--delete", "--group", group)
-    assert group not in command.say("--list").split()
+    assert "no offset information" in command.output("--describe", "--group", group)
+    assert "was successful" in command.output("--delete", "--group", group)
+    assert group not in command.output("--list").split()
 
 
 def test_console_share_consumer_receives_every_record_once(tools: JavaTools, kafka: Kafka) -> None:
     topic, group, servers = kafka.topic(unique_name("topic")), unique_name("group"), kafka.bootstrap_servers
     set_group_config(servers, group, share_auto_offset_reset="earliest")
     kafka.produce(topic, *[b"%d" % n for n in range(50)])
-    asked = ("--bootstrap-server", servers, "--topic", topic, "--group", group, "--timeout-ms", "5000")
-    assert sorted(map(int, tools.run(CONSUMER, *asked).split())) == list(range(50))
-    assert tools.run(CONSUMER, *asked).split() == []
+    arguments = ("--bootstrap-server", servers, "--topic", topic, "--group", group, "--timeout-ms", "5000")
+    assert sorted(map(int, tools.run(CONSUMER, *arguments).split())) == list(range(50))
+    assert tools.run(CONSUMER, *arguments).split() == []
 
 
 @pytest.mark.full
@@ -120,10 +120,10 @@ def test_console_share_consumer_releases_and_rejects_records(tools: JavaTools, k
     for option, deliveries in (("--release", 5), ("--reject", 1)):
         group = unique_name("group")
         set_group_config(servers, group, share_auto_offset_reset="earliest")
-        asked = ("--bootstrap-server", servers, "--topic", topic, "--group", group, "--timeout-ms", "5000")
-        said = tools.run(CONSUMER, *asked, option).split()  # the output also contains the final timeout message
-        assert Counter(word for word in said if word.isdigit()) == dict.fromkeys("123", deliveries)
-        assert tools.run(CONSUMER, *asked).split() == [], "all records should be archived"
+        arguments = ("--bootstrap-server", servers, "--topic", topic, "--group", group, "--timeout-ms", "5000")
+        output = tools.run(CONSUMER, *arguments, option).split()  # the output also contains the final timeout message
+        assert Counter(word for word in output if word.isdigit()) == dict.fromkeys("123", deliveries)
+        assert tools.run(CONSUMER, *arguments).split() == [], "all records should be archived"
 
 
 def test_apache_kafka_formatter_decodes_share_group_records(tools: JavaTools, kafka: Kafka) -> None:
@@ -133,11 +133,11 @@ def test_apache_kafka_formatter_decodes_share_group_records(tools: JavaTools, ka
     kafka.produce(topic, b"1")
     tools.run(CONSUMER, "--bootstrap-server", servers, "--topic", topic, "--group", group, "--max-messages", "1")
     reading = ("--bootstrap-server", servers, "--topic", "__consumer_offsets", "--from-beginning")
-    said = tools.run(READER, *reading, "--timeout-ms", "5000", "--formatter", FORMATTER)
-    shown = json.loads(f"[{said.replace('}{', '},{')}]")
+    output = tools.run(READER, *reading, "--timeout-ms", "5000", "--formatter", FORMATTER)
+    shown = json.loads(f"[{output.replace('}{', '},{')}]")
     types = {record["key"]["type"] for record in shown if record["key"]["data"]["groupId"] == group}
     assert types == {10, 11, 12, 13, 14, 15}
 
 
 def test_describing_an_unknown_group_reports_not_found(command: Command) -> None:
-    assert "not found" in command.say("--describe", "--group", unique_name("nobody"))
+    assert "not found" in command.output("--describe", "--group", unique_name("nobody"))

@@ -15,10 +15,10 @@ from typing import TypeAlias
 import pytest
 
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.interop.clients.face import PATIENCE_S
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.clients.shares import SHARES, Confluent, Java, Member, set_group_config, take
 from tests.interop.clients.transactions import ConfluentTransactions
-from tests.interop.java_shares import Taken
+from tests.interop.java_shares import DeliveredRecord
 
 Client: TypeAlias = Confluent | Java
 SESSION_S = 40
@@ -31,10 +31,10 @@ CLIENTS = [pytest.param(kind, marks=[pytest.mark.java] if kind is Java else [], 
 def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kafka]:
     """A single broker with default settings."""
     if others := os.environ.get("SHARES_OF"):
-        with Kafka(others, timeout_s=PATIENCE_S) as found:
+        with Kafka(others, timeout_s=TIMEOUT_S) as found:
             yield found
         return
-    with Cluster(data=tmp_path_factory.mktemp("data"), profile="none", timeout_s=PATIENCE_S) as cluster:
+    with Cluster(data=tmp_path_factory.mktemp("data"), profile="none", timeout_s=TIMEOUT_S) as cluster:
         yield cluster.kafka
 
 
@@ -54,7 +54,7 @@ def group(kafka: Kafka) -> str:
     return name
 
 
-def values(taken: list[Taken]) -> list[str]:
+def values(taken: list[DeliveredRecord]) -> list[str]:
     return [record.value for record in taken]
 
 
@@ -62,7 +62,7 @@ def test_members_share_a_partition(kafka: Kafka, client: Client, group: str) -> 
     topic = kafka.topic(unique_name("topic"), partitions=1)
     members = [client.member(kafka.bootstrap_servers, group, topic, max_poll_records=5) for _ in range(3)]
     taken: list[list[str]] = [[], [], []]
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     written = 0
     while sum(map(len, taken)) < 300:
         assert time.monotonic() < deadline, taken
@@ -166,7 +166,7 @@ def test_share_group_follows_share_auto_offset_reset(kafka: Kafka, client: Clien
     assert values(take(member, 1)) == ["new"]
     member.close()
     member = client.member(servers, latest, topic)
-    deadline, found = time.monotonic() + PATIENCE_S, []
+    deadline, found = time.monotonic() + TIMEOUT_S, []
     while not found:
         assert time.monotonic() < deadline
         found = values(member.poll(300))
@@ -207,7 +207,7 @@ class Worker(threading.Thread):
         super().__init__(daemon=True)
         self._member = member
         self._is_done = is_done
-        self.taken: list[tuple[float, Taken]] = []
+        self.taken: list[tuple[float, DeliveredRecord]] = []
         self.confirmed: dict[str, float] = {}
 
     def run(self) -> None:
@@ -227,7 +227,7 @@ class Worker(threading.Thread):
 
 def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Client) -> None:
     count = 3_000
-    with Cluster(brokers=3, timeout_s=PATIENCE_S) as cluster:
+    with Cluster(brokers=3, timeout_s=TIMEOUT_S) as cluster:
         kafka, servers, group = cluster.kafka, cluster.bootstrap_servers, "group"
         set_group_config(servers, group, share_auto_offset_reset="earliest", share_record_lock_duration_ms=15_000)
         topic = kafka.topic("topic", partitions=3)
@@ -243,7 +243,7 @@ def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Cl
             if first == 2_000:
                 cluster.brokers[1].start()
             time.sleep(0.1)
-        deadline = time.monotonic() + 2 * PATIENCE_S
+        deadline = time.monotonic() + 2 * TIMEOUT_S
         while len({value for worker in workers for value in worker.confirmed}) < count:
             assert time.monotonic() < deadline, (
                 f"only {sum(len(worker.confirmed) for worker in workers)} of {count} records were accepted"
@@ -252,7 +252,7 @@ def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Cl
             time.sleep(0.2)
         is_done.set()
         for worker in workers:
-            worker.join(PATIENCE_S)
+            worker.join(TIMEOUT_S)
         for member in members:
             member.close()
     confirmed: dict[str, float] = {}

@@ -21,15 +21,15 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.interop.java import java_command, require_java
-from tests.interop.test_transactions import coordinator_of, kill_for_a_while
+from tests.interop.test_transactions import coordinator_of, kill_and_restart
 from tests.raw import Raw
 
 pytestmark = [pytest.mark.java, pytest.mark.slow]
 
 PROGRAM = Path(__file__).parent / "java" / "WordCount.java"
 WORDS = ("one", "two", "three", "four", "five", "six", "seven")
-PATIENCE_S = 240
-AGAIN_AND_AGAIN = [pytest.param(protocol, 3, marks=pytest.mark.full) for protocol in ("classic", "streams")]
+TIMEOUT_S = 240
+REPEATED_KILLS = [pytest.param(protocol, 3, marks=pytest.mark.full) for protocol in ("classic", "streams")]
 SHORT_SESSION = {
     "group.streams.min.session.timeout.ms": "6000",
     "group.streams.session.timeout.ms": "6000",
@@ -61,18 +61,18 @@ class WordCount:
             process.wait()
 
 
-def count_while(kafka: Kafka, directory: Path, protocol: str, faults: list[Callable[[WordCount], None]]) -> None:
+def count_with_faults(kafka: Kafka, directory: Path, protocol: str, faults: list[Callable[[WordCount], None]]) -> None:
     """Produce lines, kill the application after each fault, and check that the final counts are exact."""
     app, rng = WordCount(kafka, unique_name("words"), directory, protocol), random.Random(3)
     kafka.topic(app.source, partitions=2)
     kafka.topic(app.target, partitions=2)
     expected: Counter[str] = Counter()
 
-    def say(lines: int) -> None:
-        said = [" ".join(rng.choices(WORDS, k=5)) for _ in range(lines)]
-        expected.update(word for line in said for word in line.split())
+    def produce_lines(lines: int) -> None:
+        sentences = [" ".join(rng.choices(WORDS, k=5)) for _ in range(lines)]
+        expected.update(word for line in sentences for word in line.split())
         for partition in range(2):
-            kafka.produce(app.source, *[line.encode() for line in said[partition::2]], partition=partition)
+            kafka.produce(app.source, *[line.encode() for line in sentences[partition::2]], partition=partition)
 
     def counts() -> dict[str, list[int]]:
         found: dict[str, list[int]] = {}
@@ -83,21 +83,21 @@ def count_while(kafka: Kafka, directory: Path, protocol: str, faults: list[Calla
     for fault in faults:
         before = sum(map(len, counts().values()))
         with app.running():
-            say(400)
+            produce_lines(400)
             kafka.wait_until(
-                lambda at=before: sum(map(len, counts().values())) > at, "the application emits new counts", PATIENCE_S
+                lambda at=before: sum(map(len, counts().values())) > at, "the application emits new counts", TIMEOUT_S
             )
-            say(400)
+            produce_lines(400)
             fault(app)
     with app.running():
         kafka.wait_until(
-            lambda: {word: seen[-1] for word, seen in counts().items()} == expected, "all words are counted", PATIENCE_S
+            lambda: {word: seen[-1] for word, seen in counts().items()} == expected, "all words are counted", TIMEOUT_S
         )
         found = counts()
     assert {word: seen[-1] for word, seen in found.items()} == expected
     assert all(one < two for seen in found.values() for one, two in pairwise(seen)), "a word was counted twice"
     kafka.wait_until(
-        lambda: app.name in groups_of(kafka, protocol), f"the group is listed with type {protocol}", PATIENCE_S
+        lambda: app.name in groups_of(kafka, protocol), f"the group is listed with type {protocol}", TIMEOUT_S
     )
 
 
@@ -111,15 +111,15 @@ def groups_of(kafka: Kafka, protocol: str) -> set[str]:
     return found
 
 
-@pytest.mark.parametrize(("protocol", "kills"), [("streams", 1), *AGAIN_AND_AGAIN])
+@pytest.mark.parametrize(("protocol", "kills"), [("streams", 1), *REPEATED_KILLS])
 def test_counts_are_exact_when_the_application_is_killed(tmp_path: Path, protocol: str, kills: int) -> None:
     with Cluster(data=tmp_path / "data", profile="none", config=SHORT_SESSION) as cluster:
-        count_while(cluster.kafka, tmp_path, protocol, [lambda _: None] * kills)
+        count_with_faults(cluster.kafka, tmp_path, protocol, [lambda _: None] * kills)
 
 
-@pytest.mark.parametrize(("protocol", "kills"), [("classic", 1), *AGAIN_AND_AGAIN])
+@pytest.mark.parametrize(("protocol", "kills"), [("classic", 1), *REPEATED_KILLS])
 def test_counts_are_exact_when_brokers_are_also_killed(tmp_path: Path, protocol: str, kills: int) -> None:
-    with Cluster(3, data=tmp_path / "data", timeout_s=PATIENCE_S, config=SHORT_SESSION) as cluster:
+    with Cluster(3, data=tmp_path / "data", timeout_s=TIMEOUT_S, config=SHORT_SESSION) as cluster:
         kafka = cluster.kafka
 
         def coordinator(app: WordCount) -> int:
@@ -140,9 +140,9 @@ def test_counts_are_exact_when_brokers_are_also_killed(tmp_path: Path, protocol:
         restarting: list[threading.Thread | None] = [None]
 
         def kill(app: WordCount) -> None:
-            restarting.append(kill_for_a_while(cluster, victims.pop(0)(app), restarting[-1]))
+            restarting.append(kill_and_restart(cluster, victims.pop(0)(app), restarting[-1]))
             time.sleep(2)  # let the application run against the two remaining brokers
 
-        count_while(kafka, tmp_path, protocol, [kill] * kills)
+        count_with_faults(kafka, tmp_path, protocol, [kill] * kills)
         for thread in restarting[1:]:
             thread.join()

@@ -13,7 +13,7 @@ import pytest
 
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cli.shell import Shell
-from tests.interop.clients.face import PATIENCE_S
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.java_tools import JavaTools
 from tests.interop.test_streams import WordCount
 
@@ -25,10 +25,10 @@ COMMAND = "org.apache.kafka.tools.streams.StreamsGroupCommand"
 @pytest.fixture(scope="module")
 def kafka() -> Iterator[Kafka]:
     if others := os.environ.get("STREAMS_OF"):
-        with Kafka(others, timeout_s=PATIENCE_S) as found:
+        with Kafka(others, timeout_s=TIMEOUT_S) as found:
             yield found
         return
-    with Cluster(profile="test", timeout_s=PATIENCE_S) as cluster:
+    with Cluster(profile="test", timeout_s=TIMEOUT_S) as cluster:
         yield cluster.kafka
 
 
@@ -60,7 +60,7 @@ def test_commands_describe_reset_and_delete_a_streams_group(tools: JavaTools, ka
 
     shell = Shell(kafka)
     with app.running():
-        kafka.wait_until(is_done, "the application has counted and committed", PATIENCE_S)
+        kafka.wait_until(is_done, "the application has counted and committed", TIMEOUT_S)
         assert app.name in command("--list").split()
         assert [app.name, "Stable"] in [line.split() for line in command("--list", "--state").splitlines()]
         [[*_, state, epoch, target_epoch, members]] = described("--state")
@@ -76,7 +76,7 @@ def test_commands_describe_reset_and_delete_a_streams_group(tools: JavaTools, ka
         assert (listed["state"], listed["kind"], listed["members"]) == ("Stable", "streams", 2)
         assert "is not EMPTY" in command("--delete", "--group", app.name)
         assert "members and must be inactive" in shell.fails("groups", app.name, "--reset", "--to-earliest")
-    kafka.wait_until(lambda: not kafka.members(app.name), "the group is empty", PATIENCE_S)
+    kafka.wait_until(lambda: not kafka.members(app.name), "the group is empty", TIMEOUT_S)
     command("--reset-offsets", "--group", app.name, "--input-topic", app.source, "--to-earliest", "--execute")
     assert kafka.committed(app.name)[app.source, 0] == 0
     assert {row["topic"] for row in shell.json("groups", app.name, "--reset", "--to-latest")} == {app.source}

@@ -88,8 +88,8 @@ def test_java_client_produces_and_consumes_over_mutual_tls(cluster: Cluster, sto
     shows = ("ssl.keystore.type=PEM", f"ssl.keystore.location={stores.clients.client}")
     access = properties(stores, "SSL", *shows)
     load = ("--num-records", str(COUNT), "--record-size", "1000", "--throughput", "-1")
-    said = tools.run(PERFORMANCE, "--topic", topic, *load, "--bootstrap-server", address, "--command-config", access)
-    assert f"{COUNT} records sent" in said
+    output = tools.run(PERFORMANCE, "--topic", topic, *load, "--bootstrap-server", address, "--command-config", access)
+    assert f"{COUNT} records sent" in output
     where = ("--bootstrap-server", address, "--command-config", access, "--topic", topic, "--partition", "0")
     found = tools.run(CONSUMER, *where, "--offset", "earliest", "--max-messages", str(COUNT))
     assert [len(line) for line in found.splitlines()] == [1000] * COUNT

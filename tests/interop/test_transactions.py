@@ -15,7 +15,7 @@ import pytest
 
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.interop.clients.face import PATIENCE_S
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.clients.transactions import (
     READERS,
     TRANSACTIONS,
@@ -32,10 +32,10 @@ from tests.raw import Raw
 def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kafka]:
     """A single broker with default settings."""
     if others := os.environ.get("TRANSACTIONS_OF"):
-        with Kafka(others, timeout_s=PATIENCE_S) as found:
+        with Kafka(others, timeout_s=TIMEOUT_S) as found:
             yield found
         return
-    with Cluster(data=tmp_path_factory.mktemp("data"), profile="none", timeout_s=PATIENCE_S) as cluster:
+    with Cluster(data=tmp_path_factory.mktemp("data"), profile="none", timeout_s=TIMEOUT_S) as cluster:
         yield cluster.kafka
 
 
@@ -45,7 +45,7 @@ Start = Callable[..., Transactions]
 
 
 CLIENTS = [pytest.param(kind, marks=[pytest.mark.java] if kind is Java else [], id=kind.name) for kind in TRANSACTIONS]
-FORGETFUL = KafkaPythonTransactions
+HANGS_ON_FAILOVER = KafkaPythonTransactions
 """kafka-python 3.0 drops a request if the coordinator refuses the connection, then waits forever for the response."""
 
 
@@ -74,7 +74,7 @@ def test_consume_transform_produce_is_exactly_once(kafka: Kafka, start: Start) -
         taken = app.take(count)
         app.begin()
         app.send(target, *[b"done " + value for value in taken])
-        app.send_positions()
+        app.send_offsets()
         return len(taken)
 
     first = start(servers, name)
@@ -107,12 +107,12 @@ def test_second_instance_fences_the_first(kafka: Kafka, start: Start) -> None:
     zombie = start(kafka.bootstrap_servers, name)
     zombie.begin()
     zombie.send(topic, b"zombie's")
-    heir = start(kafka.bootstrap_servers, name)
-    heir.begin()
-    heir.send(topic, b"heir's")
+    successor = start(kafka.bootstrap_servers, name)
+    successor.begin()
+    successor.send(topic, b"heir's")
     with pytest.raises(Fenced):
         zombie.commit()
-    heir.commit()
+    successor.commit()
     assert read_with_confluent(kafka.bootstrap_servers, topic, committed=True) == [b"heir's"]
 
 
@@ -151,7 +151,7 @@ def test_timed_out_transaction_is_aborted(kafka: Kafka, start: Start) -> None:
     def seen() -> list[bytes]:
         return read_with_confluent(servers, topic, committed=True)
 
-    kafka.wait_until(lambda: seen() == [b"plain"], "the open transaction no longer blocks consumers", PATIENCE_S)
+    kafka.wait_until(lambda: seen() == [b"plain"], "the open transaction no longer blocks consumers", TIMEOUT_S)
     with pytest.raises(Fenced):
         slow.commit()
     again = start(servers, name)
@@ -166,24 +166,24 @@ def test_timed_out_transaction_is_aborted(kafka: Kafka, start: Start) -> None:
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(3, data=tmp_path_factory.mktemp("three"), timeout_s=PATIENCE_S) as cluster:
+    with Cluster(3, data=tmp_path_factory.mktemp("three"), timeout_s=TIMEOUT_S) as cluster:
         yield cluster
 
 
 def coordinator_of(kafka: Kafka, key: str, kind: int) -> int:
     """Return the ID of the broker that coordinates a group (key type 0) or a transactional ID (key type 1)."""
-    answers = []
+    responses = []
 
     def found() -> bool:
         with Raw(kafka.bootstrap_servers.split(",")[0]) as raw:
-            answers.append(raw.ask(FindCoordinatorRequest(key_type=kind, coordinator_keys=[key]), 4).coordinators[0])
-        return not answers[-1].error_code
+            responses.append(raw.ask(FindCoordinatorRequest(key_type=kind, coordinator_keys=[key]), 4).coordinators[0])
+        return not responses[-1].error_code
 
     kafka.wait_until(found, f"{key} has a coordinator")
-    return int(answers[-1].node_id)
+    return int(responses[-1].node_id)
 
 
-def kill_for_a_while(cluster: Cluster, broker: int, before: threading.Thread | None = None) -> threading.Thread:
+def kill_and_restart(cluster: Cluster, broker: int, before: threading.Thread | None = None) -> threading.Thread:
     """Wait for the restart `before`, kill the broker, and return a thread that restarts it after 2 s."""
     if before is not None:
         before.join()
@@ -194,7 +194,7 @@ def kill_for_a_while(cluster: Cluster, broker: int, before: threading.Thread | N
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("start", [one for one in CLIENTS if one.id != FORGETFUL.name], indirect=True)
+@pytest.mark.parametrize("start", [one for one in CLIENTS if one.id != HANGS_ON_FAILOVER.name], indirect=True)
 def test_transform_is_exactly_once_when_brokers_fail_mid_transaction(three: Cluster, start: Start) -> None:
     kafka, name = three.kafka, unique_name("app")
     group, source, target = "group-" + name, kafka.topic("source-" + name), kafka.topic("target-" + name)
@@ -207,9 +207,9 @@ def test_transform_is_exactly_once_when_brokers_fail_mid_transaction(three: Clus
     }
     app: Transactions | None = None
     restarting: threading.Thread | None = None
-    transactions, deadline, setbacks = 0, time.monotonic() + LONG_S, []
+    transactions, deadline, errors = 0, time.monotonic() + LONG_S, []
     while kafka.committed(group) != {(source, 0): len(values)}:
-        assert time.monotonic() < deadline, f"{kafka.committed(group)} after {transactions} transactions, {setbacks}"
+        assert time.monotonic() < deadline, f"{kafka.committed(group)} after {transactions} transactions, {errors}"
         try:
             if app is None:
                 app = start(kafka.bootstrap_servers, name)
@@ -221,12 +221,12 @@ def test_transform_is_exactly_once_when_brokers_fail_mid_transaction(three: Clus
             app.send(target, *taken[:5])
             transactions += 1
             if transactions in victims:
-                restarting = kill_for_a_while(three, victims.pop(transactions)(), restarting)
+                restarting = kill_and_restart(three, victims.pop(transactions)(), restarting)
             app.send(target, *taken[5:])
-            app.send_positions()
+            app.send_offsets()
             app.commit()
         except Exception as error:  # an application would restart from its committed offsets
-            setbacks.append(repr(error))
+            errors.append(repr(error))
             if app is not None:
                 with suppress(Exception):
                     app.close()

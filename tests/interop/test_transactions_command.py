@@ -11,7 +11,7 @@ import pytest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.interop.clients.face import PATIENCE_S
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.clients.transactions import ConfluentTransactions, Fenced, read_with_confluent
 from tests.interop.java_tools import JavaTools, ToolFailed
 from tests.raw import Raw
@@ -26,10 +26,10 @@ AN_HOUR_MS = 3_600_000
 @pytest.fixture(scope="module")
 def kafka() -> Iterator[Kafka]:
     if others := os.environ.get("TRANSACTIONS_OF"):
-        with Kafka(others, timeout_s=PATIENCE_S) as found:
+        with Kafka(others, timeout_s=TIMEOUT_S) as found:
             yield found
         return
-    with Cluster(profile="none", config=AS_BEFORE_KIP_890, timeout_s=PATIENCE_S) as cluster:
+    with Cluster(profile="none", config=AS_BEFORE_KIP_890, timeout_s=TIMEOUT_S) as cluster:
         yield cluster.kafka
 
 
@@ -47,8 +47,8 @@ class Command:
         self._tools, self._servers = tools, servers
 
     def __call__(self, *arguments: str) -> list[dict[str, str]]:
-        said = self._tools.run("TransactionsCommand", "--bootstrap-server", self._servers, *arguments)
-        head, *rows = [[cell.strip() for cell in line.split("\t")] for line in said.splitlines() if "\t" in line] or [
+        output = self._tools.run("TransactionsCommand", "--bootstrap-server", self._servers, *arguments)
+        head, *rows = [[cell.strip() for cell in line.split("\t")] for line in output.splitlines() if "\t" in line] or [
             []
         ]
         return [dict(zip(head, row, strict=True)) for row in rows]
@@ -134,5 +134,5 @@ def hang(servers: str, topic: str) -> None:
     topics = [ProduceRequest.Topic(name=topic, partition_data=[partition])]
     with Raw(servers.split(",")[0]) as raw:
         request = ProduceRequest(transactional_id="old", acks=-1, timeout_ms=5000, topic_data=topics)
-        answer = raw.ask(request, 9).responses[0].partition_responses[0]
-    assert not answer.error_code, answer
+        response = raw.ask(request, 9).responses[0].partition_responses[0]
+    assert not response.error_code, response

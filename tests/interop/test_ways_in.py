@@ -20,32 +20,32 @@ from confluent_kafka import Consumer, KafkaError, Producer
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
-from tests.guarded import MECHANISMS, PASSWORD, USER, Guarded, jaas
-from tests.interop.clients.face import PATIENCE_S
+from tests.guarded import MECHANISMS, PASSWORD, USER, SecuredBroker, jaas
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.java_program import JavaProgram
 from tests.interop.node import run_node
 
 OAUTH = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin"
 
 
-class Way(NamedTuple):
+class AuthCase(NamedTuple):
     """An authentication test case. `mechanism` is empty for a listener without SASL."""
 
     listener: str
     mechanism: str
-    is_right: bool = True
+    is_valid: bool = True
 
     @property
     def password(self) -> str:
-        return PASSWORD if self.is_right else "guess"
+        return PASSWORD if self.is_valid else "guess"
 
 
-WAYS = [
-    Way("SSL", ""),
-    *(Way(listener, mechanism) for listener in ("SASL_PLAINTEXT", "SASL_SSL") for mechanism in MECHANISMS),
-    *(Way("SASL_PLAINTEXT", mechanism, is_right=False) for mechanism in MECHANISMS),
+CASES = [
+    AuthCase("SSL", ""),
+    *(AuthCase(listener, mechanism) for listener in ("SASL_PLAINTEXT", "SASL_SSL") for mechanism in MECHANISMS),
+    *(AuthCase("SASL_PLAINTEXT", mechanism, is_valid=False) for mechanism in MECHANISMS),
 ]
-REFUSALS = {
+EXPECTED_ERRORS = {
     "PLAIN": "Authentication failed: Invalid username or password",
     "SCRAM-SHA-256": "invalid credentials with SASL mechanism SCRAM-SHA-256",
     "SCRAM-SHA-512": "invalid credentials with SASL mechanism SCRAM-SHA-512",
@@ -53,55 +53,59 @@ REFUSALS = {
 }
 
 
-class Scene:
+class AuthSetup:
     """The secured broker, with the address and token for each case."""
 
-    def __init__(self, guarded: Guarded) -> None:
+    def __init__(self, guarded: SecuredBroker) -> None:
         self.guarded = guarded
         self.ca = guarded.certificates.ca
 
-    def address(self, way: Way) -> str:
-        return self.guarded.addresses[way.listener]
+    def address(self, case: AuthCase) -> str:
+        return self.guarded.addresses[case.listener]
 
-    def token(self, way: Way) -> str:
-        return self.guarded.token if way.is_right else f"{self.guarded.token[:-8]}AAAAAAAA"
+    def token(self, case: AuthCase) -> str:
+        return self.guarded.token if case.is_valid else f"{self.guarded.token[:-8]}AAAAAAAA"
 
 
 @pytest.fixture(scope="module")
-def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
-    guarded = Guarded(tmp_path_factory.mktemp("guarded"))
+def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AuthSetup]:
+    guarded = SecuredBroker(tmp_path_factory.mktemp("guarded"))
     with guarded.cluster:
-        yield Scene(guarded)
+        yield AuthSetup(guarded)
 
 
-def in_threads(talk: Callable[[Scene, Way, str], str]) -> Callable[[Scene, list[str]], list[str]]:
+def in_threads(run_case: Callable[[AuthSetup, AuthCase, str], str]) -> Callable[[AuthSetup, list[str]], list[str]]:
     """Wrap a blocking client function so that it runs all cases in parallel threads."""
 
-    def talks(scene: Scene, topics: list[str]) -> list[str]:
-        with ThreadPoolExecutor(len(WAYS)) as pool:
-            return list(pool.map(lambda way, topic: talk(scene, way, topic), WAYS, topics))
+    def run_cases(scene: AuthSetup, topics: list[str]) -> list[str]:
+        with ThreadPoolExecutor(len(CASES)) as pool:
+            return list(pool.map(lambda case, topic: run_case(scene, case, topic), CASES, topics))
 
-    return talks
+    return run_cases
 
 
 @in_threads
-def kafka_python(scene: Scene, way: Way, topic: str) -> str:
+def kafka_python(scene: AuthSetup, case: AuthCase, topic: str) -> str:
     class Tokens(AbstractTokenProvider):
         def token(self) -> str:
-            return scene.token(way)
+            return scene.token(case)
 
     settings: dict[str, Any] = {
-        "bootstrap_servers": scene.address(way),
-        "security_protocol": way.listener,
+        "bootstrap_servers": scene.address(case),
+        "security_protocol": case.listener,
         "ssl_cafile": scene.ca,
     }
-    if way.mechanism:
-        settings |= {"sasl_mechanism": way.mechanism, "sasl_plain_username": USER, "sasl_plain_password": way.password}
-        settings["sasl_oauth_token_provider"] = Tokens() if way.mechanism == "OAUTHBEARER" else None
+    if case.mechanism:
+        settings |= {
+            "sasl_mechanism": case.mechanism,
+            "sasl_plain_username": USER,
+            "sasl_plain_password": case.password,
+        }
+        settings["sasl_oauth_token_provider"] = Tokens() if case.mechanism == "OAUTHBEARER" else None
     try:
         # kafka-python keeps retrying after an authentication failure
-        patience = {} if way.is_right else {"bootstrap_timeout_ms": 2_000}
-        producer = KafkaProducer(transactional_id=topic, **patience, **settings)
+        timeout_settings = {} if case.is_valid else {"bootstrap_timeout_ms": 2_000}
+        producer = KafkaProducer(transactional_id=topic, **timeout_settings, **settings)
         producer.init_transactions()
     except Exception as error:
         return repr(error)
@@ -116,28 +120,28 @@ def kafka_python(scene: Scene, way: Way, topic: str) -> str:
 
 
 @in_threads
-def confluent(scene: Scene, way: Way, topic: str) -> str:
+def confluent(scene: AuthSetup, case: AuthCase, topic: str) -> str:
     errors: list[KafkaError] = []
     settings: dict[str, Any] = {
-        "bootstrap.servers": scene.address(way),
-        "security.protocol": way.listener,
+        "bootstrap.servers": scene.address(case),
+        "security.protocol": case.listener,
         "ssl.ca.location": scene.ca,
         "log_level": 0,
         "error_cb": errors.append,
     }
-    if way.mechanism == "OAUTHBEARER":
-        settings |= {"sasl.mechanism": way.mechanism, "oauth_cb": lambda _: (scene.token(way), time.time() + 600)}
-    elif way.mechanism:
-        settings |= {"sasl.mechanism": way.mechanism, "sasl.username": USER, "sasl.password": way.password}
+    if case.mechanism == "OAUTHBEARER":
+        settings |= {"sasl.mechanism": case.mechanism, "oauth_cb": lambda _: (scene.token(case), time.time() + 600)}
+    elif case.mechanism:
+        settings |= {"sasl.mechanism": case.mechanism, "sasl.username": USER, "sasl.password": case.password}
     producer = Producer({**settings, "transactional.id": topic})
-    if not way.is_right:
+    if not case.is_valid:
         while not any(error.code() == KafkaError._AUTHENTICATION for error in errors):
             producer.poll(1)
         return str(errors)
-    producer.init_transactions(PATIENCE_S)
+    producer.init_transactions(TIMEOUT_S)
     producer.begin_transaction()
     producer.produce(topic, b"hello")
-    producer.commit_transaction(PATIENCE_S)
+    producer.commit_transaction(TIMEOUT_S)
     consumer = Consumer({**settings, "group.id": topic, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic])
     message = None
@@ -147,18 +151,18 @@ def confluent(scene: Scene, way: Way, topic: str) -> str:
     return (message.value() or b"").decode()
 
 
-def aiokafka(scene: Scene, topics: list[str]) -> list[str]:
-    async def talk(way: Way, topic: str) -> str:
+def aiokafka(scene: AuthSetup, topics: list[str]) -> list[str]:
+    async def run_case(case: AuthCase, topic: str) -> str:
         class Tokens(AioTokenProvider):
             async def token(self) -> str:
-                return scene.token(way)
+                return scene.token(case)
 
-        settings: dict[str, Any] = {"bootstrap_servers": scene.address(way), "security_protocol": way.listener}
-        settings["ssl_context"] = create_ssl_context(cafile=scene.ca) if way.listener.endswith("SSL") else None
-        if way.mechanism:
-            who = {"sasl_plain_username": USER, "sasl_plain_password": way.password}
-            settings |= {"sasl_mechanism": way.mechanism, **who}
-            settings["sasl_oauth_token_provider"] = Tokens() if way.mechanism == "OAUTHBEARER" else None
+        settings: dict[str, Any] = {"bootstrap_servers": scene.address(case), "security_protocol": case.listener}
+        settings["ssl_context"] = create_ssl_context(cafile=scene.ca) if case.listener.endswith("SSL") else None
+        if case.mechanism:
+            credentials = {"sasl_plain_username": USER, "sasl_plain_password": case.password}
+            settings |= {"sasl_mechanism": case.mechanism, **credentials}
+            settings["sasl_oauth_token_provider"] = Tokens() if case.mechanism == "OAUTHBEARER" else None
         producer = AIOKafkaProducer(transactional_id=topic, **settings)
         try:
             await producer.start()
@@ -171,50 +175,50 @@ def aiokafka(scene: Scene, topics: list[str]) -> list[str]:
         async with AIOKafkaConsumer(topic, group_id=topic, auto_offset_reset="earliest", **settings) as consumer:
             return ((await consumer.getone()).value or b"").decode()
 
-    async def talks() -> list[str]:
-        return await asyncio.gather(*map(talk, WAYS, topics))
+    async def run_cases() -> list[str]:
+        return await asyncio.gather(*map(run_case, CASES, topics))
 
-    return asyncio.run(talks())
+    return asyncio.run(run_cases())
 
 
-def kafkajs(scene: Scene, topics: list[str]) -> list[str]:
-    def settings(way: Way, topic: str) -> dict[str, Any]:
-        found: dict[str, Any] = {"broker": scene.address(way), "topic": topic}
-        if way.listener.endswith("SSL"):
+def kafkajs(scene: AuthSetup, topics: list[str]) -> list[str]:
+    def settings(case: AuthCase, topic: str) -> dict[str, Any]:
+        found: dict[str, Any] = {"broker": scene.address(case), "topic": topic}
+        if case.listener.endswith("SSL"):
             found["authority"] = scene.ca
-        if way.mechanism:
-            found["sasl"] = {"mechanism": way.mechanism.lower(), "username": USER, "password": way.password}
-        if way.mechanism == "OAUTHBEARER":
-            found["token"] = scene.token(way)
+        if case.mechanism:
+            found["sasl"] = {"mechanism": case.mechanism.lower(), "username": USER, "password": case.password}
+        if case.mechanism == "OAUTHBEARER":
+            found["token"] = scene.token(case)
         return found
 
-    answers: list[str] = run_node("ways_in.js", [*map(settings, WAYS, topics)])
-    return answers
+    responses: list[str] = run_node("ways_in.js", [*map(settings, CASES, topics)])
+    return responses
 
 
-def java(scene: Scene, topics: list[str]) -> list[str]:
-    files = [scene.guarded.certificates.write(f"token-{i}", scene.token(way)) for i, way in enumerate(WAYS)]
+def java(scene: AuthSetup, topics: list[str]) -> list[str]:
+    files = [scene.guarded.certificates.write(f"token-{i}", scene.token(case)) for i, case in enumerate(CASES)]
 
-    def settings(way: Way, topic: str, file: str) -> dict[str, str]:
-        found = {"bootstrap.servers": scene.address(way), "security.protocol": way.listener, "topic": topic}
-        if way.listener.endswith("SSL"):
+    def settings(case: AuthCase, topic: str, file: str) -> dict[str, str]:
+        found = {"bootstrap.servers": scene.address(case), "security.protocol": case.listener, "topic": topic}
+        if case.listener.endswith("SSL"):
             found |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": scene.ca}
-        if way.mechanism == "OAUTHBEARER":
+        if case.mechanism == "OAUTHBEARER":
             found["sasl.jaas.config"] = f"{OAUTH}Module required;"
             found["sasl.login.callback.handler.class"] = f"{OAUTH}CallbackHandler"
             found["sasl.oauthbearer.token.endpoint.url"] = f"file://{file}"
-        elif way.mechanism:
-            found["sasl.jaas.config"] = jaas(way.mechanism, username=USER, password=way.password)
-        return {**found, "sasl.mechanism": way.mechanism} if way.mechanism else found
+        elif case.mechanism:
+            found["sasl.jaas.config"] = jaas(case.mechanism, username=USER, password=case.password)
+        return {**found, "sasl.mechanism": case.mechanism} if case.mechanism else found
 
     allowed = ",".join(f"file://{file}" for file in files)
     program = JavaProgram("WaysIn.java", f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={allowed}")
-    answers: list[str] = program.ask(*map(settings, WAYS, topics, files))
+    responses: list[str] = program.ask(*map(settings, CASES, topics, files))
     program.close()
-    return answers
+    return responses
 
 
-SAY_NOTHING = {(aiokafka, "OAUTHBEARER"), (kafkajs, "OAUTHBEARER")}
+NO_ERROR_MESSAGE = {(aiokafka, "OAUTHBEARER"), (kafkajs, "OAUTHBEARER")}
 """These clients treat any OAUTHBEARER response as success, and only see the connection close."""
 
 
@@ -224,13 +228,13 @@ SAY_NOTHING = {(aiokafka, "OAUTHBEARER"), (kafkajs, "OAUTHBEARER")}
     ids=["kafka-python", "confluent", "aiokafka", "kafkajs", "java"],
 )
 def test_client_authenticates_with_every_mechanism_and_listener(
-    scene: Scene, client: Callable[[Scene, list[str]], list[str]], caplog: pytest.LogCaptureFixture
+    scene: AuthSetup, client: Callable[[AuthSetup, list[str]], list[str]], caplog: pytest.LogCaptureFixture
 ) -> None:
-    answers = client(scene, [scene.guarded.cluster.kafka.topic() for _ in WAYS])
-    for way, answer in zip(WAYS, answers, strict=True):
-        if way.is_right:
-            assert answer == "hello", way
-        elif (client, way.mechanism) in SAY_NOTHING:
-            assert answer != "hello", way
+    responses = client(scene, [scene.guarded.cluster.kafka.topic() for _ in CASES])
+    for case, response in zip(CASES, responses, strict=True):
+        if case.is_valid:
+            assert response == "hello", case
+        elif (client, case.mechanism) in NO_ERROR_MESSAGE:
+            assert response != "hello", case
         else:  # the Python clients report the error in their logs
-            assert REFUSALS[way.mechanism] in answer + caplog.text, (way, answer)
+            assert EXPECTED_ERRORS[case.mechanism] in response + caplog.text, (case, response)

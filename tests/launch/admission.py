@@ -10,11 +10,11 @@ from pathlib import Path
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.restrictions import bound_endpoints
 from blumfeld.config.sources import Config
-from blumfeld.config.unserved import advice
+from blumfeld.config.unserved import config_warnings
 from blumfeld.config.variables import variable_of
 from blumfeld.env.environment import Env
-from blumfeld.launch.resolution import Request, resolve
-from blumfeld.security.sasl.exchange import LoginRefused
+from blumfeld.launch.resolution import StartOptions, resolve
+from blumfeld.security.sasl.exchange import AuthenticationError
 from blumfeld.security.sasl.mechanisms import serve_mechanisms
 from blumfeld.security.tls.credentials import Credentials
 
@@ -47,7 +47,7 @@ def write_properties(path: Path, properties: Mapping[str, str]) -> str:
 
 def started(environment: Mapping[str, str], file: str | None = None) -> Config:
     """Return the configuration after running all start-up checks, including each listener's. Raises ConfigError."""
-    config = resolve(Request(config_file=file), environment, dry=True).config
+    config = resolve(StartOptions(config_file=file), environment, dry=True).config
     for endpoint in bound_endpoints(config):
         if endpoint.security_protocol.startswith("SASL_"):
             serve_mechanisms(endpoint.name, config, Env.real(), SecurityImage)
@@ -57,14 +57,14 @@ def started(environment: Mapping[str, str], file: str | None = None) -> Config:
 
 
 def warnings_of(config: Config) -> list[str]:
-    return [*config.warnings, *advice(config)]
+    return [*config.warnings, *config_warnings(config)]
 
 
 def accepts_password(config: Config, user: str, password: str, listener: str = "CLIENT") -> bool:
     server = serve_mechanisms(listener, config, Env.real(), SecurityImage)["PLAIN"]()
     try:
         server.step(f"\0{user}\0{password}".encode())
-    except LoginRefused:
+    except AuthenticationError:
         return False
     return True
 
@@ -89,5 +89,9 @@ def principal_by_tls(config: Config, key_file: str | None, listener: str = "CLIE
             continue
         except ssl.SSLError:
             return None
-        return "" if credentials.users is None else credentials.users.of(server.getpeercert(binary_form=True)).name
+        return (
+            ""
+            if credentials.principal_mapper is None
+            else credentials.principal_mapper.from_certificate(server.getpeercert(binary_form=True)).name
+        )
     raise AssertionError("the handshake did not finish")

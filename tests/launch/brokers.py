@@ -13,7 +13,7 @@ from blumfeld.testing.kafka import Kafka
 from tests.launch.mounts import Mounts
 
 START_TIMEOUT_S = 60.0
-IMPATIENT_S = 2.0
+SHORT_TIMEOUT_S = 2.0
 
 
 def with_port(arguments: Sequence[str]) -> list[str]:
@@ -32,7 +32,7 @@ class MountedBroker(BrokerProcess):
         return command if self.mounts is None else self.mounts.command(command)
 
 
-class Running:
+class RunningBroker:
     """A running broker process and a client connected to it."""
 
     def __init__(self, process: BrokerProcess, kafka: Kafka) -> None:
@@ -40,16 +40,18 @@ class Running:
         self.kafka = kafka
 
     @property
-    def said(self) -> str:
+    def output(self) -> str:
         return self.process.tail(200)
 
-    def impatient(self) -> Kafka:
+    def short_timeout_client(self) -> Kafka:
         """Return a client with a short timeout, for requests that are expected to fail."""
-        return Kafka(self.kafka.bootstrap_servers, timeout_s=IMPATIENT_S)
+        return Kafka(self.kafka.bootstrap_servers, timeout_s=SHORT_TIMEOUT_S)
 
 
 @contextmanager
-def running(scratch: Path, *arguments: str, mounts: Mounts | None = None, timeout_s: float = 30.0) -> Iterator[Running]:
+def running(
+    scratch: Path, *arguments: str, mounts: Mounts | None = None, timeout_s: float = 30.0
+) -> Iterator[RunningBroker]:
     """Run `blumfeld up ARGUMENTS` for the duration of the block. The output goes to the file `log`."""
     process = MountedBroker(
         with_port(arguments), ready_file=str(scratch / "ready"), log_file=str(scratch / "log"), on_line=None
@@ -59,12 +61,12 @@ def running(scratch: Path, *arguments: str, mounts: Mounts | None = None, timeou
     try:
         ready = process.wait_ready(START_TIMEOUT_S)
         with Kafka(ready.bootstrap_servers, timeout_s=timeout_s) as kafka:
-            yield Running(process, kafka)
+            yield RunningBroker(process, kafka)
     finally:
         process.stop()
 
 
-def refused(*arguments: str, mounts: Mounts | None = None, exit_code: int = 1) -> str:
+def failed_start_output(*arguments: str, mounts: Mounts | None = None, exit_code: int = 1) -> str:
     """Run `blumfeld up ARGUMENTS`, assert that it fails without a traceback, and return its output."""
     command = [sys.executable, "-m", "blumfeld", *with_port(arguments)]
     done = subprocess.run(
@@ -74,17 +76,17 @@ def refused(*arguments: str, mounts: Mounts | None = None, exit_code: int = 1) -
         timeout=START_TIMEOUT_S,
         check=False,
     )
-    said = done.stdout + done.stderr
-    assert done.returncode == exit_code, said
-    assert "Traceback" not in said
-    assert said.splitlines()[-1].startswith("Error: "), said
-    return said
+    output = done.stdout + done.stderr
+    assert done.returncode == exit_code, output
+    assert "Traceback" not in output
+    assert output.splitlines()[-1].startswith("Error: "), output
+    return output
 
 
-def contents(directory: Path, leave_out: Sequence[str] = (".lock",)) -> dict[str, bytes]:
+def contents(directory: Path, exclude: Sequence[str] = (".lock",)) -> dict[str, bytes]:
     """Return the contents of every file under `directory`, for checking that nothing changed."""
     return {
         str(path.relative_to(directory)): path.read_bytes()
         for path in sorted(directory.rglob("*"))
-        if path.is_file() and path.name not in leave_out
+        if path.is_file() and path.name not in exclude
     }

@@ -93,8 +93,8 @@ class Hosts:
         )
         assert self._holder.stdout is not None
         if self._holder.stdout.readline() != b"ready\n":
-            _, said = self._holder.communicate(timeout=TIMEOUT_S)
-            pytest.skip(f"cannot create a network namespace: {said.decode().strip()}")
+            _, output = self._holder.communicate(timeout=TIMEOUT_S)
+            pytest.skip(f"cannot create a network namespace: {output.decode().strip()}")
         try:
             self._start_name_server()
         except BaseException:
@@ -121,17 +121,17 @@ class Hosts:
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
-    def cut_off(self, name: str) -> None:
+    def disconnect(self, name: str) -> None:
         """Take the host's link down, so that its packets are dropped silently."""
         self._link(name, "down")
 
-    def join(self, name: str) -> None:
+    def reconnect(self, name: str) -> None:
         """Bring the host's link up again."""
         self._link(name, "up")
 
     def _link(self, name: str, state: str) -> None:
-        cable = f"to-{list(self.addresses).index(name) + 1}"
-        subprocess.run(self._enter(["ip", "link", "set", cable, state]), check=True, timeout=TIMEOUT_S)
+        link = f"to-{list(self.addresses).index(name) + 1}"
+        subprocess.run(self._enter(["ip", "link", "set", link, state]), check=True, timeout=TIMEOUT_S)
 
     def _enter(self, command: Sequence[str]) -> list[str]:
         assert self._holder is not None

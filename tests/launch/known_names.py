@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from blumfeld.env.names import Names, UnknownHost, is_address
+from blumfeld.env.names import Resolver, UnknownHost, is_ip_address
 
 
-class KnownNames(Names):
+class KnownNames(Resolver):
     """The name resolution of one simulated host.
 
     Args:
@@ -29,21 +29,21 @@ class KnownNames(Names):
         """The names that were looked up."""
 
     async def addresses(self, host: str) -> list[str]:
-        if is_address(host):
+        if is_ip_address(host):
             return [host]
         self.asked.append(host)
         if host not in self._table:
             raise UnknownHost(f"the name {host} does not resolve")
         return [self._table[host]]
 
-    async def own_name(self) -> str:
+    async def canonical_host_name(self) -> str:
         self.asked.append("our own name")
         if self._own_name is None:
             raise UnknownHost("this host has no name")
         return self._own_name
 
-    def is_own(self, address: str) -> bool:
+    def is_local_address(self, address: str) -> bool:
         return address == self._address or address.startswith("127.")
 
-    def own_address_towards(self, address: str) -> str | None:
+    def source_address_for(self, address: str) -> str | None:
         return address if address.startswith("127.") else self._address

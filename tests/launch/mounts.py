@@ -41,8 +41,8 @@ class Mounts:
         )
         assert self._holder.stdout is not None
         if self._holder.stdout.readline() != b"ready\n":
-            _, said = self._holder.communicate(timeout=TIMEOUT_S)
-            pytest.skip(f"cannot mount in a user namespace: {said.decode().strip()}")
+            _, output = self._holder.communicate(timeout=TIMEOUT_S)
+            pytest.skip(f"cannot mount in a user namespace: {output.decode().strip()}")
         return self
 
     def __exit__(self, *_: object) -> None:

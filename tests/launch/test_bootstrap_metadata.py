@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from blumfeld.cluster.controller.activation import feature_records
-from blumfeld.cluster.metadata.features import first_levels
+from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.config.sources import load
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.environment import Env
@@ -15,33 +15,33 @@ from blumfeld.launch.bootstrap_metadata import (
     parse_acl,
     parse_levels,
     parse_user,
-    read_first_records,
-    write_first_records,
+    read_bootstrap_records,
+    write_bootstrap_records,
 )
 from blumfeld.launch.errors import StartError
-from blumfeld.launch.formatting import first_records
+from blumfeld.launch.formatting import bootstrap_records
 from blumfeld.security.acls import Operation, PatternType
-from blumfeld.security.sasl.scram import KINDS
+from blumfeld.security.sasl.scram import SCRAM_MECHANISMS
 
 ENV = Env.in_memory()
 
 
 def test_scram_credential_round_trips_through_bootstrap_metadata() -> None:
     user = parse_user('SCRAM-SHA-512=[name=alice,password="se cret",iterations=8192]', ENV.entropy)
-    kind = KINDS["SCRAM-SHA-512"]
+    kind = SCRAM_MECHANISMS["SCRAM-SHA-512"]
     salted = kind.salted("se cret", user.salt, 8192)
     assert (user.name, user.mechanism, user.server_key) == ("alice", 2, kind.mac(salted, b"Server Key"))
     make_durable_directories(ENV.disk, "/data")
-    write_first_records(ENV, "/data", [user])
-    assert read_first_records(ENV.disk, "/data") == [*feature_records(first_levels()), user]
+    write_bootstrap_records(ENV, "/data", [user])
+    assert read_bootstrap_records(ENV.disk, "/data") == [*feature_records(default_levels()), user]
 
 
 def test_feature_levels_can_follow_an_older_release() -> None:
     levels = parse_levels("4.0", ["share.version=1", "transaction.version=0"])
     assert levels == {"metadata.version": 25, "group.version": 1, "share.version": 1}
     make_durable_directories(ENV.disk, "/older")
-    write_first_records(ENV, "/older", [], levels)
-    assert read_first_records(ENV.disk, "/older") == feature_records(levels)
+    write_bootstrap_records(ENV, "/older", [], levels)
+    assert read_bootstrap_records(ENV.disk, "/older") == feature_records(levels)
     assert parse_levels(None, []) is None
 
 
@@ -65,16 +65,16 @@ def test_invalid_feature_levels_are_rejected(release: str | None, feature: str, 
 def test_create_users_property_yields_scram_records() -> None:
     users = "SCRAM-SHA-256=[name=alice,password=a]\nSCRAM-SHA-512=[name=bob,password=b]\n"
     config = load(settings=[f"blumfeld.create.users={users}", "log.dirs=/nowhere"])
-    found = first_records(config, ENV)
+    found = bootstrap_records(config, ENV)
     assert [(record.name, record.mechanism) for record in found] == [("alice", 1), ("bob", 2)]
-    assert first_records(load(settings=["log.dirs=/nowhere"]), ENV) == ()
+    assert bootstrap_records(load(settings=["log.dirs=/nowhere"]), ENV) == ()
 
 
 def test_create_acls_property_yields_deduplicated_acl_records() -> None:
     acls = "".join(
         f"User:alice\tallow\t{operation}\ttopic\torders\tprefixed\t*\n" for operation in ("read", "write", "read")
     )
-    found: Any = first_records(load(settings=[f"blumfeld.create.acls={acls}", "log.dirs=/nowhere"]), ENV)
+    found: Any = bootstrap_records(load(settings=[f"blumfeld.create.acls={acls}", "log.dirs=/nowhere"]), ENV)
     assert [(r.principal, r.resource_name, r.operation, r.pattern_type) for r in found] == [
         ("User:alice", "orders", Operation.READ, PatternType.PREFIXED),
         ("User:alice", "orders", Operation.WRITE, PatternType.PREFIXED),

@@ -20,7 +20,7 @@ import yaml
 from blumfeld.config.listeners import parse_listeners, parse_voters
 from blumfeld.launch.ports import free_port
 from blumfeld.launch.ready import Ready
-from blumfeld.launch.resolution import Request, resolve
+from blumfeld.launch.resolution import StartOptions, resolve
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.testing import Kafka
 from tests.launch.test_container import image_environment
@@ -28,7 +28,7 @@ from tests.raw import Raw
 
 READY_S = 60.0
 STOP_S = 60.0
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 COMMON = {
     "CLUSTER_ID": "4L6g3nShT-eMCtK--X86sw",
     "KAFKA_INTER_BROKER_LISTENER_NAME": "PLAINTEXT",
@@ -120,7 +120,7 @@ def test_single_combined_node_example(services: Services) -> None:
         },
     )
     services.wait_ready()
-    with Kafka(f"localhost:{host}", timeout_s=PATIENCE_S) as kafka:
+    with Kafka(f"localhost:{host}", timeout_s=TIMEOUT_S) as kafka:
         topic = kafka.topic()
         kafka.produce(topic, b"hello")
         assert [record.value for record in kafka.consume(topic)] == [b"hello"]
@@ -151,7 +151,7 @@ def test_separate_controllers_and_brokers_example(services: Services) -> None:
         services.start(name, environment)
     ready = services.wait_ready()
     assert [len(ready[name].brokers) for name in (*controllers, *brokers)] == [0, 0, 0, 1, 1]
-    with Kafka(",".join(f"localhost:{port}" for port in brokers.values()), timeout_s=PATIENCE_S) as kafka:
+    with Kafka(",".join(f"localhost:{port}" for port in brokers.values()), timeout_s=TIMEOUT_S) as kafka:
         greeting = f":{controllers['controller-1']}"
         kafka.wait_until(lambda: greeting in services.log("controller-1"), "the controller logs its address")
         topic = kafka.topic(partitions=2, replication_factor=2)
@@ -179,7 +179,7 @@ def test_compose_files_of_other_images_resolve_to_the_expected_nodes(name: str, 
     found = yaml.safe_load(file.read_text())["services"].values()
     image = {**image_environment(), "BLUMFELD_MOUNTED_CONFIG": str(file.with_suffix("") / "server.properties")}
     resolved = [
-        resolve(Request(), {**image, **{k: str(v) for k, v in service["environment"].items()}}, dry=True)
+        resolve(StartOptions(), {**image, **{k: str(v) for k, v in service["environment"].items()}}, dry=True)
         for service in found
         if "environment" in service
     ]

@@ -22,10 +22,10 @@ from blumfeld.testing import Cluster, Kafka
 from tests.cluster_e2e.story import wait_until
 from tests.raw import Raw, framed
 
-AT_ONCE = 1_000
-TOGETHER = 500
+CONCURRENT_CONNECTIONS = 1_000
+CONNECTIONS_PER_BATCH = 500
 ROUNDS = 5
-PATIENCE_S = 100.0
+TIMEOUT_S = 100.0
 
 
 class Serving(NamedTuple):
@@ -68,14 +68,14 @@ async def reply_id(reader: asyncio.StreamReader) -> int:
 
 async def test_thousand_concurrent_connections_are_served(serving: Serving) -> None:
     raise_limit()
-    async with asyncio.timeout(PATIENCE_S):
-        channels = await asyncio.gather(*(connect(serving.cluster) for _ in range(AT_ONCE)))
+    async with asyncio.timeout(TIMEOUT_S):
+        channels = await asyncio.gather(*(connect(serving.cluster) for _ in range(CONCURRENT_CONNECTIONS)))
         metadata = MetadataRequest(topics=[MetadataRequest.Topic(name="steady")])
         for turn in range(3):
             for number, (_, writer) in enumerate(channels):
-                writer.write(framed(metadata, 9, turn * AT_ONCE + number))
+                writer.write(framed(metadata, 9, turn * CONCURRENT_CONNECTIONS + number))
             replies = await asyncio.gather(*(reply_id(reader) for reader, _ in channels))
-            assert replies == [turn * AT_ONCE + number for number in range(AT_ONCE)]
+            assert replies == [turn * CONCURRENT_CONNECTIONS + number for number in range(CONCURRENT_CONNECTIONS)]
         for _, writer in channels:
             writer.close()
 
@@ -99,7 +99,7 @@ def join(number: int) -> JoinGroupRequest:
     )
 
 
-def beginning(number: int) -> bytes:
+def unfinished_request(number: int) -> bytes:
     """Return the last bytes a connection sends: nothing, a partial frame, or a long-running request."""
     match number % 5:
         case 0:
@@ -114,18 +114,18 @@ def beginning(number: int) -> bytes:
             return framed(join(number), 5, number)
 
 
-def come_and_go(cluster: Cluster, count: int) -> None:
+def churn_connections(cluster: Cluster, count: int) -> None:
     """Open `count` connections that each complete one request, start another, and are then reset."""
     raise_limit()
     address = (cluster.broker.host, cluster.broker.port)
     hello = framed(ApiVersionsRequest(), 0, 1)
-    for _ in range(count // TOGETHER):
-        channels = [socket.create_connection(address) for _ in range(TOGETHER)]
+    for _ in range(count // CONNECTIONS_PER_BATCH):
+        channels = [socket.create_connection(address) for _ in range(CONNECTIONS_PER_BATCH)]
         for channel in channels:
             channel.sendall(hello)
         for number, channel in enumerate(channels):
             assert channel.recv(1 << 16)
-            channel.sendall(beginning(number))
+            channel.sendall(unfinished_request(number))
         for channel in channels:
             channel.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # close with a TCP reset
             channel.close()
@@ -141,8 +141,8 @@ def test_connection_churn_leaks_no_memory_or_file_descriptors(serving: Serving, 
     grown = []
     for _ in range(ROUNDS):  # the allocator keeps the peak usage, but a leak would grow in every round
         memory = rss_bytes(pid)
-        come_and_go(cluster, count)
-        wait_until(lambda: open_files(pid) <= serving.idle_files, "all connections are closed", PATIENCE_S)
+        churn_connections(cluster, count)
+        wait_until(lambda: open_files(pid) <= serving.idle_files, "all connections are closed", TIMEOUT_S)
         grown.append(rss_bytes(pid) - memory)
         if grown[-1] < most_bytes:
             break
@@ -156,8 +156,8 @@ def raise_limit() -> None:
     """Raise this process's open file limit, because it holds the client end of every connection."""
     resource = pytest.importorskip("resource")
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft < 2 * AT_ONCE:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 4 * AT_ONCE), hard))
+    if soft < 2 * CONCURRENT_CONNECTIONS:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 4 * CONCURRENT_CONNECTIONS), hard))
 
 
 def test_unread_fetch_responses_are_not_buffered_in_memory(tmp_path: Path) -> None:
@@ -168,13 +168,13 @@ def test_unread_fetch_responses_are_not_buffered_in_memory(tmp_path: Path) -> No
         topic = cluster.kafka.topic()
         for _ in range(62):
             cluster.kafka.produce(topic, bytes(1 << 20)[:-100])
-        asked = FetchRequest.Topic.Partition(partition=0, fetch_offset=0, partition_max_bytes=64 << 20)
+        requested = FetchRequest.Topic.Partition(partition=0, fetch_offset=0, partition_max_bytes=64 << 20)
         request = FetchRequest(
             max_wait_ms=500,
             min_bytes=1,
             max_bytes=64 << 20,
             session_epoch=-1,
-            topics=[FetchRequest.Topic(topic=topic, partitions=[asked])],
+            topics=[FetchRequest.Topic(topic=topic, partitions=[requested])],
         )
         before = rss_bytes(cluster.broker.pid)
         for _ in range(16):

@@ -32,7 +32,7 @@ from blumfeld.testing import Kafka
 ROOT = Path(__file__).parents[2]
 NOT_KAFKA = {"CLUSTER_ID"}
 READY_S = 60.0
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 def dockerfile() -> list[tuple[str, str]]:
@@ -147,7 +147,7 @@ def local(services: Mapping[str, Any], tmp_path: Path) -> Iterator[Local]:
     for child in children:
         child.terminate()
     for child in children:
-        assert child.wait(PATIENCE_S) == 0
+        assert child.wait(TIMEOUT_S) == 0
         assert child.stdin is not None
         child.stdin.close()
 
@@ -164,7 +164,7 @@ def in_sync(kafka: Kafka, topic: str, partition: int) -> bool:
 
 
 def test_compose_environments_form_a_three_broker_cluster(local: Local) -> None:
-    with Kafka(",".join(local.all_at("9094")), timeout_s=PATIENCE_S) as kafka:
+    with Kafka(",".join(local.all_at("9094")), timeout_s=TIMEOUT_S) as kafka:
         topic = kafka.topic(partitions=3)
         for partition in range(3):
             kafka.wait_until(
@@ -183,10 +183,10 @@ def test_health_check_passes_only_for_a_running_node(local: Local) -> None:
         given = {k: v for k, v in os.environ.items() if not k.startswith("KAFKA_")}
         command = [sys.executable, "-m", *check, *options]
         return subprocess.run(
-            command, env={**given, **environment}, capture_output=True, timeout=2 * PATIENCE_S, check=False
+            command, env={**given, **environment}, capture_output=True, timeout=2 * TIMEOUT_S, check=False
         ).returncode
 
-    patient = ("--timeout", str(PATIENCE_S))
+    patient = ("--timeout", str(TIMEOUT_S))
     assert [code(environment, *patient) for environment in local.environments] == [0, 0, 0]
     port = free_port("127.0.0.1", set(local.ports.values()))
     nobody = {**local.environments[0], "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:0"}

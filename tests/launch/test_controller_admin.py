@@ -48,8 +48,8 @@ def test_every_controller_describes_credentials_and_changes_its_log_levels(tmp_p
 
 async def test_changing_a_log_level_needs_cluster_action():
     admin = Principal("User", "admin")
-    handle = with_log_levels(None, Authorizer([str(admin)], everybody=False, tell=print))
-    node = SimpleNamespace(member=SimpleNamespace(node_id=1))
+    handle = with_log_levels(None, Authorizer([str(admin)], allow_if_no_acl=False, log_denial=print))
+    node = SimpleNamespace(context=SimpleNamespace(node_id=1))
     config = Alter.Resource.Config(name="root", config_operation=0, value="ERROR")
     resource = Alter.Resource(resource_type=LOGGER, resource_name="1", configs=[config])
     for principal, expected in ((ANONYMOUS, ErrorCode.CLUSTER_AUTHORIZATION_FAILED), (admin, ErrorCode.NONE)):

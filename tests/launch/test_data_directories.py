@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.client.errors import ClientError
-from tests.launch.brokers import Running, contents, refused, running
+from tests.launch.brokers import RunningBroker, contents, failed_start_output, running
 from tests.launch.mounts import Mounts
 
 BALLAST = 1_000_000
@@ -34,7 +34,7 @@ def read_only(directory: Path) -> Mounts:
     return Mounts(f"mount --bind '{directory}' '{directory}'\nmount -o remount,bind,ro '{directory}'")
 
 
-def kept(root: Path) -> Path:
+def create_data_directory(root: Path) -> Path:
     """Create the data directory of a stopped broker that holds one record."""
     data = root / "data"
     with running(root, "--data", str(data)) as broker:
@@ -56,12 +56,12 @@ def test_locked_directory_is_rejected_and_its_broker_keeps_running(tmp_path: Pat
     with running(tmp_path, "--data", str(data)) as broker:
         broker.kafka.topic("t")
         before = (data / "cluster.json").read_bytes()
-        said = refused("--data", str(data), "--port", "29092")
-        assert "is already running" in said
-        assert "Stop it first, or choose another --data" in said
-        said = refused("--plan", str(data / "cluster.json"), "--node", "1")
-        assert f"log directory {data}/1 is in use by another process" in said
-        assert "Stop the other broker" in said
+        output = failed_start_output("--data", str(data), "--port", "29092")
+        assert "is already running" in output
+        assert "Stop it first, or choose another --data" in output
+        output = failed_start_output("--plan", str(data / "cluster.json"), "--node", "1")
+        assert f"log directory {data}/1 is in use by another process" in output
+        assert "Stop the other broker" in output
         assert (data / "cluster.json").read_bytes() == before
         broker.kafka.produce("t", b"still here")
     assert_serves(data, tmp_path, b"still here")
@@ -69,19 +69,19 @@ def test_locked_directory_is_rejected_and_its_broker_keeps_running(tmp_path: Pat
 
 @pytest.mark.parametrize("name", ["cluster.id", "node.id"])
 def test_directory_of_another_cluster_or_node_is_rejected(tmp_path: Path, name: str) -> None:
-    data = kept(tmp_path)
+    data = create_data_directory(tmp_path)
     properties = data / "1" / "meta.properties"
     ours = properties.read_text()
     value = next(line.partition("=")[2] for line in ours.splitlines() if line.startswith(name))
     other = "7" if name == "node.id" else "x" * 22
     properties.write_text(ours.replace(f"{name}={value}", f"{name}={other}"))
     before = contents(data)
-    said = refused("--data", str(data))
+    output = failed_start_output("--data", str(data))
     assert (
         f"log directory {data}/1 belongs to {name} {other} according to {properties}, but this broker has "
         f"{name} {value}"
-    ) in said
-    assert "set log.dirs to a different directory; nothing was changed" in said
+    ) in output
+    assert "set log.dirs to a different directory; nothing was changed" in output
     assert contents(data) == before
     properties.write_text(ours)
     assert_serves(data, tmp_path, b"kept")
@@ -89,40 +89,40 @@ def test_directory_of_another_cluster_or_node_is_rejected(tmp_path: Path, name: 
 
 @pytest.mark.parametrize("part", ["", "1", "1/__cluster_metadata-0"])
 def test_read_only_directory_is_rejected(tmp_path: Path, part: str) -> None:
-    data = kept(tmp_path)
-    before = contents(data, leave_out=(".lock", ".kafka_cleanshutdown"))
+    data = create_data_directory(tmp_path)
+    before = contents(data, exclude=(".lock", ".kafka_cleanshutdown"))
     with read_only(data / part) as mounts:
-        said = refused("--data", str(data), mounts=mounts)
-    assert "Read-only file system" in said
-    assert contents(data, leave_out=(".lock", ".kafka_cleanshutdown")) == before
+        output = failed_start_output("--data", str(data), mounts=mounts)
+    assert "Read-only file system" in output
+    assert contents(data, exclude=(".lock", ".kafka_cleanshutdown")) == before
     assert_serves(data, tmp_path, b"kept")
 
 
 def test_file_in_place_of_log_directory_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "1").write_text("mine")
-    said = refused("--data", str(tmp_path / "data"))
-    assert f"{tmp_path}/data/1" in said
-    assert "Move it out of the way" in said
+    output = failed_start_output("--data", str(tmp_path / "data"))
+    assert f"{tmp_path}/data/1" in output
+    assert "Move it out of the way" in output
     assert (tmp_path / "data" / "1").read_text() == "mine"
 
 
 @pytest.mark.parametrize("size", ["4k", "20k", "24k"])
 def test_disk_too_small_for_a_new_broker_fails_the_start(tmp_path: Path, size: str) -> None:
     with small_disk(tmp_path / "disk", size) as mounts:
-        said = refused("--data", str(tmp_path / "disk"), "--port", "0", mounts=mounts)
-    assert "No space left on device" in said.splitlines()[-1]
-    assert f"{tmp_path}/disk" in said.splitlines()[-1]
+        output = failed_start_output("--data", str(tmp_path / "disk"), "--port", "0", mounts=mounts)
+    assert "No space left on device" in output.splitlines()[-1]
+    assert f"{tmp_path}/disk" in output.splitlines()[-1]
 
 
 def test_full_disk_fails_the_start_without_data_loss(tmp_path: Path) -> None:
-    data = kept(tmp_path)
+    data = create_data_directory(tmp_path)
     with small_disk(tmp_path / "disk") as mounts:
         inside = mounts.path(tmp_path / "disk")
         shutil.copytree(data, inside / "data")
         fill(inside / "ballast")
-        said = refused("--data", str(tmp_path / "disk" / "data"), mounts=mounts)
-        assert "No space left on device" in said
+        output = failed_start_output("--data", str(tmp_path / "disk" / "data"), mounts=mounts)
+        assert "No space left on device" in output
         (inside / "ballast").unlink()
         with running(tmp_path, "--data", str(tmp_path / "disk" / "data"), mounts=mounts) as broker:
             assert [record.value for record in broker.kafka.consume("t")] == [b"kept"]
@@ -140,13 +140,13 @@ def fill(path: Path) -> None:
 
 
 def test_unparsable_quorum_state_fails_the_start(tmp_path: Path) -> None:
-    data = kept(tmp_path)
+    data = create_data_directory(tmp_path)
     state = data / "1" / "__cluster_metadata-0" / "quorum-state"
     good = state.read_bytes()
     state.write_text("no election")
-    said = refused("--data", str(data))
-    assert f"The metadata log in {state.parent} cannot be used: the quorum-state file cannot be parsed" in said
-    assert "restore the directory from a backup" in said
+    output = failed_start_output("--data", str(data))
+    assert f"The metadata log in {state.parent} cannot be used: the quorum-state file cannot be parsed" in output
+    assert "restore the directory from a backup" in output
     state.write_bytes(good)
     assert_serves(data, tmp_path, b"kept")
 
@@ -154,16 +154,16 @@ def test_unparsable_quorum_state_fails_the_start(tmp_path: Path) -> None:
 # Failures while the broker is running
 
 
-def produce_until_full(broker: Running, topic: str, partition: int) -> int:
+def produce_until_full(broker: RunningBroker, topic: str, partition: int) -> int:
     """Produce until the disk is full and return the acknowledged count. Failed writes may also be stored."""
     acknowledged = 0
-    with broker.impatient() as kafka:
+    with broker.short_timeout_client() as kafka:
         for count in range(10_000):
             try:
                 kafka.produce(topic, b"%d" % count * 1_000, partition=partition)
                 acknowledged += 1
             except ClientError:
-                if "No space left on device" in broker.said:
+                if "No space left on device" in broker.output:
                     return acknowledged
     raise AssertionError("the disk did not fill up")
 
@@ -177,11 +177,11 @@ def test_full_disk_stops_the_broker_without_losing_acknowledged_records(tmp_path
             broker.kafka.topic("t")
             acknowledged = produce_until_full(broker, "t", 0)
             assert broker.process.wait(60) == EXIT_FAULT
-        said = broker.said
-        assert "No space left on device" in said
-        assert "all log directories are offline" in said
-        assert "Fix the errors logged above and restart the broker" in said
-        assert "Traceback" not in said
+        output = broker.output
+        assert "No space left on device" in output
+        assert "all log directories are offline" in output
+        assert "Fix the errors logged above and restart the broker" in output
+        assert "Traceback" not in output
         ballast.unlink()
         with running(tmp_path, *data, mounts=mounts) as broker:
             assert len(broker.kafka.consume("t")) >= acknowledged > 10
@@ -196,14 +196,14 @@ def partitions_in(directory: Path) -> list[int]:
     return sorted(int(path.name.rpartition("-")[2]) for path in directory.glob("t-*"))
 
 
-def one_record_each(broker: Running) -> None:
+def one_record_each(broker: RunningBroker) -> None:
     """Create topic `t` and produce one record to each of its four partitions."""
     broker.kafka.topic("t", partitions=4)
     for partition in range(4):
         broker.kafka.produce("t", b"kept", partition=partition)
 
 
-def leaderless(broker: Running) -> list[int]:
+def leaderless(broker: RunningBroker) -> list[int]:
     return [partition for partition, leader in broker.kafka.leaders("t").items() if leader < 0]
 
 
@@ -223,10 +223,10 @@ def test_failed_log_directory_goes_offline_and_others_keep_serving(tmp_path: Pat
                 broker.kafka.produce("t", b"the rest serves", partition=partition)
                 values = [record.value for record in broker.kafka.consume("t", partition=partition)]
                 assert values == [b"kept", b"the rest serves"]
-        said = broker.said
-        assert f"Log directory {second} is offline" in said
-        assert "No space left on device" in said
-        assert "Traceback" not in said
+        output = broker.output
+        assert f"Log directory {second} is offline" in output
+        assert "No space left on device" in output
+        assert "Traceback" not in output
         assert broker.process.exit_code == 0
         ballast.unlink()
         with running(tmp_path, *arguments, mounts=mounts) as broker:
@@ -242,7 +242,7 @@ def test_unwritable_log_directory_starts_offline_and_others_serve(tmp_path: Path
     lost = partitions_in(tmp_path / "second")
     assert len(lost) == 2
     with read_only(tmp_path / "second") as mounts, running(tmp_path, *arguments, mounts=mounts) as broker:
-        assert f"Log directory {tmp_path}/second is offline" in broker.said
+        assert f"Log directory {tmp_path}/second is offline" in broker.output
         broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"partitions {lost} have no leader")
         for partition in {0, 1, 2, 3} - set(lost):
             assert [record.value for record in broker.kafka.consume("t", partition=partition)] == [b"kept"]
@@ -259,11 +259,13 @@ def test_voter_with_separate_metadata_dir_survives_offline_first_log_dir(tmp_pat
     lost = partitions_in(first)
     assert len(lost) == 2
     with read_only(first) as mounts, running(tmp_path, *arguments, mounts=mounts) as broker:
-        assert f"Log directory {first} is offline" in broker.said
+        assert f"Log directory {first} is offline" in broker.output
         broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"partitions {lost} have no leader")
     (first / "meta.properties").write_text("version=1")
     with read_only(first) as mounts:
-        assert f"Cannot read this controller's directory ID from {first}" in refused(*arguments, mounts=mounts)
+        assert f"Cannot read this controller's directory ID from {first}" in failed_start_output(
+            *arguments, mounts=mounts
+        )
 
 
 def test_corrupt_flushed_segment_keeps_partition_offline_until_repaired(tmp_path: Path) -> None:
@@ -280,12 +282,12 @@ def test_corrupt_flushed_segment_keeps_partition_offline_until_repaired(tmp_path
     for _ in range(2):  # the partition stays offline across restarts
         (data / "1" / ".kafka_cleanshutdown").unlink(missing_ok=True)
         with running(tmp_path, "--data", str(data)) as broker:
-            said = broker.said
-            assert str(log) in said
-            assert "Traceback" not in said
+            output = broker.output
+            assert str(log) in output
+            assert "Traceback" not in output
             assert len(broker.kafka.consume("sound")) == 30
             broker.kafka.wait_until(lambda: leaderless(broker) == [0], "the corrupt partition has no leader")
-            with broker.impatient() as kafka, pytest.raises(ClientError):
+            with broker.short_timeout_client() as kafka, pytest.raises(ClientError):
                 kafka.produce("t", b"more")
         assert log.read_bytes() == damaged
     log.write_bytes(good)

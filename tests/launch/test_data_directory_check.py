@@ -9,13 +9,13 @@ import pytest
 
 from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, PARTITION_METADATA
-from tests.launch.brokers import contents, refused, running
+from tests.launch.brokers import contents, failed_start_output, running
 from tests.launch.test_resolution import found
 
 
-def kept(home: Path, brokers: int) -> Path:
+def create_data_directory(home: Path, brokers: int) -> Path:
     """Create a minimal cluster data directory, with only the files that identify each level."""
-    plan = Plan.make(brokers=brokers, data=str(home))
+    plan = Plan.create(brokers=brokers, data=str(home))
     plan.save(str(home / PLAN_FILE))
     for node in plan.nodes:
         partition = home / str(node.id) / "orders-0"
@@ -27,7 +27,7 @@ def kept(home: Path, brokers: int) -> Path:
 
 @pytest.mark.parametrize("place", ["1/orders-0", "1/new"])
 def test_path_inside_a_log_directory_suggests_the_data_directory(place: str, tmp_path: Path) -> None:
-    home = kept(tmp_path / "data", 1)
+    home = create_data_directory(tmp_path / "data", 1)
     with pytest.raises(PlanError, match=f"inside a broker's log directory. Use --data {home}$"):
         found(data=str(home / place))
     (home / PLAN_FILE).unlink()
@@ -36,14 +36,14 @@ def test_path_inside_a_log_directory_suggests_the_data_directory(place: str, tmp
 
 
 def test_log_directory_of_a_multi_broker_cluster_suggests_node_option(tmp_path: Path) -> None:
-    home = kept(tmp_path / "data", 3)
+    home = create_data_directory(tmp_path / "data", 3)
     with pytest.raises(PlanError, match=f"--data {home} to start all brokers, and add --node 2 to start only this one"):
         found(data=str(home / "2"))
-    assert found(data=str(kept(tmp_path / "alone", 1) / "1")).node_id == 1
+    assert found(data=str(create_data_directory(tmp_path / "alone", 1) / "1")).node_id == 1
 
 
 def test_partition_directory_is_rejected_as_data_directory(tmp_path: Path) -> None:
-    copy = shutil.copytree(kept(tmp_path / "data", 1) / "1" / "orders-0", tmp_path / "copy")
+    copy = shutil.copytree(create_data_directory(tmp_path / "data", 1) / "1" / "orders-0", tmp_path / "copy")
     with pytest.raises(PlanError, match="is the log of one partition"):
         found(data=str(copy))
 
@@ -53,8 +53,8 @@ def test_missing_plan_file_is_not_recreated_over_existing_logs(tmp_path: Path) -
         broker.kafka.produce("t", b"kept")
     (tmp_path / "data" / PLAN_FILE).unlink()
     before = contents(tmp_path / "data")
-    said = refused("--data", str(tmp_path / "data"))
-    assert f"but no {PLAN_FILE}. Restore that file from a backup, or use --data {tmp_path / 'data' / '1'}" in said
+    output = failed_start_output("--data", str(tmp_path / "data"))
+    assert f"but no {PLAN_FILE}. Restore that file from a backup, or use --data {tmp_path / 'data' / '1'}" in output
     assert contents(tmp_path / "data") == before
     with running(tmp_path, "--data", str(tmp_path / "data" / "1")) as broker:
         assert [record.value for record in broker.kafka.consume("t")] == [b"kept"]
@@ -62,5 +62,5 @@ def test_missing_plan_file_is_not_recreated_over_existing_logs(tmp_path: Path) -
 
 def test_unrelated_files_in_the_data_directory_are_allowed(tmp_path: Path) -> None:
     (tmp_path / "README").write_text("mine")
-    kept(tmp_path / "other", 1)
+    create_data_directory(tmp_path / "other", 1)
     assert found(data=str(tmp_path)).node_id == 1

@@ -11,7 +11,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 
 from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
-from blumfeld.launch.resolution import Request, resolve
+from blumfeld.launch.resolution import StartOptions, resolve
 from blumfeld.testing import Kafka
 
 HOST = "127.0.0.1"
@@ -89,5 +89,5 @@ def test_default_replication_grows_as_brokers_join(nodes: Nodes) -> None:
 def test_controller_count_does_not_raise_default_replication_factor() -> None:
     voters = ",".join(f"{node}@{HOST}:{21000 + node}" for node in (7, 8, 9))
     settings = ("node.id=1", "process.roles=broker", f"controller.quorum.voters={voters}")
-    config = resolve(Request(settings=settings), {}, dry=True).config
+    config = resolve(StartOptions(settings=settings), {}, dry=True).config
     assert (config["default.replication.factor"], config["offsets.topic.replication.factor"]) == (1, 1)

@@ -15,7 +15,7 @@ from blumfeld.launch.ready import Ready
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
 from tests.cli.shell import blumfeld
-from tests.launch.brokers import Running, running
+from tests.launch.brokers import RunningBroker, running
 
 HOST = "127.0.0.1"
 TIMEOUT_S = 60
@@ -69,7 +69,7 @@ def test_listener_changes_open_and_close_ports_and_survive_restart(tmp_path: Pat
 
 
 @pytest.fixture(scope="module")
-def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningBroker]:
     with running(tmp_path_factory.mktemp("broker"), "--set", f"listener.security.protocol.map={PROTOCOLS}") as found:
         yield found
 
@@ -88,13 +88,13 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
         ("max.connections.per.ip.overrides", "nonsense", "max.connections.per.ip.overrides"),
     ],
 )
-def test_an_invalid_dynamic_value_is_rejected(broker: Running, name: str, value: str, reason: str) -> None:
+def test_an_invalid_dynamic_value_is_rejected(broker: RunningBroker, name: str, value: str, reason: str) -> None:
     address = broker.kafka.bootstrap_servers
     with socket.create_server((HOST, 0)) as busy, pytest.raises(KafkaException, match=reason):
         alter(address, {name: value.format(first=f"PLAINTEXT://{address}", busy=busy.getsockname()[1])})
 
 
-def test_an_added_sasl_listener_authenticates_clients(broker: Running) -> None:
+def test_an_added_sasl_listener_authenticates_clients(broker: RunningBroker) -> None:
     address, port = broker.kafka.bootstrap_servers, free_port(HOST)
     jaas = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_sam="secret";'
     listeners = f"PLAINTEXT://{address},LOGIN://{HOST}:{port}"

@@ -11,24 +11,24 @@ import pytest
 from click.testing import CliRunner
 
 from blumfeld.cli.main import cli
-from blumfeld.cluster.raft.io.checkpoint import found_in
+from blumfeld.cluster.raft.io.checkpoint import scan_snapshots
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.sources import load
 from blumfeld.env.disk import RealDisk
-from blumfeld.env.names import Names
-from blumfeld.launch.bootstrap_metadata import read_first_records
+from blumfeld.env.names import Resolver
+from blumfeld.launch.bootstrap_metadata import read_bootstrap_records
 from blumfeld.launch.own_addresses import is_own_quorum
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
 from blumfeld.testing.kafka import Kafka
-from tests.launch.brokers import contents, refused
+from tests.launch.brokers import contents, failed_start_output
 from tests.launch.trio import HOST, NODES, READY_S, Trio, voters_known_at
 
 DIRECTORY_IDS = {1: "bbbbbbbbbbbbbbbbbbbbbA", 2: "cccccccccccccccccccccA", 3: "dddddddddddddddddddddA"}
 
 
 @pytest.mark.parametrize(
-    ("bound", "servers", "is_own"),
+    ("bound", "servers", "is_local_address"),
     [
         ("127.0.0.1", "127.0.0.1:9093,127.0.0.2:9093,127.0.0.3:9093", False),
         ("127.0.0.2", "127.0.0.1:9093,127.0.0.2:9093,127.0.0.3:9093", False),
@@ -52,7 +52,7 @@ async def test_the_same_port_on_another_loopback_address_is_another_controller(
             f"controller.quorum.bootstrap.servers={servers}",
         ]
     )
-    assert await is_own_quorum(config, parse_listeners(config), Names()) == is_own
+    assert await is_own_quorum(config, parse_listeners(config), Resolver()) == is_own
 
 
 def format_node(tmp_path: Path, properties: str, *arguments: str) -> None:
@@ -75,7 +75,7 @@ def test_format_adds_a_user_to_a_new_directory_of_a_static_voter(
     monkeypatch.chdir(tmp_path)
     user = "SCRAM-SHA-512=[name=sam,password=secret]"
     format_node(tmp_path, "controller.quorum.voters=1@localhost:9093", "--add-scram", user)
-    records = read_first_records(RealDisk(), "not-there-yet")
+    records = read_bootstrap_records(RealDisk(), "not-there-yet")
     assert [record.name for record in records if isinstance(record, UserScramCredentialRecord)] == ["sam"]
 
 
@@ -83,7 +83,7 @@ def test_format_uses_the_initial_controllers_property(tmp_path: Path, monkeypatc
     monkeypatch.chdir(tmp_path)
     voters = ",".join(f"{node}@host-{node}:9093:{DIRECTORY_IDS[node]}" for node in NODES)
     format_node(tmp_path, f"blumfeld.initial.controllers={voters}")
-    (found,) = found_in(RealDisk(), "not-there-yet/__cluster_metadata-0").values()
+    (found,) = scan_snapshots(RealDisk(), "not-there-yet/__cluster_metadata-0").values()
     assert found.voters is not None
     assert found.voters.ids == set(NODES)
     assert f"directory.id={DIRECTORY_IDS[1]}" in (tmp_path / "not-there-yet" / "meta.properties").read_text()
@@ -98,7 +98,7 @@ def test_rejected_format_leaves_saved_settings_unchanged(tmp_path: Path) -> None
 
 
 def test_invalid_initial_controllers_are_rejected(tmp_path: Path) -> None:
-    error = refused("--data", str(tmp_path / "data"), "--set", "blumfeld.initial.controllers=1@a:9093")
+    error = failed_start_output("--data", str(tmp_path / "data"), "--set", "blumfeld.initial.controllers=1@a:9093")
     assert "KAFKA_INITIAL_CONTROLLERS" in error
 
 

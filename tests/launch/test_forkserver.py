@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.forkserver import Child, Nursery, nursery
+from blumfeld.launch.forkserver import ForkedProcess, ForkServer, get_fork_server
 from blumfeld.launch.process import CAN_FORK, BrokerProcess, StartFailed
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 OWNER = """
 import json, os, signal
 from blumfeld.testing import Cluster
@@ -62,12 +62,12 @@ def test_forked_broker_behaves_like_a_spawned_process(tmp_path: Path, monkeypatc
     broker = process(tmp_path, "--data", "here")
     broker.start()
     with pytest.raises(StartFailed, match=r"exited with code 1:\n.*num.partitions"):
-        broker.wait_ready(PATIENCE_S)
-    assert isinstance(broker._child, Child)
+        broker.wait_ready(TIMEOUT_S)
+    assert isinstance(broker._child, ForkedProcess)
 
     monkeypatch.delenv("KAFKA_NUM_PARTITIONS")
     broker.start()
-    assert broker.wait_ready(PATIENCE_S).pid == broker.pid
+    assert broker.wait_ready(TIMEOUT_S).pid == broker.pid
     assert "ready in" in broker.tail()
     assert (tmp_path / "here").is_dir()
     assert os.getsid(broker.pid) == broker.pid
@@ -75,9 +75,9 @@ def test_forked_broker_behaves_like_a_spawned_process(tmp_path: Path, monkeypatc
     assert broker.exit_code == -signal.SIGKILL
 
     broker.start()
-    broker.wait_ready(PATIENCE_S)
+    broker.wait_ready(TIMEOUT_S)
     assert broker.stop() == 0
-    found = nursery(os.environ)
+    found = get_fork_server(os.environ)
     if found is not None and Path("/proc/self/task").exists():
         # a process with several threads cannot fork safely
         assert len(list(Path(f"/proc/{found.pid}/task").iterdir())) == 1
@@ -85,20 +85,20 @@ def test_forked_broker_behaves_like_a_spawned_process(tmp_path: Path, monkeypatc
     monkeypatch.setenv("PYTHONSAFEPATH", "1")  # read at interpreter start-up, so the broker cannot be forked
     broker.start()
     assert isinstance(broker._child, subprocess.Popen)
-    broker.wait_ready(PATIENCE_S)
+    broker.wait_ready(TIMEOUT_S)
     assert broker.stop() == 0
 
 
 def test_fork_server_survives_a_request_abandoned_before_the_fork(tmp_path: Path) -> None:
-    begun = Nursery(os.environ)  # the requests arrive while the server is still importing
+    server = ForkServer(os.environ)  # the requests arrive while the server is still importing
     with (tmp_path / "log").open("ab") as log:
-        gone = begun.fork(["--version"], os.environ, log.fileno(), str(tmp_path / "first"))
-        gone.stdin.close()
-        del gone
-        second = begun.fork(["--version"], os.environ, log.fileno(), str(tmp_path / "second"))
+        abandoned = server.fork(["--version"], os.environ, log.fileno(), str(tmp_path / "first"))
+        abandoned.stdin.close()
+        del abandoned
+        second = server.fork(["--version"], os.environ, log.fileno(), str(tmp_path / "second"))
     with second.stdin:
-        assert second.wait(PATIENCE_S) == 0
-    begun.close()
+        assert second.wait(TIMEOUT_S) == 0
+    server.close()
 
 
 @pytest.mark.parametrize("has_master", [False, pytest.param(True, marks=needs_pidfd)])
@@ -117,18 +117,18 @@ def test_brokers_and_their_files_are_cleaned_up_when_the_owner_is_killed(has_mas
         assert all(Path(scratch).is_dir() for _, _, scratch in found)
         owner.kill()
         owner.wait()
-        deadline = time.monotonic() + PATIENCE_S
-        while any(is_there(*each) for each in found):
+        deadline = time.monotonic() + TIMEOUT_S
+        while any(has_leftovers(*each) for each in found):
             assert time.monotonic() < deadline, found
             time.sleep(0.02)
         for end in ends:
-            assert select.select([end], [], [], PATIENCE_S)[0]
+            assert select.select([end], [], [], TIMEOUT_S)[0]
             os.close(end)
         owner.stdin.close()
         assert owner.stdout.read() == b""
 
 
-def is_there(pid: int, port: int, scratch: str) -> bool:
+def has_leftovers(pid: int, port: int, scratch: str) -> bool:
     """Return whether a broker's process, port or temporary directory still exists."""
     with socket.socket() as client:
         if Path(scratch).exists() or client.connect_ex(("127.0.0.1", port)) == 0:

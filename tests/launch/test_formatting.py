@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.cluster.raft.io.checkpoint import found_in
+from blumfeld.cluster.raft.io.checkpoint import scan_snapshots
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.sources import load
 from blumfeld.env.clock import SystemClock
@@ -20,11 +20,11 @@ from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.net import RealNetwork
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.formatting import (
-    first_voters,
     format_directory,
     format_node,
     format_quorum,
-    former_id,
+    former_directory_id,
+    initial_voters,
     metadata_directory,
     parse_initial_controllers,
 )
@@ -52,7 +52,7 @@ def voters(**properties: str) -> list[int]:
     config = load(settings=[f"{name}={value}" for name, value in given.items() if value])
     plan = Plan.configured(config, None, "durable")
     is_alone = asyncio.run(is_own_quorum(config, parse_listeners(config), KnownNames()))
-    return [voter.id for voter in first_voters(plan, 1, config, DIRECTORY, is_alone=is_alone)]
+    return [voter.id for voter in initial_voters(plan, 1, config, DIRECTORY, is_alone=is_alone)]
 
 
 @pytest.mark.parametrize("servers", ["localhost:9093", "127.0.0.1:9093", f"{socket.gethostname()}:9093", ""])
@@ -76,9 +76,9 @@ def test_no_initial_voters_for_broker_only_node_or_static_quorum() -> None:
 
 
 def test_all_planned_nodes_are_initial_voters() -> None:
-    plan = Plan.make(brokers=3)
+    plan = Plan.create(brokers=3)
     config = load(profile="dev", brokers=3, planned=plan.properties(2))
-    found = first_voters(plan, 2, config, DIRECTORY)
+    found = initial_voters(plan, 2, config, DIRECTORY)
     assert [voter.key.directory_id for voter in found] == [
         plan.node(1).directory_id,
         DIRECTORY,
@@ -87,10 +87,10 @@ def test_all_planned_nodes_are_initial_voters() -> None:
 
 
 def test_existing_metadata_log_gets_no_bootstrap_checkpoint() -> None:
-    env, plan = Env.in_memory(), Plan.make()
+    env, plan = Env.in_memory(), Plan.create()
     config = load(profile="dev", planned=plan.properties(1))
     directory = metadata_directory(config)
-    found = first_voters(plan, 1, config, DIRECTORY)
+    found = initial_voters(plan, 1, config, DIRECTORY)
     env.disk.make_directories(directory)
     env.disk.write_file_atomically(f"{directory}/{0:020}.log", b"")
     format_quorum(env, directory, found)
@@ -102,11 +102,11 @@ def test_existing_metadata_log_gets_no_bootstrap_checkpoint() -> None:
 
 @pytest.mark.parametrize("seed", range(10))
 def test_formatted_directories_survive_power_loss(seed: int) -> None:
-    disk, plan = FaultyDisk(seed), Plan.make(brokers=3, data="/new/data")
+    disk, plan = FaultyDisk(seed), Plan.create(brokers=3, data="/new/data")
     env = Env(SystemClock(), SeededEntropy(seed), disk, RealNetwork())
     config = load(profile="durable", brokers=3, planned=plan.properties(1))
     format_directory(plan, 1, config, env)
-    format_quorum(env, metadata_directory(config), first_voters(plan, 1, config, DIRECTORY))
+    format_quorum(env, metadata_directory(config), initial_voters(plan, 1, config, DIRECTORY))
     config = load(profile="durable", brokers=3, planned=plan.properties(2))
     format_node(plan, 2, config, env, voters=None, ignore_formatted=False)
     disk.crash()
@@ -117,7 +117,7 @@ def test_formatted_directories_survive_power_loss(seed: int) -> None:
 
 def test_lost_directory_gets_a_new_id_unless_all_directories_were_lost(tmp_path: Path) -> None:
     home, env = tmp_path / "data", Env.real()
-    plan = Plan.make(brokers=3, data=str(home))
+    plan = Plan.create(brokers=3, data=str(home))
 
     def identities() -> list[str]:
         for node in plan.nodes:
@@ -126,30 +126,30 @@ def test_lost_directory_gets_a_new_id_unless_all_directories_were_lost(tmp_path:
         return [properties["directory.id"] for properties in found]
 
     planned = [uuid_to_text(node.directory_id) for node in plan.nodes]
-    plan.keep(str(home))
+    plan.save_in(str(home))
     assert identities() == planned
     shutil.rmtree(home / "3")
-    plan.keep(str(home))
+    plan.save_in(str(home))
     first, second, third = identities()
-    assert former_id(env.disk, str(home / "3")) is None
+    assert former_directory_id(env.disk, str(home / "3")) is None
     assert [first, second] == planned[:2]
     assert third != planned[2]
     for node in "123":
         shutil.rmtree(home / node)
-    plan.keep(str(home))
+    plan.save_in(str(home))
     assert identities() == planned
 
 
 def test_one_of_two_voters_votes_with_its_former_id_after_directory_loss(tmp_path: Path) -> None:
     """The other voter needs its vote, but its empty logs must not be mistaken for the lost ones."""
     home, env = tmp_path / "data", Env.real()
-    plan = Plan.make(brokers=2, data=str(home))
-    plan.keep(str(home))
+    plan = Plan.create(brokers=2, data=str(home))
+    plan.save_in(str(home))
     planned = plan.node(1).directory_id
     for node, is_lost in (1, False), (2, False), (1, True):
         shutil.rmtree(home / str(node), ignore_errors=True)
         format_directory(plan, node, load(profile="durable", brokers=2, planned=plan.properties(node)), env)
-        assert former_id(env.disk, str(home / str(node))) == (planned if is_lost else None)
+        assert former_directory_id(env.disk, str(home / str(node))) == (planned if is_lost else None)
     found = decode_properties((home / "1" / META_PROPERTIES).read_bytes())
     assert found["directory.id"] != uuid_to_text(planned)
 
@@ -160,7 +160,7 @@ def test_standalone_format_ignores_other_bootstrap_servers() -> None:
     env = Env(SystemClock(), SeededEntropy(1), FaultyDisk(1), RealNetwork())
     plan = Plan.configured(config, None, "durable")
     format_node(plan, 1, config, env, voters=None, standalone=True, ignore_formatted=False)
-    (found,) = found_in(env.disk, metadata_directory(config)).values()
+    (found,) = scan_snapshots(env.disk, metadata_directory(config)).values()
     assert found.voters is not None
     assert found.voters.ids == {1}
 
@@ -179,7 +179,7 @@ def test_interrupted_format_can_be_repeated() -> None:
         format_it()
     format_it()
     identity = decode_properties(disk.read_file(f"/data/{META_PROPERTIES}"))
-    (found,) = found_in(disk, metadata_directory(config)).values()
+    (found,) = scan_snapshots(disk, metadata_directory(config)).values()
     assert found.voters is not None
     assert [uuid_to_text(voter.key.directory_id) for voter in found.voters] == [identity["directory.id"]]
 

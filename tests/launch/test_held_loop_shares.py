@@ -14,11 +14,11 @@ from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from tests.launch.test_held_loop import (
-    HELD_MS,
-    PATIENCE_S,
+    MAX_BLOCKED_MS,
+    TIMEOUT_S,
     TOPIC,
     TRIES,
-    Watch,
+    CallbackMonitor,
     create,
     find_coordinator,
     node,
@@ -44,7 +44,7 @@ class Member:
         self.topic_id = topic.topic_id
         self.acquired: list[tuple[int, int, int]] = []
 
-    def begin_at_the_oldest(self) -> None:
+    def configure_group(self) -> None:
         resource = IncrementalAlterConfigsRequest.Resource
         settings = {"share.auto.offset.reset": "earliest", "share.record.lock.duration.ms": "60000"}
         configs = [resource.Config(name=name, config_operation=0, value=value) for name, value in settings.items()]
@@ -54,32 +54,32 @@ class Member:
     def join(self) -> None:
         """Send heartbeats until all partitions are assigned."""
         epoch, owned = 0, 0
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while owned < PARTITIONS:
             assert time.monotonic() < deadline, owned
             topics = {"subscribed_topic_names": [TOPIC]} if epoch == 0 else {}
             request = ShareGroupHeartbeatRequest(
                 group_id=self.group, member_id=MEMBER, member_epoch=epoch, rack_id=None, **topics
             )
-            answer = self.raw.ask(request, 1)
-            assert not answer.error_code, answer.error_message
-            epoch = answer.member_epoch
-            if answer.assignment is not None:
-                owned = sum(len(topic.partitions) for topic in answer.assignment.topic_partitions)
+            response = self.raw.ask(request, 1)
+            assert not response.error_code, response.error_message
+            epoch = response.member_epoch
+            if response.assignment is not None:
+                owned = sum(len(topic.partitions) for topic in response.assignment.topic_partitions)
             time.sleep(0.05)
 
     def fetch(self) -> None:
         """Fetch until a record of every partition is acquired."""
-        asked = [
+        requested = [
             ShareFetchRequest.Topic.Partition(partition_index=i, acknowledgement_batches=[]) for i in range(PARTITIONS)
         ]
-        topics = [ShareFetchRequest.Topic(topic_id=self.topic_id, partitions=asked)]
-        deadline = time.monotonic() + PATIENCE_S
+        topics = [ShareFetchRequest.Topic(topic_id=self.topic_id, partitions=requested)]
+        deadline = time.monotonic() + TIMEOUT_S
         while len(self.acquired) < PARTITIONS:
             assert time.monotonic() < deadline, len(self.acquired)
-            answer: ShareFetchResponse = self.raw.ask(self._request(topics), 1)
-            assert not answer.error_code, answer.error_message
-            for topic in answer.responses:
+            response: ShareFetchResponse = self.raw.ask(self._request(topics), 1)
+            assert not response.error_code, response.error_message
+            for topic in response.responses:
                 for part in topic.partitions:
                     found = ((part.partition_index, a.first_offset, a.last_offset) for a in part.acquired_records)
                     self.acquired += found
@@ -102,7 +102,7 @@ class Member:
 
     def acknowledge(self) -> None:
         kind = ShareAcknowledgeRequest.Topic
-        asked = [
+        requested = [
             kind.Partition(
                 partition_index=index,
                 acknowledgement_batches=[
@@ -115,7 +115,7 @@ class Member:
             group_id=self.group,
             member_id=MEMBER,
             share_session_epoch=self.epoch,
-            topics=[kind(topic_id=self.topic_id, partitions=asked)],
+            topics=[kind(topic_id=self.topic_id, partitions=requested)],
         )
         (topic,) = self.raw.ask(request, 1).responses
         late = {ErrorCode.INVALID_RECORD_STATE}  # the acquisition locks may expire on a busy machine
@@ -127,21 +127,23 @@ class Member:
         assert len(found.topics[0].partitions) == PARTITIONS
 
 
-async def test_share_requests_for_thousands_of_partitions_do_not_block_the_loop(node: Node, watch: Watch) -> None:
-    with Raw(f"{node.host}:{node.port}", PATIENCE_S) as raw:
+async def test_share_requests_for_thousands_of_partitions_do_not_block_the_loop(
+    node: Node, watch: CallbackMonitor
+) -> None:
+    with Raw(f"{node.host}:{node.port}", TIMEOUT_S) as raw:
         await asyncio.to_thread(create, raw, PARTITIONS)
         await asyncio.to_thread(produce, raw, PARTITIONS)
         await asyncio.to_thread(find_coordinator, raw)
         held: dict[str, list[tuple[float, str]]] = {}
         for turn in range(TRIES):  # retry until each step was under the limit once, as noise only adds time
             member = await asyncio.to_thread(Member, raw, f"group {turn}")
-            await asyncio.to_thread(member.begin_at_the_oldest)
+            await asyncio.to_thread(member.configure_group)
             for ask in (member.join, member.fetch, member.describe, member.acknowledge):
                 watch.longest = (0.0, "")
                 await asyncio.to_thread(ask)
                 held.setdefault(ask.__name__, []).append(watch.longest)
-            if all(min(found)[0] < HELD_MS for found in held.values()):
+            if all(min(found)[0] < MAX_BLOCKED_MS for found in held.values()):
                 break
     for name, found in held.items():
-        held_ms, by = min(found)
-        assert held_ms < HELD_MS, f"{name} blocked the loop for {held_ms:.1f} ms: {by}"
+        blocked_ms, callback = min(found)
+        assert blocked_ms < MAX_BLOCKED_MS, f"{name} blocked the loop for {blocked_ms:.1f} ms: {callback}"

@@ -19,7 +19,7 @@ from tests.launch.hosts import Hosts
 NODES = ("kafka-1", "kafka-2", "kafka-3")
 CLIENT = "laptop"
 CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 STOP_S = 20.0
 """Stop timeout. It is longer than a container engine's grace period, but shorter than a 90 s DNS timeout."""
 PROPERTIES = """
@@ -84,13 +84,13 @@ class HostedNode(BrokerProcess):
     def command(self) -> list[str]:
         return self._hosts.command(self.name, super().command())
 
-    def has_said(self, text: str) -> None:
+    def wait_for_log(self, text: str) -> None:
         """Wait until the node's log contains `text`."""
-        wait_until(lambda: text in self.tail(1000), f"{self.name} logs {text!r}", PATIENCE_S)
+        wait_until(lambda: text in self.tail(1000), f"{self.name} logs {text!r}", TIMEOUT_S)
 
 
 @contextmanager
-def stopped_at_the_end(*nodes: HostedNode) -> Iterator[Sequence[HostedNode]]:
+def killed_on_exit(*nodes: HostedNode) -> Iterator[Sequence[HostedNode]]:
     try:
         yield nodes
     finally:
@@ -111,20 +111,20 @@ def cluster_id(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_cluster_on_three_hosts_serves_a_remote_client_during_a_partition(tmp_path: Path) -> None:
     with (
         Hosts(tmp_path / "etc", *NODES, CLIENT) as hosts,
-        stopped_at_the_end(*(HostedNode(hosts, tmp_path, name) for name in NODES)) as nodes,
+        killed_on_exit(*(HostedNode(hosts, tmp_path, name) for name in NODES)) as nodes,
     ):
         for node in nodes:
             node.start()
         for node in nodes:
-            node.wait_ready(PATIENCE_S)
+            node.wait_ready(TIMEOUT_S)
         named, read = client_round(hosts, 3, 30)
         assert len(set(named.split())) == 3
         # a broker advertises the address that was dialed
         assert set(named.split()) <= {*NODES, *hosts.addresses.values()}
         assert read == "30"
-        hosts.cut_off("kafka-3")
+        hosts.disconnect("kafka-3")
         assert client_round(hosts, 2, 60)[1] == "60"
-        hosts.join("kafka-3")
+        hosts.reconnect("kafka-3")
         assert client_round(hosts, 3, 90, "kafka-3:9092")[1] == "90"
         for node in nodes:
             assert node.stop(STOP_S) == 0
@@ -135,16 +135,16 @@ def test_cluster_on_three_hosts_serves_a_remote_client_during_a_partition(tmp_pa
 def test_isolated_nodes_log_the_missing_quorum_and_stop_promptly(tmp_path: Path) -> None:
     with (
         Hosts(tmp_path / "etc", *NODES) as hosts,
-        stopped_at_the_end(*(HostedNode(hosts, tmp_path, name) for name in NODES)) as nodes,
+        killed_on_exit(*(HostedNode(hosts, tmp_path, name) for name in NODES)) as nodes,
     ):
         for node in nodes:
             node.start()
         for node in nodes:
-            node.wait_ready(PATIENCE_S)
+            node.wait_ready(TIMEOUT_S)
         for node in nodes:
-            hosts.cut_off(node.name)
+            hosts.disconnect(node.name)
         for node in nodes:  # both the former leader and the followers
-            node.has_said(
+            node.wait_for_log(
                 "Waiting for a leader of the metadata quorum (an election needs 2 of the controllers [1, 2, 3])"
             )
         assert [node.stop(STOP_S) for node in nodes] == [0, 0, 0]
@@ -155,15 +155,15 @@ def test_node_logs_why_peers_are_unreachable_and_stops_despite_hanging_dns(
 ) -> None:
     with (
         Hosts(tmp_path / "etc", *NODES, known={"kafka-1": ["kafka-2"]}) as hosts,
-        stopped_at_the_end(*(HostedNode(hosts, tmp_path, name) for name in NODES[:2])) as (first, second),
+        killed_on_exit(*(HostedNode(hosts, tmp_path, name) for name in NODES[:2])) as (first, second),
     ):
         first.start()
-        first.has_said(
+        first.wait_for_log(
             "controller 2 at kafka-2:9093: connection refused; controller 3 at kafka-3:9093: no response yet"
         )
         monkeypatch.setenv("CLUSTER_ID", "another")
         second.start()
-        first.has_said(
+        first.wait_for_log(
             "controller 2 at kafka-2:9093: belongs to another cluster; controller 3 at kafka-3:9093: kafka-3"
         )
         assert "kafka-3 did not resolve within 5 s" in first.tail()
@@ -173,9 +173,9 @@ def test_node_logs_why_peers_are_unreachable_and_stops_despite_hanging_dns(
 def test_loopback_controller_listener_is_rejected_with_remote_voters(tmp_path: Path) -> None:
     with Hosts(tmp_path / "etc", *NODES) as hosts:
         here = "PLAINTEXT://:9092,CONTROLLER://localhost:9093"
-        with stopped_at_the_end(HostedNode(hosts, tmp_path, "kafka-1", listeners=here)) as (node,):
+        with killed_on_exit(HostedNode(hosts, tmp_path, "kafka-1", listeners=here)) as (node,):
             node.start()
             with pytest.raises(
                 StartFailed, match=r"CONTROLLER://localhost:9093, which the controller on the host kafka-2 cannot"
             ):
-                node.wait_ready(PATIENCE_S)
+                node.wait_ready(TIMEOUT_S)

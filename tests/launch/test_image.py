@@ -24,7 +24,7 @@ TIMES = int(os.environ.get("BLUMFELD_TIMES", "2"))
 """The number of times each project is stopped, removed and started again."""
 ROOT = Path(__file__).parents[2]
 FOREIGN = Path(__file__).parent / "compose"
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 
 pytestmark = [
     pytest.mark.skipif(not COMPOSE, reason="BLUMFELD_COMPOSE is not set"),
@@ -86,13 +86,13 @@ def test_records_survive_down_and_up_and_containers_exit_with_0(project: Project
     addresses = ",".join(f"localhost:{port}" for port in ports.split())
     project.up()
     for count in range(TIMES):
-        with Kafka(addresses, timeout_s=PATIENCE_S) as kafka:
+        with Kafka(addresses, timeout_s=TIMEOUT_S) as kafka:
             kafka.produce("kept", b"%d" % count)
         codes = project.stop()
         assert codes
         assert {code.strip() for code in codes.values()} == {"0"}, codes
         project.down()
         project.up()
-        with Kafka(addresses, timeout_s=PATIENCE_S) as kafka:
+        with Kafka(addresses, timeout_s=TIMEOUT_S) as kafka:
             kept = [int(record.value or b"") for record in kafka.consume("kept")]
             assert sorted(kept) == list(range(count + 1))

@@ -40,4 +40,4 @@ def test_invalid_entries_are_logged_and_valid_topics_are_created(
         assert broker.kafka.topics() == ["last", "many", "orders"]
         assert len(broker.kafka.leaders("orders")) == 2
         for warned in "bad/name", "lists orders twice", "many with only 1 replica", "sometimes":
-            assert warned in broker.said
+            assert warned in broker.output

@@ -17,14 +17,14 @@ from blumfeld.config.sources import load
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
 from blumfeld.launch.inter_broker_security import access_to_brokers, access_to_controllers
-from blumfeld.security.access import GivesAccess
+from blumfeld.security.access import ClientSecurityProvider
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
 from tests.cluster_e2e.story import wait_until
 from tests.guarded import jaas
 from tests.launch.trio import Trio, plain_users
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 CONTROLLERS = {
     "sasl.mechanism.controller.protocol": "PLAIN",
@@ -83,25 +83,25 @@ def test_nodes_authenticate_to_each_other(tmp_path: Path, properties: dict[str, 
             return {**where, "security.protocol": protocol, **who}
 
         admin = AdminClient(client("admin"))
-        admin.create_topics([NewTopic("t", 3, 3)])["t"].result(PATIENCE_S)
+        admin.create_topics([NewTopic("t", 3, 3)])["t"].result(TIMEOUT_S)
         # A forwarded request is authorized as the client, whichever node is the active controller.
         for node in (1, 2, 3):
             guest = AdminClient({**client("guest"), "bootstrap.servers": f"127.0.0.1:{trio.ports[node, 'CLIENTS']}"})
-            with pytest.raises(KafkaException) as refusal:
-                guest.create_topics([NewTopic("u", 1, 3)])["u"].result(PATIENCE_S)
-            assert refusal.value.args[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+            with pytest.raises(KafkaException) as error:
+                guest.create_topics([NewTopic("u", 1, 3)])["u"].result(TIMEOUT_S)
+            assert error.value.args[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
 
         producer = Producer({**client("admin"), "transactional.id": "x", "acks": "all"})
-        producer.init_transactions(PATIENCE_S)
+        producer.init_transactions(TIMEOUT_S)
         for _ in range(2):
             producer.begin_transaction()
             for partition in range(3):
                 producer.produce("t", b"hello", partition=partition)
-            producer.commit_transaction(PATIENCE_S)
+            producer.commit_transaction(TIMEOUT_S)
         for partition in range(3):
             low, high = _offsets(client("admin"), partition)
             assert high - low == 4  # two records, two markers
-        said = trio.log(1)
+        output = trio.log(1)
         health = subprocess.run(
             [sys.executable, "-m", "blumfeld", "health"],
             env={**os.environ, "BLUMFELD_READY_FILE": str(tmp_path / "1.ready")},
@@ -110,7 +110,7 @@ def test_nodes_authenticate_to_each_other(tmp_path: Path, properties: dict[str, 
             check=True,
         )
         assert health.stdout == f"127.0.0.1:{trio.ports[1, 'CLIENTS']} is healthy\n"
-        assert trio.log(1) == said
+        assert trio.log(1) == output
         for node in (1, 2, 3):
             assert "secret" not in trio.log(node)
             assert "Cannot authenticate with another node" not in trio.log(node)
@@ -120,7 +120,7 @@ def test_nodes_authenticate_to_each_other(tmp_path: Path, properties: dict[str, 
 def test_node_with_wrong_password_logs_which_peer_rejects_it(tmp_path: Path) -> None:
     secured = {**BY_PLAIN, "inter.broker.listener.name": "BROKERS", "sasl.enabled.mechanisms": "PLAIN"}
     secured["listener.security.protocol.map"] = "CLIENTS:PLAINTEXT,BROKERS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
-    refusal = "rejected authentication with PLAIN: Authentication failed: Invalid username or password"
+    error = "rejected authentication with PLAIN: Authentication failed: Invalid username or password"
     with Trio(tmp_path, ("CLIENTS", "BROKERS", "CONTROLLER"), secured) as trio:
         trio.format()
         to_controllers, to_brokers = (
@@ -132,26 +132,26 @@ def test_node_with_wrong_password_logs_which_peer_rejects_it(tmp_path: Path) -> 
             lambda: "waiting for a leader of the metadata quorum (2 of" in trio.log(3), "node 3 logs that it is waiting"
         )
         for other in (1, 2):
-            assert f"controller {other} at 127.0.0.1:{trio.ports[other, 'CONTROLLER']} {refusal}" in trio.log(3)
-            said = [line for line in trio.log(other).splitlines() if "failed to authenticate" in line]
-            assert len(said) <= 2, "expected at most one line per role"
-            assert "the password of user 'node' does not match" in said[0]
+            assert f"controller {other} at 127.0.0.1:{trio.ports[other, 'CONTROLLER']} {error}" in trio.log(3)
+            output = [line for line in trio.log(other).splitlines() if "failed to authenticate" in line]
+            assert len(output) <= 2, "expected at most one line per role"
+            assert "the password of user 'node' does not match" in output[0]
         trio.processes[3].stop()
         trio.own[3] = {to_brokers: plain_users("node", "wrong-secret", node="b-secret")}
         trio.start(3)
         trio.wait_ready()
-        with Kafka(trio.addresses("CLIENTS"), timeout_s=PATIENCE_S) as kafka:
+        with Kafka(trio.addresses("CLIENTS"), timeout_s=TIMEOUT_S) as kafka:
             topic = kafka.topic(partitions=3)
             kafka.produce(topic, b"hello")
             wait_until(
                 lambda: "Cannot authenticate with another node: 127.0.0.1:" in trio.log(3),
                 "node 3 logs the authentication failure",
             )
-            assert refusal in trio.log(3)
+            assert error in trio.log(3)
         assert all("secret" not in trio.log(node) for node in (1, 2, 3))
 
 
-def access(tmp_path: Path, *, is_alone: bool, **properties: str) -> GivesAccess:
+def access(tmp_path: Path, *, is_alone: bool, **properties: str) -> ClientSecurityProvider:
     """Return the outbound security settings of a broker with a SASL_SSL inter-broker listener."""
     settings = {
         **Certificates(tmp_path).server_properties(),
@@ -191,23 +191,23 @@ ALL = {
 def test_invalid_inter_broker_security_is_rejected_at_startup(
     tmp_path: Path, changes: dict[str, str], said: str
 ) -> None:
-    with pytest.raises(ConfigError, match=said) as refusal:
+    with pytest.raises(ConfigError, match=said) as error:
         access(tmp_path, is_alone=False, **{**ALL, **changes})
-    assert "secret" not in str(refusal.value)
+    assert "secret" not in str(error.value)
     access(tmp_path, is_alone=True, **{**ALL, **changes})  # a single node needs no outbound credentials
 
 
 async def test_outbound_tls_context_is_reloaded_when_certificates_change(tmp_path: Path) -> None:
     shown = access(tmp_path, is_alone=False, **ALL)
-    first = shown.now()
-    assert shown.now() is first
+    first = shown.current()
+    assert shown.current() is first
     renewed = Path(Certificates(tmp_path).server)  # rewrites all certificate files
     assert renewed.exists()
     for _ in range(500):
-        if shown.now() is not first:
+        if shown.current() is not first:
             break
         await asyncio.sleep(0.01)
-    assert shown.now().tls is not first.tls
+    assert shown.current().tls is not first.tls
 
 
 def _offsets(client: dict[str, str], partition: int) -> tuple[int, int]:
@@ -215,7 +215,7 @@ def _offsets(client: dict[str, str], partition: int) -> tuple[int, int]:
 
     consumer = Consumer({**client, "group.id": "-"})
     try:
-        found: tuple[int, int] = consumer.get_watermark_offsets(TopicPartition("t", partition), PATIENCE_S)
+        found: tuple[int, int] = consumer.get_watermark_offsets(TopicPartition("t", partition), TIMEOUT_S)
         return found
     finally:
         consumer.close()

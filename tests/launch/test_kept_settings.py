@@ -14,10 +14,10 @@ from blumfeld.config.sources import Config
 from blumfeld.launch.kept_settings import CONTROL_PORT, LOG_DIRECTORY_FILE, NO_FILE
 from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.launch.process import StartFailed
-from blumfeld.launch.resolution import Request, resolve, resolve_planned
+from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
 from blumfeld.testing import Cluster
 from tests.cli.shell import blumfeld
-from tests.launch.brokers import refused, running
+from tests.launch.brokers import failed_start_output, running
 
 FOREVER = "log.retention.ms=-1"
 MONTH_MS = 30 * 86_400_000
@@ -25,9 +25,9 @@ MONTH_MS = 30 * 86_400_000
 
 def start(data: Path, node: int | None = None, **options: Any) -> Config:
     """Resolve and save as `up` does, without running a broker. Return the configuration of one node."""
-    resolved = resolve(Request(data=str(data), **options), {}, node_id=node)
+    resolved = resolve(StartOptions(data=str(data), **options), {}, node_id=node)
     if resolved.home is not None:
-        resolved.plan.keep(resolved.home)
+        resolved.plan.save_in(resolved.home)
     assert resolved.kept is not None
     resolved.kept.save()
     return child(data, 1) if node is None and len(resolved.plan.nodes) > 1 else resolved.config
@@ -35,7 +35,7 @@ def start(data: Path, node: int | None = None, **options: Any) -> Config:
 
 def child(data: Path, node: int) -> Config:
     """Return the configuration of a child process of `up --brokers N`."""
-    return resolve_planned(Plan.load(str(data / PLAN_FILE)), node, Request(), {}).config
+    return resolve_planned(Plan.load(str(data / PLAN_FILE)), node, StartOptions(), {}).config
 
 
 @pytest.fixture(params=["one broker", "three brokers", "log directory"])
@@ -106,8 +106,8 @@ def test_listeners_of_several_brokers_persist(tmp_path: Path) -> None:
 
 
 def test_single_broker_log_directory_shares_its_clusters_settings(tmp_path: Path) -> None:
-    plan = Plan.make(data=str(tmp_path), settings=(FOREVER,))
-    plan.keep(str(tmp_path))
+    plan = Plan.create(data=str(tmp_path), settings=(FOREVER,))
+    plan.save_in(str(tmp_path))
     (tmp_path / "1").mkdir()
     (tmp_path / "1" / "meta.properties").write_text(f"version=1\ncluster.id={plan.cluster_id}\nnode.id=1\n")
     assert start(tmp_path / "1", settings=("num.partitions=4",))["log.retention.ms"] == -1
@@ -117,7 +117,7 @@ def test_single_broker_log_directory_shares_its_clusters_settings(tmp_path: Path
 def test_a_damaged_settings_file_stops_the_start(tmp_path: Path) -> None:
     (tmp_path / LOG_DIRECTORY_FILE).write_text('{"profile": 1')
     with pytest.raises(PlanError, match=f"cannot read the kept settings in .*{LOG_DIRECTORY_FILE}"):
-        resolve(Request(settings=(f"log.dirs={tmp_path}",)), {})
+        resolve(StartOptions(settings=(f"log.dirs={tmp_path}",)), {})
 
 
 def test_grow_adds_nodes_that_join_the_quorum(tmp_path: Path) -> None:
@@ -146,13 +146,15 @@ def test_old_records_survive_a_restart_without_flags(tmp_path: Path) -> None:
         kafka.produce("witness", b"old", timestamp=then)
         kafka.wait_until(lambda: kafka.offsets("witness", -2) == {0: 1})  # retention has run
         assert [record.value for record in kafka.consume("orders")] == [b"old"]
-        assert "kept profile  durable" in broker.said
-        assert FOREVER in broker.said
-        assert "ssl.key.password=[hidden]" in broker.said
-        assert "hush" not in broker.said
-        assert "--unset num.partitions has no effect" in broker.said
-        assert re.search(r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} WARNING", broker.said, re.MULTILINE)
-    assert "both set and unset" in refused("--data", data, "--set", FOREVER, "--unset", "log.retention.ms", exit_code=2)
+        assert "kept profile  durable" in broker.output
+        assert FOREVER in broker.output
+        assert "ssl.key.password=[hidden]" in broker.output
+        assert "hush" not in broker.output
+        assert "--unset num.partitions has no effect" in broker.output
+        assert re.search(r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} WARNING", broker.output, re.MULTILINE)
+    assert "both set and unset" in failed_start_output(
+        "--data", data, "--set", FOREVER, "--unset", "log.retention.ms", exit_code=2
+    )
 
 
 def test_node_started_from_properties_saves_them_in_its_log_directory(tmp_path: Path) -> None:
@@ -192,7 +194,7 @@ def test_test_cluster_does_not_save_a_setting_that_failed_its_start(tmp_path: Pa
 
 def test_variable_overridden_by_a_saved_setting_is_reported(data: Path) -> None:
     start(data, settings=("log.retention.ms=5000", "num.partitions=4"))
-    kept = resolve(Request(data=str(data)), {"KAFKA_LOG_RETENTION_MS": "-1", "KAFKA_NUM_PARTITIONS": "4"}).kept
+    kept = resolve(StartOptions(data=str(data)), {"KAFKA_LOG_RETENTION_MS": "-1", "KAFKA_NUM_PARTITIONS": "4"}).kept
     assert kept is not None
     (warning,) = kept.warnings
     assert "log.retention.ms from environment" in warning
@@ -212,4 +214,4 @@ def test_a_formatted_node_starts_without_the_file_that_formatted_it(tmp_path: Pa
     file.write_text(f"log.dirs={logs}\n")
     assert blumfeld("format", "--config", str(file)).returncode == 0
     file.unlink()
-    assert list(resolve(Request(), {"KAFKA_LOG_DIRS": logs}).config.log_dirs) == [logs]
+    assert list(resolve(StartOptions(), {"KAFKA_LOG_DIRS": logs}).config.log_dirs) == [logs]

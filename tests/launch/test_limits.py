@@ -29,8 +29,8 @@ def append(raw: Raw, topic: str, size: int) -> int:
     batch = build_batch([Record(0, int(time.time() * 1000), b"k", bytes(size))])
     partition = ProduceRequest.Topic.Partition(index=0, records=batch)
     data = ProduceRequest.Topic(name=topic, partition_data=[partition])
-    answer = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=[data]), 9)
-    return int(answer.responses[0].partition_responses[0].error_code)
+    response = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=[data]), 9)
+    return int(response.responses[0].partition_responses[0].error_code)
 
 
 def commit(raw: Raw, topic: str) -> int:
@@ -116,6 +116,6 @@ def test_connections_leave_descriptors_for_the_logs(tmp_path: Path) -> None:
         batch = build_batch([Record(0, int(time.time() * 1000), b"k", b"v")])
         data = [ProduceRequest.Topic.Partition(index=index, records=batch) for index in range(200)]
         wanted = [ProduceRequest.Topic(name=topic, partition_data=data)]
-        (answer,) = good.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=wanted), 9).responses
-        assert {partition.error_code for partition in answer.partition_responses} == {ErrorCode.NONE}
+        (response,) = good.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=wanted), 9).responses
+        assert {partition.error_code for partition in response.partition_responses} == {ErrorCode.NONE}
         assert not log_lines(cluster, "offline")

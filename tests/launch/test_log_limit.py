@@ -9,17 +9,17 @@ from collections.abc import Iterator
 import pytest
 
 from blumfeld.env.clock import ManualClock
-from blumfeld.launch.log_limit import BURST, INTERVAL_S, LogLimit
+from blumfeld.launch.log_limit import BURST, INTERVAL_S, LogRateLimiter
 
 
-class Scene:
+class LimitedLogger:
     """A logger with a rate-limited handler and a manual clock."""
 
     def __init__(self) -> None:
         self.clock = ManualClock()
         self.stream = io.StringIO()
         self.handler = logging.StreamHandler(self.stream)
-        self.handler.addFilter(LogLimit(self.clock.monotonic))
+        self.handler.addFilter(LogRateLimiter(self.clock.monotonic))
         self.logger = logging.getLogger("tests.limited")
         self.logger.addHandler(self.handler)
 
@@ -27,7 +27,7 @@ class Scene:
     def lines(self) -> list[str]:
         return self.stream.getvalue().splitlines()
 
-    def complain(self, times: int) -> None:
+    def warn(self, times: int) -> None:
         for number in range(times):
             self.logger.warning("number %d", number)
 
@@ -40,30 +40,30 @@ class Scene:
 
 
 @pytest.fixture
-def scene() -> Iterator[Scene]:
-    scene = Scene()
+def scene() -> Iterator[LimitedLogger]:
+    scene = LimitedLogger()
     yield scene
     scene.logger.removeHandler(scene.handler)
 
 
-def test_lines_beyond_the_burst_are_suppressed(scene: Scene) -> None:
-    scene.complain(BURST)
+def test_lines_beyond_the_burst_are_suppressed(scene: LimitedLogger) -> None:
+    scene.warn(BURST)
     assert len(scene.lines) == BURST
-    scene.complain(1)
+    scene.warn(1)
     assert len(scene.lines) == BURST
 
 
-def test_limit_is_per_statement_and_applies_to_tracebacks(scene: Scene) -> None:
-    scene.complain(BURST + 1)
+def test_limit_is_per_statement_and_applies_to_tracebacks(scene: LimitedLogger) -> None:
+    scene.warn(BURST + 1)
     scene.fail(BURST + 100)
     assert scene.stream.getvalue().count("Traceback") == BURST
 
 
-def test_logging_resumes_after_the_interval_with_a_suppressed_count(scene: Scene) -> None:
-    scene.complain(BURST + 7)
+def test_logging_resumes_after_the_interval_with_a_suppressed_count(scene: LimitedLogger) -> None:
+    scene.warn(BURST + 7)
     scene.clock.advance(INTERVAL_S)
-    scene.complain(2)
+    scene.warn(2)
     assert scene.lines[BURST:] == ["number 0 (7 more like this in the last 10 s)", "number 1"]
     scene.clock.advance(INTERVAL_S)
-    scene.complain(1)
+    scene.warn(1)
     assert scene.lines[-1] == "number 0"

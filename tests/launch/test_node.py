@@ -10,7 +10,7 @@ import pytest
 from blumfeld.cluster.replica.data_plane import DataPlane
 from blumfeld.config.sources import load
 from blumfeld.launch import node as launch
-from blumfeld.launch.main import bring_up, take_down
+from blumfeld.launch.main import start_node, stop_node
 from blumfeld.launch.node import Node
 from blumfeld.launch.plan import Plan
 from blumfeld.storage.directories.checkpoint import CLEAN_SHUTDOWN, decode_clean_shutdown
@@ -24,9 +24,9 @@ async def test_log_maintenance_continues_after_a_failed_run(monkeypatch: pytest.
         turns.append(now_ms)
         assert len(turns) != 2, "injected failure"
 
-    monkeypatch.setattr(LogManager, "turn", turn)
-    monkeypatch.setattr(launch, "TURN_S", 0.01)
-    plan = Plan.make(profile="test")
+    monkeypatch.setattr(LogManager, "poll", turn)
+    monkeypatch.setattr(launch, "TICK_INTERVAL_S", 0.01)
+    plan = Plan.create(profile="test")
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), lambda what: None)
     await node.start()
     async with asyncio.timeout(60):
@@ -45,15 +45,15 @@ async def test_stop_during_partition_startup_is_a_clean_shutdown(
         while True:
             yield
 
-    monkeypatch.setattr(DataPlane, "starting", starting)
-    plan = Plan.make(profile="test")
+    monkeypatch.setattr(DataPlane, "start_steps", starting)
+    plan = Plan.create(profile="test")
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), lambda what: None)
     stopping = asyncio.Event()
-    coming_up = asyncio.ensure_future(bring_up(node, stopping))
+    coming_up = asyncio.ensure_future(start_node(node, stopping))
     await begun.wait()
     stopping.set()
     assert not await coming_up
-    await take_down(node)
+    await stop_node(node)
     assert node.broker is not None
     home = node._logs.directories[0]
     epoch = node._loader.image.cluster.brokers[1].epoch
@@ -61,14 +61,14 @@ async def test_stop_during_partition_startup_is_a_clean_shutdown(
 
 
 async def test_stopped_node_closes_its_connections_to_other_nodes() -> None:
-    plan = Plan.make(brokers=3, profile="test")
+    plan = Plan.create(brokers=3, profile="test")
     nodes = [
         Node(plan, node_id, load(profile="test", brokers=3, planned=plan.properties(node_id)), lambda what: None)
         for node_id in (1, 2, 3)
     ]
     await asyncio.gather(*(node.start() for node in nodes))
     leaving = nodes[2]
-    links = [*leaving._links, leaving._channel._link]
+    links = [*leaving._links, leaving._channel._client]
     assert any(link is not None and link.connected for link in links)
     await leaving.stop()
     assert not any(link is not None and link.connected for link in links)

@@ -9,7 +9,13 @@ from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
 from blumfeld.config.listeners import Endpoint, parse_listeners
 from blumfeld.config.sources import load
 from blumfeld.launch.errors import StartError
-from blumfeld.launch.own_addresses import check_brokers_meet, check_controllers_are_found, is_own_quorum, own_host, told
+from blumfeld.launch.own_addresses import (
+    check_broker_reachable,
+    check_controller_reachable,
+    is_own_quorum,
+    own_host,
+    with_advertised_host,
+)
 from tests.launch.known_names import KnownNames
 
 EVERYWHERE = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093"
@@ -46,7 +52,7 @@ async def test_node_with_remote_peers_advertises_its_canonical_name() -> None:
     )
 
 
-@pytest.mark.parametrize("own_name", [None, "localhost", "debian", "unheard-of", "kafka-2"])
+@pytest.mark.parametrize("canonical_host_name", [None, "localhost", "debian", "unheard-of", "kafka-2"])
 async def test_unusable_host_name_falls_back_to_the_address_facing_the_peers(own_name: str | None) -> None:
     assert await host(KnownNames(NETWORK, own_name=own_name, address="10.9.0.1"), EVERYWHERE, VOTERS) == "10.9.0.1"
 
@@ -63,11 +69,11 @@ async def test_controller_without_peers_uses_its_host_name_or_loopback() -> None
 
 def test_only_wildcard_listeners_get_the_host_name() -> None:
     bound = [Endpoint("A", "", 1, "PLAINTEXT"), Endpoint("B", "0.0.0.0", 2, "PLAINTEXT"), Endpoint("C", "c", 3, "SSL")]
-    assert [str(end) for end in told(bound, "kafka-1")] == ["A://kafka-1:1", "B://kafka-1:2", "C://c:3"]
+    assert [str(end) for end in with_advertised_host(bound, "kafka-1")] == ["A://kafka-1:1", "B://kafka-1:2", "C://c:3"]
 
 
 @pytest.mark.parametrize(
-    ("servers", "is_own"),
+    ("servers", "is_local_address"),
     [
         ("kafka-1:9093", True),
         ("10.9.0.1:9093", True),
@@ -86,7 +92,7 @@ async def test_node_recognizes_its_own_address_in_bootstrap_servers(servers: str
 
 async def check_controllers(names: KnownNames, *settings: str) -> None:
     config = load(settings=[CONTROLLER, *settings])
-    await check_controllers_are_found(config, parse_listeners(config), 1, names)
+    await check_controller_reachable(config, parse_listeners(config), 1, names)
 
 
 async def test_loopback_controller_is_rejected_if_other_voters_are_remote() -> None:
@@ -130,12 +136,12 @@ async def test_loopback_broker_is_rejected_if_another_broker_is_remote(
     with pytest.raises(
         StartError, match=r"registered as localhost:9092, which broker 2 cannot reach from another host"
     ):
-        await check_brokers_meet(cluster, 1, own, names)
-    await check_brokers_meet(cluster, 1, own._replace(host="kafka-1"), names)
+        await check_broker_reachable(cluster, 1, own, names)
+    await check_broker_reachable(cluster, 1, own._replace(host="kafka-1"), names)
 
 
 async def test_loopback_broker_is_accepted_with_local_or_fenced_peers() -> None:
     names = KnownNames(NETWORK, address="10.9.0.1")
     others = [broker(2, "localhost", 9192), broker(3, "kafka-1", 9292), broker(4, "kafka-2", fenced=True)]
     cluster = ClusterImage({b.id: b for b in others}, {2: controller(2, "kafka-1")})
-    await check_brokers_meet(cluster, 1, RegisteredEndpoint("PLAINTEXT", "127.0.0.1", 9092, 0), names)
+    await check_broker_reachable(cluster, 1, RegisteredEndpoint("PLAINTEXT", "127.0.0.1", 9092, 0), names)

@@ -18,17 +18,17 @@ from blumfeld.launch import ports
 from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.launch.ports import FIRST_PORT, LAST_PORT, MAX_CLAIMS, free_port
 from blumfeld.launch.ready import Ready, ReadyBroker
-from tests.launch.brokers import refused
+from tests.launch.brokers import failed_start_output
 
 
 def test_broker_ports_are_consecutive() -> None:
-    plan = Plan.make(brokers=3, port=19092)
+    plan = Plan.create(brokers=3, port=19092)
     assert [(node.id, node.port) for node in plan.nodes] == [(1, 19092), (2, 19093), (3, 19094)]
     assert len({node.controller_port for node in plan.nodes} | {19092, 19093, 19094}) == 6
 
 
 def test_free_ports_are_distinct_and_below_the_ephemeral_range() -> None:
-    plan = Plan.make(brokers=5)
+    plan = Plan.create(brokers=5)
     found = {port for node in plan.nodes for port in (node.port, node.controller_port)}
     assert len(found) == 10
     assert all(FIRST_PORT <= port <= LAST_PORT for port in found)
@@ -70,20 +70,20 @@ def test_port_reservations_are_bounded() -> None:
 
 def test_saved_plan_keeps_cluster_id_and_nodes(tmp_path: Path) -> None:
     data = str(tmp_path)
-    first = Plan.make(brokers=3, data=data, settings=("a=b",))
+    first = Plan.create(brokers=3, data=data, settings=("a=b",))
     first.save(str(tmp_path / PLAN_FILE))
-    again = Plan.make(data=data, settings=("c=d",))
+    again = Plan.create(data=data, settings=("c=d",))
     assert again.cluster_id == first.cluster_id
     assert again.nodes == first.nodes
     assert again.settings == ("c=d",)
     assert [node.directory for node in again.nodes] == [str(tmp_path / str(i)) for i in (1, 2, 3)]
-    assert [node.port for node in Plan.make(data=data, port=20000).nodes] == [20000, 20001, 20002]
+    assert [node.port for node in Plan.create(data=data, port=20000).nodes] == [20000, 20001, 20002]
 
 
 def test_different_broker_count_is_rejected(tmp_path: Path) -> None:
-    Plan.make(brokers=3, data=str(tmp_path)).save(str(tmp_path / PLAN_FILE))
+    Plan.create(brokers=3, data=str(tmp_path)).save(str(tmp_path / PLAN_FILE))
     with pytest.raises(PlanError, match=r"cluster of 3 broker.*omit --brokers"):
-        Plan.make(brokers=1, data=str(tmp_path))
+        Plan.create(brokers=1, data=str(tmp_path))
 
 
 @pytest.mark.parametrize(
@@ -105,14 +105,14 @@ def test_unparsable_plan_is_rejected_and_left_unchanged(tmp_path: Path, damaged:
     with pytest.raises(
         PlanError, match=f"{tmp_path}/{PLAN_FILE} is not a valid cluster plan .*Restore it from a backup"
     ):
-        Plan.make(data=str(tmp_path))
+        Plan.create(data=str(tmp_path))
     assert (tmp_path / PLAN_FILE).read_bytes() == damaged
 
 
 @pytest.mark.parametrize(("name", "value"), [("port", '"x"'), ("controller_port", "null"), ("directory_id", '"short"')])
 def test_plan_with_invalid_field_is_rejected(tmp_path: Path, name: str, value: str) -> None:
     file = tmp_path / PLAN_FILE
-    Plan.make(data=str(tmp_path), port=9092).save(str(file))
+    Plan.create(data=str(tmp_path), port=9092).save(str(file))
     text = re.sub(rf'"{name}": [^,\n]+', f'"{name}": {value}', file.read_text())
     file.write_text(text)
     with pytest.raises(PlanError, match="is not a valid cluster plan"):
@@ -122,7 +122,7 @@ def test_plan_with_invalid_field_is_rejected(tmp_path: Path, name: str, value: s
 def test_saved_plan_is_synced_to_disk_unless_temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     synced = []
     monkeypatch.setattr(RealDisk, "sync_directory", lambda self, path: synced.append(path))
-    plan, path = Plan.make(), str(tmp_path / "new" / PLAN_FILE)
+    plan, path = Plan.create(), str(tmp_path / "new" / PLAN_FILE)
     plan.save(path)
     assert synced == [str(tmp_path), str(tmp_path / "new")]
     replace(plan, is_temporary=True).save(path)
@@ -132,11 +132,11 @@ def test_saved_plan_is_synced_to_disk_unless_temporary(tmp_path: Path, monkeypat
 
 def test_unknown_node_id_is_rejected() -> None:
     with pytest.raises(PlanError, match="Broker 4 does not exist: this cluster has brokers 1 to 3"):
-        Plan.make(brokers=3).node(4)
+        Plan.create(brokers=3).node(4)
 
 
 def test_the_properties_of_a_node_are_a_valid_configuration() -> None:
-    plan = Plan.make(brokers=3, data="/nowhere")
+    plan = Plan.create(brokers=3, data="/nowhere")
     config = load(profile="dev", brokers=3, planned=plan.properties(2))
     assert config.node_id == 2
     assert config.int("default.replication.factor") == 3
@@ -164,9 +164,9 @@ def test_ready_file_round_trips_without_leaving_temporary_files(tmp_path: Path) 
 
 
 def test_node_id_that_contradicts_the_plan_is_rejected() -> None:
-    said = refused("--brokers", "2", "--set", "node.id=7")
-    assert "node.id: '7' (--set) is not allowed" in said
-    assert "this is node 1" in said
+    output = failed_start_output("--brokers", "2", "--set", "node.id=7")
+    assert "node.id: '7' (--set) is not allowed" in output
+    assert "this is node 1" in output
 
 
 def test_cluster_id_that_meta_properties_cannot_store_is_rejected() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.broker.dynamic_config.config_changes import why_not_broker_configs
+from blumfeld.broker.dynamic_config.config_changes import validate_broker_configs
 from blumfeld.config.describe import describe_broker, describe_others
 from blumfeld.config.placeholders import DIRECTORY, ENV, FILE
 from blumfeld.config.sources import Config
@@ -136,7 +136,7 @@ def test_providers_resolve_in_client_properties() -> None:
 )
 def test_dynamic_configs_take_neither_placeholders_nor_plugins(name: str, text: str) -> None:
     config = with_password("x", {"config.providers": "env"})
-    error = why_not_broker_configs(config, {name: text}, per_broker=True)
+    error = validate_broker_configs(config, {name: text}, per_broker=True)
     assert error is not None
     assert name in str(error.message)
     assert name not in config.with_dynamic({}, {name: text}).unknown

@@ -21,7 +21,7 @@ from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.schema import Request
-from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.testing import Cluster, Kafka
 from tests.cli.shell import blumfeld
 from tests.cluster_e2e.story import METADATA_TOPIC, wait_for_isr, wait_until
@@ -33,7 +33,7 @@ FIRST, SECOND, THIRD = 1, 2, 3
 
 def ask(port: int, request: Request) -> Any:
     async def ask() -> Any:
-        link = Link(Env.real(), HOST, port)
+        link = NodeClient(Env.real(), HOST, port)
         try:
             return await link.send(request, timeout_ms=10_000)
         finally:
@@ -45,15 +45,15 @@ def ask(port: int, request: Request) -> Any:
 def voters(port: int) -> dict[int, bytes]:
     """Return the directory ID of each voter, by node ID."""
     topic = DescribeQuorumRequest.Topic
-    asked = topic(topic_name=METADATA_TOPIC, partitions=[topic.Partition(partition_index=0)])
+    requested = topic(topic_name=METADATA_TOPIC, partitions=[topic.Partition(partition_index=0)])
     try:
-        found = ask(port, DescribeQuorumRequest(topics=[asked])).topics
+        found = ask(port, DescribeQuorumRequest(topics=[requested])).topics
     except LinkError:
         return {}
     return {v.replica_id: v.replica_directory_id for v in found[0].partitions[0].current_voters} if found else {}
 
 
-class Shop:
+class GrowingCluster:
     """A cluster that starts as `blumfeld up --data shop`, and the nodes that join it."""
 
     def __init__(self, home: Path) -> None:
@@ -99,14 +99,14 @@ class Shop:
 
 
 @pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Shop]:
-    shop = Shop(tmp_path)
+def shop(tmp_path: Path) -> Iterator[GrowingCluster]:
+    shop = GrowingCluster(tmp_path)
     yield shop
     for process in shop.processes.values():
         process.kill()
 
 
-def test_one_broker_grows_to_three_controllers(shop: Shop, tmp_path: Path) -> None:
+def test_one_broker_grows_to_three_controllers(shop: GrowingCluster, tmp_path: Path) -> None:
     data = ("--data", str(tmp_path / "shop"))
     port = shop.ports[FIRST, "PLAINTEXT"]
     shop.start(FIRST, *data, "--port", str(port))
@@ -172,7 +172,7 @@ def test_voter_that_lost_its_directory_rejoins_with_a_new_directory_id(tmp_path:
             wait_for_isr(cluster, topic, partition=partition)
 
 
-def start_static(shop: Shop, *nodes: int) -> None:
+def start_static(shop: GrowingCluster, *nodes: int) -> None:
     """Start combined nodes that form a static quorum with `controller.quorum.voters`."""
     addresses = {node: f"{HOST}:{shop.ports[node, 'CONTROLLER']}" for node in nodes}
     for node in nodes:
@@ -201,7 +201,7 @@ def raise_kraft_version(port: int, *, validate_only: bool = False) -> str | None
     return response.error_message if response.error_code else None
 
 
-def test_static_quorum_upgrades_to_a_dynamic_quorum(shop: Shop) -> None:
+def test_static_quorum_upgrades_to_a_dynamic_quorum(shop: GrowingCluster) -> None:
     port = shop.ports[FIRST, "PLAINTEXT"]
     start_static(shop, FIRST)
     assert voters(port) == {FIRST: ZERO_UUID}
@@ -217,11 +217,11 @@ def test_static_quorum_upgrades_to_a_dynamic_quorum(shop: Shop) -> None:
 
 
 @pytest.mark.full
-def test_three_static_voters_report_directory_ids_for_the_upgrade(shop: Shop) -> None:
+def test_three_static_voters_report_directory_ids_for_the_upgrade(shop: GrowingCluster) -> None:
     port = shop.ports[FIRST, "PLAINTEXT"]
     start_static(shop, 1, 2, 3)
-    why_not = raise_kraft_version(port)
-    assert why_not is None or "has not reported its directory id" in why_not
+    error = raise_kraft_version(port)
+    assert error is None or "has not reported its directory id" in error
     wait_until(lambda: raise_kraft_version(port) is None, "the upgrade succeeds", READY_S)
     known = voters(port)
     assert len(set(known.values()) - {ZERO_UUID}) == 3

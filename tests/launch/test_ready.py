@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.launch.brokers import START_TIMEOUT_S, refused, running
+from tests.launch.brokers import START_TIMEOUT_S, failed_start_output, running
 
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 
@@ -22,8 +22,8 @@ def test_failed_start_removes_a_stale_ready_file(tmp_path: Path) -> None:
         ready.write_text("{}")
         with socket.create_server(("127.0.0.1", 0)) as taken:
             port = str(taken.getsockname()[1])
-            said = refused("--port", port, "--ready-file", str(ready), "--brokers", brokers)
-        assert f"Port {port} on 127.0.0.1 is in use" in said
+            output = failed_start_output("--port", port, "--ready-file", str(ready), "--brokers", brokers)
+        assert f"Port {port} on 127.0.0.1 is in use" in output
         assert not ready.exists()
 
 
@@ -36,8 +36,10 @@ def test_ready_file_is_removed_on_shutdown(tmp_path: Path, brokers: str) -> None
 
 
 def test_unwritable_ready_file_stops_the_node_cleanly(tmp_path: Path) -> None:
-    said = refused("--data", str(tmp_path / "data"), "--ready-file", str(tmp_path / "missing" / "ready.json"))
-    assert f"{tmp_path}/missing/ready.json" in said
+    output = failed_start_output(
+        "--data", str(tmp_path / "data"), "--ready-file", str(tmp_path / "missing" / "ready.json")
+    )
+    assert f"{tmp_path}/missing/ready.json" in output
     assert (tmp_path / "data" / "1" / CLEAN_SHUTDOWN).exists()
 
 

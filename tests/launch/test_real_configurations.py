@@ -19,8 +19,8 @@ from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.testing import Cluster, Kafka
 from tests.guarded import jaas
 from tests.launch.admission import JAAS, PLAIN, node, started, variables, write_properties
-from tests.launch.brokers import contents, refused, running
-from tests.launch.test_compose_files import PATIENCE_S, Services, services
+from tests.launch.brokers import contents, failed_start_output, running
+from tests.launch.test_compose_files import TIMEOUT_S, Services, services
 from tests.launch.test_container import image_environment
 from tests.raw import Closed, Raw
 
@@ -31,7 +31,7 @@ SECRET = "s3cr3t-of-sam"
 
 def authenticate(port: int, user: str, password: str) -> int:
     """Return the error code of a PLAIN authentication."""
-    with Raw(f"127.0.0.1:{port}", PATIENCE_S) as raw:
+    with Raw(f"127.0.0.1:{port}", TIMEOUT_S) as raw:
         if error := raw.ask(SaslHandshakeRequest(mechanism="PLAIN"), 1).error_code:
             return int(error)
         return int(raw.ask(SaslAuthenticateRequest(auth_bytes=f"\0{user}\0{password}".encode()), 1).error_code)
@@ -58,11 +58,11 @@ def test_bitnami_properties_file_with_password_from_a_config_provider(services: 
     services.start("broker", environment)
     services.wait_ready()
     assert authenticate(port, "sam", placeholder) == ErrorCode.SASL_AUTHENTICATION_FAILED
-    with Raw(f"127.0.0.1:{port}", PATIENCE_S) as raw, pytest.raises(Closed):
+    with Raw(f"127.0.0.1:{port}", TIMEOUT_S) as raw, pytest.raises(Closed):
         raw.ask(MetadataRequest(topics=None), 1)
     login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "sam"}
     admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{port}", **login, "sasl.password": SECRET})
-    (future,) = admin.describe_configs([ConfigResource("broker", "1")], request_timeout=PATIENCE_S).values()
+    (future,) = admin.describe_configs([ConfigResource("broker", "1")], request_timeout=TIMEOUT_S).values()
     described = future.result()
     assert described[JAAS].is_sensitive
     assert not any(SECRET in str(entry.value) for entry in described.values())
@@ -72,7 +72,7 @@ def test_bitnami_properties_file_with_password_from_a_config_provider(services: 
         capture_output=True,
         text=True,
         check=True,
-        timeout=PATIENCE_S,
+        timeout=TIMEOUT_S,
     )
     assert services.stop("broker") == 0
     for output in (services.log("broker"), shown.stdout + shown.stderr):
@@ -119,12 +119,12 @@ def test_controllers_use_plain_although_clients_may_not(services: Services) -> N
         "sasl.mechanism": "SCRAM-SHA-512",
         "sasl.jaas.config": jaas("SCRAM-SHA-512", username="sam", password=SECRET),
     }
-    with Kafka(f"127.0.0.1:{clients[0]}", timeout_s=PATIENCE_S, security=login) as kafka:
+    with Kafka(f"127.0.0.1:{clients[0]}", timeout_s=TIMEOUT_S, security=login) as kafka:
         kafka.produce(kafka.topic(), b"hello")
 
 
 def test_a_policy_class_stops_the_start() -> None:
-    output = refused("--set", "create.topic.policy.class.name=com.example.Policy")
+    output = failed_start_output("--set", "create.topic.policy.class.name=com.example.Policy")
     assert "create.topic.policy.class.name" in output
     assert "would not be enforced" in output
 
@@ -206,5 +206,5 @@ def test_a_test_cluster_starts_in_the_environment_of_an_application(monkeypatch:
     }
     for name, value in environment.items():
         monkeypatch.setenv(name, value)
-    with Cluster() as cluster, Kafka(cluster.bootstrap_servers, timeout_s=PATIENCE_S) as kafka:
+    with Cluster() as cluster, Kafka(cluster.bootstrap_servers, timeout_s=TIMEOUT_S) as kafka:
         kafka.produce("orders", b"hello", partition=2)

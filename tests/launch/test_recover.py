@@ -18,7 +18,7 @@ from blumfeld.cli.main import cli
 from blumfeld.cli.recover import command
 from blumfeld.launch.process import BrokerProcess, StartFailed
 from blumfeld.testing.kafka import Kafka
-from tests.launch.brokers import contents, refused, running
+from tests.launch.brokers import contents, failed_start_output, running
 from tests.launch.trio import HOST, NODES, READY_S, Trio, voters_known_at
 
 METADATA = "__cluster_metadata-0"
@@ -82,7 +82,7 @@ def data(killed_broker: Path, tmp_path: Path) -> Path:
 def test_single_broker_reports_a_flipped_bit_and_recover_corrects_it(data: Path, tmp_path: Path) -> None:
     flip(data / "1" / METADATA / SEGMENT, -5)
     damaged = (data / "1" / METADATA / SEGMENT).read_bytes()
-    error = refused("--data", str(data))
+    error = failed_start_output("--data", str(data))
     assert "is damaged at byte" in error
     assert "blumfeld recover quorum" in error
     before = contents(data)
@@ -201,10 +201,10 @@ def test_a_copy_keeps_its_security_and_never_contacts_its_original(tmp_path: Pat
 def test_a_dry_run_creates_no_file(data: Path) -> None:
     (data / "1" / ".lock").unlink()
     (data / "1" / "orders-0").rename(data / "1" / f"lost-0.{'0' * 32}-stray")
-    before = contents(data, leave_out=())
+    before = contents(data, exclude=())
     for name in "quorum", "strays", "copy":
         assert "Dry run" in recover(name, "--data", data)
-    assert contents(data, leave_out=()) == before
+    assert contents(data, exclude=()) == before
 
 
 def test_a_copy_gets_the_new_cluster_id_in_a_separate_metadata_directory(data: Path) -> None:
@@ -223,7 +223,7 @@ def test_copy_using_the_metadata_directory_of_its_running_original_is_rejected(t
         copy = shutil.copytree(tmp_path / "original" / "1", tmp_path / "copy")
         options = ("--set", f"log.dirs={copy}", "--set", setting)
         assert "metadata is in use" in recover("copy", *options, "--execute", exit_code=1)
-        assert "is in use by another process" in refused(*options)
+        assert "is in use by another process" in failed_start_output(*options)
 
 
 def elect_uncleanly(kafka: Kafka) -> None:

@@ -9,10 +9,10 @@ import pytest
 from blumfeld.config import unserved
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.plan import PLAN_FILE
-from blumfeld.launch.resolution import Request, Resolved, resolve
+from blumfeld.launch.resolution import Resolved, StartOptions, resolve
 from tests.launch.brokers import running
 
-TWO_DOORS = {
+TWO_LISTENERS = {
     "KAFKA_ADVERTISED_LISTENERS": "INSIDE://kafka:29092,OUTSIDE://localhost:9092",
     "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT",
     "KAFKA_INTER_BROKER_LISTENER_NAME": "INSIDE",
@@ -20,7 +20,7 @@ TWO_DOORS = {
 
 
 def found(environment: dict[str, str] | None = None, *, node_id: int | None = None, **request: object) -> Resolved:
-    return resolve(Request(**request), environment or {}, node_id=node_id, dry=True)  # type: ignore[arg-type]
+    return resolve(StartOptions(**request), environment or {}, node_id=node_id, dry=True)  # type: ignore[arg-type]
 
 
 @pytest.fixture
@@ -88,12 +88,12 @@ def test_mounted_file_overrides_image_defaults(file: str, tmp_path: Path) -> Non
 def test_log_dir_overrides_image_data_directory_unless_that_has_data(tmp_path: Path) -> None:
     environment = {"BLUMFELD_MOUNTED_DATA": f"{tmp_path}/image", "KAFKA_LOG_DIR": f"{tmp_path}/own"}
     config = found(environment).config
-    assert (config.log_dirs, list(unserved.advice(config))) == ([f"{tmp_path}/own"], [])
+    assert (config.log_dirs, list(unserved.config_warnings(config))) == ([f"{tmp_path}/own"], [])
     (tmp_path / "image").mkdir()
     (tmp_path / "image" / "meta.properties").write_text("version=1\n")
     config = found(environment).config
     assert config.log_dirs == [f"{tmp_path}/image"]
-    [advice] = unserved.advice(config)
+    [advice] = unserved.config_warnings(config)
     assert advice.startswith(f"log.dir={tmp_path}/own (environment) has no effect")
 
 
@@ -126,14 +126,14 @@ def test_data_written_by_0_1_0_outside_the_data_directory_is_found(file: str, tm
 
 
 def test_profile_applies_when_starting_one_node_of_a_cluster(tmp_path: Path) -> None:
-    found(data=str(tmp_path), brokers=2).plan.keep(str(tmp_path))
-    for asked, profile in ((None, "dev"), ("test", "test")):
-        config = found(data=str(tmp_path), node_id=2, profile=asked).config
+    found(data=str(tmp_path), brokers=2).plan.save_in(str(tmp_path))
+    for requested, profile in ((None, "dev"), ("test", "test")):
+        config = found(data=str(tmp_path), node_id=2, profile=requested).config
         assert config.origin("group.initial.rebalance.delay.ms") == f"profile {profile}"
 
 
 def test_listeners_are_derived_from_advertised_listeners() -> None:
-    assert found(TWO_DOORS).config.list("listeners") == ["INSIDE://:29092", "OUTSIDE://:9092"]
+    assert found(TWO_LISTENERS).config.list("listeners") == ["INSIDE://:29092", "OUTSIDE://:9092"]
     image = {"BLUMFELD_DEFAULT_LISTENERS": "PLAINTEXT://0.0.0.0:9092"}
     mapped = found({**image, "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:29092"}).config
     assert [text.rpartition(":")[2] for text in mapped.list("listeners")] == ["9092", "29092"]

@@ -22,11 +22,11 @@ from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.schema import Request
-from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.story import wait_until
-from tests.launch.brokers import contents, refused
+from tests.launch.brokers import contents, failed_start_output
 
 HOST = "127.0.0.1"
 CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
@@ -34,7 +34,7 @@ CONTROLLERS = (101, 102, 103)
 BROKERS = (1, 2, 3)
 NAME = "QUORUM"
 READY_S = 60.0
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 def formatted(*arguments: str) -> str:
@@ -54,7 +54,7 @@ def options(properties: Mapping[str, str]) -> list[str]:
     return [part for name, value in properties.items() for part in ("--set", f"{name}={value}")]
 
 
-class Split:
+class SplitCluster:
     """Three controllers and three brokers, six processes."""
 
     def __init__(self, home: Path, ports: Mapping[int, int], quorum: Mapping[str, str]) -> None:
@@ -102,7 +102,7 @@ class Split:
 
     def ask(self, node: int, request: Request) -> Any:
         async def ask() -> Any:
-            link = Link(Env.real(), HOST, self.ports[node], client_id="story")
+            link = NodeClient(Env.real(), HOST, self.ports[node], client_id="story")
             try:
                 return await link.send(request, timeout_ms=5_000)
             finally:
@@ -113,38 +113,40 @@ class Split:
     def active(self, other_than: int = -1) -> int:
         """Wait for an active controller other than `other_than` and return its ID."""
         topic = DescribeQuorumRequest.Topic
-        asked = topic(topic_name="__cluster_metadata", partitions=[topic.Partition(partition_index=0)])
+        requested = topic(topic_name="__cluster_metadata", partitions=[topic.Partition(partition_index=0)])
         found = -1
 
-        def look() -> bool:
+        def has_active_controller() -> bool:
             nonlocal found
             try:
-                answer = self.ask(BROKERS[0], DescribeQuorumRequest(topics=[asked]))
+                response = self.ask(BROKERS[0], DescribeQuorumRequest(topics=[requested]))
             except LinkError:
                 return False
-            if answer.error_code or not answer.topics or answer.topics[0].partitions[0].error_code:
+            if response.error_code or not response.topics or response.topics[0].partitions[0].error_code:
                 return False
-            found = answer.topics[0].partitions[0].leader_id
+            found = response.topics[0].partitions[0].leader_id
             return found not in (other_than, -1)
 
-        wait_until(look, "a controller is active", PATIENCE_S)
+        wait_until(has_active_controller, "a controller is active", TIMEOUT_S)
         return found
 
 
 @contextmanager
-def split(home: Path, how: str) -> Iterator[Split]:
+def split(home: Path, quorum_property: str) -> Iterator[SplitCluster]:
     taken: set[int] = set()
     ports = {}
     for node in (*CONTROLLERS, *BROKERS):
         ports[node] = free_port(HOST, taken)
         taken.add(ports[node])
     addresses = {node: f"{HOST}:{ports[node]}" for node in CONTROLLERS}
-    if how == "controller.quorum.voters":
-        nodes = Split(home, ports, {how: ",".join(f"{node}@{address}" for node, address in addresses.items())})
+    if quorum_property == "controller.quorum.voters":
+        nodes = SplitCluster(
+            home, ports, {quorum_property: ",".join(f"{node}@{address}" for node, address in addresses.items())}
+        )
         for node in ports:
             nodes.format(node)
     else:
-        nodes = Split(home, ports, {how: ",".join(addresses.values())})
+        nodes = SplitCluster(home, ports, {quorum_property: ",".join(addresses.values())})
         directories = {node: uuid_to_text(bytes([node]) * 16) for node in CONTROLLERS}
         voters = ",".join(f"{node}@{address}:{directories[node]}" for node, address in addresses.items())
         for node in CONTROLLERS:
@@ -162,11 +164,11 @@ def split(home: Path, how: str) -> Iterator[Split]:
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["controller.quorum.voters", "controller.quorum.bootstrap.servers"])
 def test_separate_brokers_and_controllers_survive_failover(tmp_path: Path, how: str) -> None:
-    with split(tmp_path, how) as nodes, Kafka(nodes.bootstrap_servers, timeout_s=PATIENCE_S) as kafka:
+    with split(tmp_path, how) as nodes, Kafka(nodes.bootstrap_servers, timeout_s=TIMEOUT_S) as kafka:
         topic = kafka.topic(partitions=1)
         kafka.wait_until(lambda: kafka.isr(topic) == list(BROKERS), "all replicas are in sync")
         with SteadyProducer(nodes.bootstrap_servers, topic) as producer:
-            producer.wait_for_acks(50, PATIENCE_S)
+            producer.wait_for_acks(50, TIMEOUT_S)
             active = nodes.active()
             assert active in CONTROLLERS
             nodes.processes[active].kill()
@@ -174,7 +176,7 @@ def test_separate_brokers_and_controllers_survive_failover(tmp_path: Path, how: 
             leader = kafka.leaders(topic)[0]
             nodes.processes[leader].kill()
             kafka.wait_until(lambda: kafka.leaders(topic)[0] not in (leader, -1), "another broker leads")
-            producer.wait_for_acks(50, PATIENCE_S)
+            producer.wait_for_acks(50, TIMEOUT_S)
             for node in (active, leader):
                 nodes.processes[node].start()
                 nodes.processes[node].wait_ready(READY_S)
@@ -203,14 +205,14 @@ def test_controller_only_node_is_healthy_once_it_listens(tmp_path: Path) -> None
     given = options({**node, "controller.listener.names": NAME, "controller.quorum.voters": f"9@{HOST}:{port}"})
 
     def health() -> tuple[int, str]:
-        command = [sys.executable, "-m", "blumfeld", "health", "--timeout", str(PATIENCE_S), *given]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=2 * PATIENCE_S, check=False)
+        command = [sys.executable, "-m", "blumfeld", "health", "--timeout", str(TIMEOUT_S), *given]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=2 * TIMEOUT_S, check=False)
         return done.returncode, done.stdout + done.stderr
 
-    code, said = health()
+    code, output = health()
     assert code == 1
-    assert "Node 9 is not healthy" in said
-    assert "Traceback" not in said
+    assert "Node 9 is not healthy" in output
+    assert "Traceback" not in output
     process = BrokerProcess(["up", *given], ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log"))
     process.start()
     try:
@@ -221,17 +223,17 @@ def test_controller_only_node_is_healthy_once_it_listens(tmp_path: Path) -> None
 
 
 def test_roles_that_contradict_the_quorum_are_rejected(tmp_path: Path) -> None:
-    def said(**properties: str) -> str:
+    def output(**properties: str) -> str:
         given = {"node.id": "1", "log.dirs": str(tmp_path / "data"), "controller.listener.names": NAME}
         given |= {name.replace("_", "."): value for name, value in properties.items()}
-        return refused("--profile", "durable", *options(given))
+        return failed_start_output("--profile", "durable", *options(given))
 
-    assert "controller.quorum.bootstrap.servers" in said(process_roles="broker", listeners="PLAINTEXT://127.0.0.1:0")
+    assert "controller.quorum.bootstrap.servers" in output(process_roles="broker", listeners="PLAINTEXT://127.0.0.1:0")
     voters = {"controller_quorum_voters": "1@127.0.0.1:9"}
-    text = said(process_roles="broker", listeners="PLAINTEXT://127.0.0.1:0", **voters)
+    text = output(process_roles="broker", listeners="PLAINTEXT://127.0.0.1:0", **voters)
     assert "without node 1, because its process.roles is broker only" in text
     voters = {"controller_quorum_voters": "2@127.0.0.1:9"}
-    text = said(process_roles="controller", listeners=f"{NAME}://127.0.0.1:0", **voters)
+    text = output(process_roles="controller", listeners=f"{NAME}://127.0.0.1:0", **voters)
     assert "includes node 1, because its process.roles contains controller" in text
     assert not (tmp_path / "data").exists()
 
@@ -286,8 +288,8 @@ def test_a_cluster_id_need_not_be_a_uuid(tmp_path: Path, cluster_id: str) -> Non
 
 def test_ssl_listener_without_key_store_is_rejected_before_writing_data(tmp_path: Path) -> None:
     node = {"node.id": "1", "log.dirs": str(tmp_path / "data"), "listeners": "SSL://127.0.0.1:0"}
-    said = refused("--profile", "durable", *options({**node, "security.inter.broker.protocol": "SSL"}))
-    assert "ssl.keystore.location: no value (default) is not allowed" in said
+    output = failed_start_output("--profile", "durable", *options({**node, "security.inter.broker.protocol": "SSL"}))
+    assert "ssl.keystore.location: no value (default) is not allowed" in output
     assert not (tmp_path / "data").exists()
 
 

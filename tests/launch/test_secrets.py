@@ -25,16 +25,16 @@ from tests.certificates import Certificates
 from tests.guarded import jaas
 from tests.raw import Raw
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
-class Planted:
+class PlantedSecrets:
     """Random secrets, keyed by the input through which each was passed."""
 
     def __init__(self) -> None:
         self.secrets: dict[str, bytes] = {}
 
-    def new(self, where: str) -> str:
+    def tls13(self, where: str) -> str:
         secret = token_hex(12)
         self.secrets[where] = secret.encode()
         return secret
@@ -48,7 +48,7 @@ class Planted:
         ]
 
 
-def logged_in(address: str, user: str, password: str) -> Raw:
+def authenticated_connection(address: str, user: str, password: str) -> Raw:
     connection = Raw(address)
     assert not connection.ask(SaslHandshakeRequest(mechanism="PLAIN"), 1).error_code
     assert not connection.ask(SaslAuthenticateRequest(auth_bytes=f"\0{user}\0{password}".encode()), 2).error_code
@@ -56,8 +56,8 @@ def logged_in(address: str, user: str, password: str) -> Raw:
 
 
 def test_secrets_do_not_leak_into_files_logs_or_responses(tmp_path: Path) -> None:
-    planted, data, file = Planted(), tmp_path / "data", tmp_path / "server.properties"
-    password = planted.new("jaas in a file")
+    planted, data, file = PlantedSecrets(), tmp_path / "data", tmp_path / "server.properties"
+    password = planted.tls13("jaas in a file")
     certificates = Certificates(tmp_path)
     key, _, chain = Path(certificates.server).read_text().partition("-----BEGIN CERTIFICATE")
     planted.secrets["key"] = key.splitlines()[1].encode()
@@ -67,43 +67,43 @@ def test_secrets_do_not_leak_into_files_logs_or_responses(tmp_path: Path) -> Non
         "inter.broker.listener.name": "OPEN",
         "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
         "listener.name.clients.plain.sasl.jaas.config": jaas("PLAIN", user_alice=password),
-        "delegation.token.secret.key": planted.new("key of delegation tokens"),
+        "delegation.token.secret.key": planted.tls13("key of delegation tokens"),
         "ssl.keystore.type": "PEM",
         "listener.name.tls.ssl.keystore.key": key.replace("\n", "\\n"),
         "ssl.keystore.certificate.chain": f"-----BEGIN CERTIFICATE{chain}".replace("\n", "\\n"),
-        "listener.name.clients.ssl.truststore.password": planted.new("one listener's property"),
-        "ssl.trustore.password": planted.new("misspelled property"),
-        "my.own.sink.api": planted.new("custom property"),
+        "listener.name.clients.ssl.truststore.password": planted.tls13("one listener's property"),
+        "ssl.trustore.password": planted.tls13("misspelled property"),
+        "my.own.sink.api": planted.tls13("custom property"),
     }
     file.write_text("".join(f"{name}={value}\n" for name, value in in_file.items()))
     variables = {
-        "KAFKA_SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_SECRET": planted.new("variable"),
-        "KAFKA_MY_OWN_PASSWORD": planted.new("custom variable"),
+        "KAFKA_SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_SECRET": planted.tls13("variable"),
+        "KAFKA_MY_OWN_PASSWORD": planted.tls13("custom variable"),
     }
     options = ["--data", str(data), "--config", str(file), "--brokers", "2", "--profile", "test"]
-    options += ["--set", f"ssl.truststore.password={planted.new('option')}"]
-    options += ["--set", f"blumfeld.create.users=SCRAM-SHA-256=[name=bob,password={planted.new('SCRAM user')}]"]
+    options += ["--set", f"ssl.truststore.password={planted.tls13('option')}"]
+    options += ["--set", f"blumfeld.create.users=SCRAM-SHA-256=[name=bob,password={planted.tls13('SCRAM user')}]"]
     process = BrokerProcess(
         ["up", "--port", "0", *options], ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log")
     )
     process.start({**os.environ, **variables, "BLUMFELD_LOG": "DEBUG"})
     found: dict[str, bytes] = {}
     try:
-        ready = process.wait_ready(PATIENCE_S)
+        ready = process.wait_ready(TIMEOUT_S)
         address = ready.brokers[0].address
-        connection = logged_in(address, "alice", password)
+        connection = authenticated_connection(address, "alice", password)
         token = connection.ask(CreateDelegationTokenRequest(renewers=[], max_lifetime_ms=-1), 3)
         assert not token.error_code
         planted.secrets["delegation token"] = token.hmac
         name = "listener.name.tls.ssl.truststore.password"
         change = IncrementalAlterConfigsRequest.Resource.Config(
-            name=name, config_operation=0, value=planted.new("dynamic config")
+            name=name, config_operation=0, value=planted.tls13("dynamic config")
         )
         resource = IncrementalAlterConfigsRequest.Resource(resource_type=4, resource_name="1", configs=[change])
-        answer = connection.ask(IncrementalAlterConfigsRequest(resources=[resource]), 1)
-        assert not answer.responses[0].error_code, answer
+        response = connection.ask(IncrementalAlterConfigsRequest(resources=[resource]), 1)
+        assert not response.responses[0].error_code, response
         with pytest.raises(AssertionError):
-            logged_in(address, "alice", planted.new("wrong password"))
+            authenticated_connection(address, "alice", planted.tls13("wrong password"))
         resource = DescribeConfigsRequest.Resource(resource_type=4, resource_name="1", configuration_keys=None)
         described = connection.ask(DescribeConfigsRequest(resources=[resource], include_synonyms=True), 4)
         assert name in {config.name for config in described.results[0].configs}
@@ -120,17 +120,21 @@ def test_secrets_do_not_leak_into_files_logs_or_responses(tmp_path: Path) -> Non
         process.stop()
     found["log"] = (tmp_path / "log").read_bytes()
 
-    def said(*arguments: str) -> bytes:
+    def run_command(*arguments: str) -> bytes:
         command = [sys.executable, "-m", "blumfeld", *arguments]
-        done = subprocess.run(command, env={**os.environ, **variables}, capture_output=True, timeout=PATIENCE_S)
+        done = subprocess.run(command, env={**os.environ, **variables}, capture_output=True, timeout=TIMEOUT_S)
         assert done.returncode == 0, done.stderr
         return done.stdout + done.stderr
 
-    found["blumfeld config"] = said("config", *options, "--json")
-    found["blumfeld config NAME"] = said("config", *options, "ssl.truststore.password", "delegation.token.secret.key")
+    found["blumfeld config"] = run_command("config", *options, "--json")
+    found["blumfeld config NAME"] = run_command(
+        "config", *options, "ssl.truststore.password", "delegation.token.secret.key"
+    )
     log = str(data / "1" / "__cluster_metadata-0")
     for values in ("text", "hex"):
-        found[f"blumfeld dump-log --values {values}"] = said("dump-log", log, "--records", "--json", "--values", values)
+        found[f"blumfeld dump-log --values {values}"] = run_command(
+            "dump-log", log, "--records", "--json", "--values", values
+        )
     assert b"UserScramCredentialRecord" in found["blumfeld dump-log --values text"]
     for directory, _, names in os.walk(data):
         if Path(directory).stat().st_mode & 0o001:

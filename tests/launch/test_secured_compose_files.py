@@ -13,13 +13,13 @@ from blumfeld.testing import Kafka
 from tests.certificates import Certificates
 from tests.cluster_e2e.story import wait_until
 from tests.guarded import jaas
-from tests.launch.test_compose_files import PATIENCE_S, Services, services
+from tests.launch.test_compose_files import TIMEOUT_S, Services, services
 from tests.launch.trio import plain_users
 
 __all__ = ["services"]
 
 
-def of_bitnami(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
+def bitnami_settings(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
     """Return node and client settings with users in variables and SASL between controllers."""
     nodes = {
         "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": (
@@ -42,7 +42,7 @@ def of_bitnami(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
     }
 
 
-def of_confluent(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
+def confluent_settings(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
     """Return node and client settings with users in a JAAS file named in KAFKA_OPTS."""
     logins = directory / "kafka_server_jaas.conf"
     logins.write_text(f"KafkaServer {{\n  {plain_users('admin', 'secret', admin='secret', alice='a')}\n}};\n")
@@ -65,7 +65,7 @@ def of_confluent(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
     }
 
 
-def of_apache(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
+def apache_settings(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
     """Return node and client settings for mutual TLS without host name verification."""
     certificates = Certificates(directory)
     stores = {f"KAFKA_{name.upper().replace('.', '_')}": v for name, v in certificates.server_properties().items()}
@@ -86,7 +86,7 @@ def of_apache(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
     }
 
 
-@pytest.mark.parametrize("image", [of_bitnami, of_confluent, of_apache])
+@pytest.mark.parametrize("image", [bitnami_settings, confluent_settings, apache_settings])
 def test_nodes_and_clients_authenticate(services: Services, tmp_path: Path, image: object) -> None:
     nodes, client = image(tmp_path)  # type: ignore[operator]
     controller = services.port()
@@ -107,13 +107,13 @@ def test_nodes_and_clients_authenticate(services: Services, tmp_path: Path, imag
             },
         )
     services.wait_ready()
-    with Kafka(f"localhost:{clients[0]}", timeout_s=PATIENCE_S, security=client) as kafka:
+    with Kafka(f"localhost:{clients[0]}", timeout_s=TIMEOUT_S, security=client) as kafka:
         topic = kafka.topic(partitions=2)
         kafka.produce(topic, b"hello")
         wait_until(
             lambda: all(sorted(kafka.isr(topic, n)) == [1, 2] for n in range(2)),
             "both replicas are in sync",
-            PATIENCE_S,
+            TIMEOUT_S,
         )
         assert [record.value for record in kafka.consume(topic)] == [b"hello"]
     for name in services.children:

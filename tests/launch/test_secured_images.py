@@ -17,7 +17,7 @@ from tests.launch.brokers import MountedBroker
 from tests.launch.hosts import Hosts
 from tests.launch.mounts import Mounts
 from tests.launch.test_bitnami import bitnami, mount_certificates
-from tests.launch.test_compose_files import PATIENCE_S, Services, services
+from tests.launch.test_compose_files import TIMEOUT_S, Services, services
 from tests.launch.test_container import image_environment
 from tests.security.tls.test_trust_stores_with_keys import key_entry
 
@@ -53,7 +53,7 @@ def produces(port: int, settings: Mapping[str, str | bool]) -> bool:
         log_level=0,
     )
     producer.produce("orders", b"hello", on_delivery=lambda error, _: results.append(error is None))
-    for _ in range(int(PATIENCE_S * 10)):
+    for _ in range(int(TIMEOUT_S * 10)):
         producer.poll(0.1)
         if results:
             producer.purge()
@@ -108,7 +108,7 @@ def test_properties_file_mounted_at_bitnami_path_is_enforced(tmp_path: Path, mon
         broker.mounts = mounts
         broker.start()
         try:
-            broker.wait_ready(PATIENCE_S)
+            broker.wait_ready(TIMEOUT_S)
             assert produces(port, password("secret"))
             assert not produces(port, password("other"))
             assert not produces(port, {})
@@ -238,8 +238,8 @@ def test_compose_environments_serve_on_every_advertised_address(
         broker.hosts = hosts
         broker.start()
         try:
-            broker.wait_ready(PATIENCE_S)
+            broker.wait_ready(TIMEOUT_S)
             command = hosts.command("kafka", [sys.executable, "-c", ROUND_TRIP, *addresses])
-            subprocess.run(command, check=True, timeout=2 * PATIENCE_S)
+            subprocess.run(command, check=True, timeout=2 * TIMEOUT_S)
         finally:
             broker.stop()

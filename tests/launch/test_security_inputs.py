@@ -15,13 +15,13 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.config.options import BROKER_OPTIONS, OF_AUTHORIZERS
+from blumfeld.config.options import AUTHORIZER_PROPERTIES, BROKER_OPTIONS
 from blumfeld.config.sources import Config
 from blumfeld.config.tables import oauth, sasl, tls, tokens
 from blumfeld.config.values import ConfigError, format_value
 from blumfeld.config.variables import FILE_VARIABLES, JAVA_OPTIONS, USERS, variable_of
 from blumfeld.launch.container import mounted_keys
-from blumfeld.launch.resolution import Request, resolve
+from blumfeld.launch.resolution import StartOptions, resolve
 from tests.certificates import Certificates
 from tests.launch.admission import JAAS, PLAIN, node, started, variables, warnings_of
 
@@ -235,7 +235,9 @@ def test_every_security_option_and_variable_is_classified() -> None:
     options = {option.name for table in (tls, sasl, oauth, tokens) for option in table.OPTIONS}
     options |= {name for name in BROKER_OPTIONS if re.search(r"secur|auth|policy\.class|provider|max\.conn", name)}
     classified = {*APPLIED_PROPERTIES, *(name for name, _ in REFUSED)}
-    left = {name for name in options | OF_AUTHORIZERS if name not in classified and not name.startswith("blumfeld.")}
+    left = {
+        name for name in options | AUTHORIZER_PROPERTIES if name not in classified and not name.startswith("blumfeld.")
+    }
     assert {name for name in left if not name.startswith(tuple(HARMLESS_PROPERTIES))} == set()
     assert [name for name in left if BROKER_OPTIONS[name].effect] == []
     names = {name.removesuffix("_FILE") for name in (*USERS, *FILE_VARIABLES)}
@@ -244,9 +246,9 @@ def test_every_security_option_and_variable_is_classified() -> None:
 
 @pytest.mark.parametrize("prefix", ["KAFKA_", "KAFKA_CFG_"])
 def test_security_properties_reach_the_configuration(prefix: str) -> None:
-    config = resolve(Request(), variables({**node("SSL"), **APPLIED_PROPERTIES}, prefix), dry=True).config
+    config = resolve(StartOptions(), variables({**node("SSL"), **APPLIED_PROPERTIES}, prefix), dry=True).config
     assert {name: value_of(config, name) for name in APPLIED_PROPERTIES} == APPLIED_PROPERTIES
-    assert all(BROKER_OPTIONS[name].effect for name in APPLIED_PROPERTIES.keys() - OF_AUTHORIZERS)
+    assert all(BROKER_OPTIONS[name].effect for name in APPLIED_PROPERTIES.keys() - AUTHORIZER_PROPERTIES)
 
 
 @pytest.mark.parametrize(
@@ -266,8 +268,8 @@ def test_security_variables_reach_the_configuration(
     passwords = {f"KAFKA_{owner}_PASSWORD": "x" for owner in ("BROKER", "INTER_BROKER", "CONTROLLER")}
     environment = {**variables(properties, "KAFKA_CFG_"), **passwords, "KAFKA_BROKER_USER": "sam"}
     del environment["KAFKA_CFG_CONTROLLER_QUORUM_VOTERS"]
-    assert expected not in value_of(resolve(Request(), environment, dry=True).config, name)
-    config = resolve(Request(), {**environment, variable: value}, dry=True).config
+    assert expected not in value_of(resolve(StartOptions(), environment, dry=True).config, name)
+    config = resolve(StartOptions(), {**environment, variable: value}, dry=True).config
     assert expected in value_of(config, name)
     assert config.warnings == []
 

@@ -10,12 +10,12 @@ import pytest
 
 from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.controller_apis import controller_table
-from blumfeld.broker.network.sasl_listener import MOST_LARGE
+from blumfeld.broker.network.sasl_listener import MAX_LARGE_PENDING
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
-from tests.guarded import Guarded
-from tests.launch.brokers import refused
+from tests.guarded import SecuredBroker
+from tests.launch.brokers import failed_start_output
 from tests.raw import Closed, Raw
 from tests.sim.fuzz.run import rss_bytes
 
@@ -23,15 +23,15 @@ FIRST = {ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE}
 
 
 @pytest.fixture(scope="module")
-def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
-    guarded = Guarded(tmp_path_factory.mktemp("guarded"))
+def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecuredBroker]:
+    guarded = SecuredBroker(tmp_path_factory.mktemp("guarded"))
     with guarded.cluster:
         yield guarded
 
 
 @pytest.mark.parametrize(("listener", "table"), [("SASL_PLAINTEXT", SERVED), ("CONTROLLER", controller_table())])
 def test_only_api_versions_and_sasl_handshake_are_served_before_authentication(
-    guarded: Guarded, listener: str, table: dict[int, object]
+    guarded: SecuredBroker, listener: str, table: dict[int, object]
 ) -> None:
     answered = set()
     for key in map(ApiKey, table):
@@ -48,21 +48,23 @@ def test_only_api_versions_and_sasl_handshake_are_served_before_authentication(
         assert connection.ask(SaslHandshakeRequest(mechanism="PLAIN"), 1).error_code == 0
 
 
-def test_unauthenticated_connections_use_bounded_memory(guarded: Guarded) -> None:
+def test_unauthenticated_connections_use_bounded_memory(guarded: SecuredBroker) -> None:
     """Each connection starts a SASL message of the maximum size and never completes it."""
     before = rss_bytes(guarded.cluster.broker.pid)
     with ExitStack() as stack:
-        connections = [stack.enter_context(Raw(guarded.addresses["SASL_PLAINTEXT"])) for _ in range(4 * MOST_LARGE)]
+        connections = [
+            stack.enter_context(Raw(guarded.addresses["SASL_PLAINTEXT"])) for _ in range(4 * MAX_LARGE_PENDING)
+        ]
         for connection in connections:
             assert connection.ask(SaslHandshakeRequest(mechanism="PLAIN"), 1).error_code == 0
             connection.send((512 << 10).to_bytes(4) + bytes(500 << 10))
-        for connection in connections[:-MOST_LARGE]:
+        for connection in connections[:-MAX_LARGE_PENDING]:
             with pytest.raises(Closed):
                 connection.receive()
-        assert rss_bytes(guarded.cluster.broker.pid) - before < 2 * MOST_LARGE * (512 << 10)
+        assert rss_bytes(guarded.cluster.broker.pid) - before < 2 * MAX_LARGE_PENDING * (512 << 10)
 
 
-def test_control_port_rejects_a_wrong_secret_before_reading_the_body(guarded: Guarded) -> None:
+def test_control_port_rejects_a_wrong_secret_before_reading_the_body(guarded: SecuredBroker) -> None:
     url = guarded.cluster.control(1).url
     assert url is not None
     port = int(url.split(":")[2].partition("/")[0])
@@ -72,7 +74,7 @@ def test_control_port_rejects_a_wrong_secret_before_reading_the_body(guarded: Gu
 
 
 def test_sasl_listener_that_cannot_be_secured_fails_the_start() -> None:
-    for protocol, properties, says in (
+    for protocol, properties, message in (
         ("SASL_PLAINTEXT", {}, "GSSAPI (Kerberos) is not"),
         ("SASL_PLAINTEXT", {"sasl.enabled.mechanisms": "PLAIN"}, "listener.name.in.plain.sasl.jaas.config"),
         ("SASL_PLAINTEXT", {"sasl.enabled.mechanisms": "OAUTHBEARER"}, "sasl.oauthbearer.jwks.endpoint.url"),
@@ -80,4 +82,6 @@ def test_sasl_listener_that_cannot_be_secured_fails_the_start() -> None:
         protocols = f"IN:{protocol},PLAINTEXT:PLAINTEXT"
         where = {"listeners": "PLAINTEXT://127.0.0.1:0,IN://127.0.0.1:0", "listener.security.protocol.map": protocols}
         given = {**where, **properties}
-        assert says in refused(*(word for name, value in given.items() for word in ("--set", f"{name}={value}")))
+        assert message in failed_start_output(
+            *(word for name, value in given.items() for word in ("--set", f"{name}={value}"))
+        )

@@ -21,7 +21,7 @@ import pytest
 from blumfeld.launch import supervisor as launch
 from blumfeld.launch.plan import PLAN_FILE, Plan
 from blumfeld.launch.process import BrokerProcess, StartFailed
-from blumfeld.launch.ready import GREETING, Ready, ReadyBroker
+from blumfeld.launch.ready import BANNER_MARKER, Ready, ReadyBroker
 from blumfeld.launch.supervisor import Supervisor
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.story import wait_until
@@ -47,8 +47,8 @@ def supervised(home: Path, *arguments: str, in_memory: bool = False) -> Iterator
 
 def starts(home: Path, node: int) -> int:
     """Return how many times the node has logged that it is ready."""
-    said = (home / "log").read_text()
-    return len(re.findall(rf"^node {node} \| blumfeld \S+  node {node}  ready", said, re.MULTILINE))
+    output = (home / "log").read_text()
+    return len(re.findall(rf"^node {node} \| blumfeld \S+  node {node}  ready", output, re.MULTILINE))
 
 
 def in_sync(kafka: Kafka, topic: str) -> list[int]:
@@ -74,8 +74,8 @@ def test_killed_broker_can_be_restarted_manually_while_others_serve(tmp_path: Pa
             again.terminate()
         assert again.wait(READY_S) == 0
         assert [record.value for record in kafka.consume(topic)] == [b"before", b"without it"]
-        said = f"node 2 | Exited with code -9; restart it with `blumfeld up --data {tmp_path / 'data'} --node 2`"
-        wait_until(lambda: said in (tmp_path / "log").read_text(), "the supervisor logs the exit", READY_S)
+        output = f"node 2 | Exited with code -9; restart it with `blumfeld up --data {tmp_path / 'data'} --node 2`"
+        wait_until(lambda: output in (tmp_path / "log").read_text(), "the supervisor logs the exit", READY_S)
         assert process.stop() == 0
 
 
@@ -133,10 +133,10 @@ def test_one_surviving_in_memory_broker_restores_the_other_two(tmp_path: Path) -
 def test_in_memory_node_gets_new_directory_id_only_if_a_majority_remains(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, brokers: int, serving: int, is_another: bool
 ) -> None:
-    monkeypatch.setattr(Supervisor, "_serving", serving)
-    plan, file = Plan.make(brokers=brokers), str(tmp_path / PLAN_FILE)
+    monkeypatch.setattr(Supervisor, "_ready_count", serving)
+    plan, file = Plan.create(brokers=brokers), str(tmp_path / PLAN_FILE)
     plan.save(file)
-    Supervisor(plan, file, str(tmp_path), restart=True)._forget(1)
+    Supervisor(plan, file, str(tmp_path), restart=True)._replace_directory_id(1)
     kept = Plan.load(file)
     assert (kept.node(1).directory_id != plan.node(1).directory_id) == is_another
     assert kept.nodes[1:] == plan.nodes[1:]
@@ -145,9 +145,9 @@ def test_in_memory_node_gets_new_directory_id_only_if_a_majority_remains(
 # Fake child processes
 
 NEVER_READY = "import sys; sys.stdin.read()"
-ENDS = "import sys; print('no reason'); sys.exit(3)"
+EXITS = "import sys; print('no reason'); sys.exit(3)"
 READY = {"cluster_id": "c", "brokers": [{"id": 1, "pid": 2, "host": "here", "port": 3}]}
-READY_AND_ENDS = f"""
+READY_THEN_EXITS = f"""
 import sys, time
 open(sys.argv[-2] + ".part", "w").write({json.dumps(READY)!r})
 __import__("os").replace(sys.argv[-2] + ".part", sys.argv[-2])
@@ -156,7 +156,7 @@ sys.exit(70)
 """
 
 
-TALKS = f"""
+PRINTS_LINES = f"""
 import signal, sys
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
 open(sys.argv[-2] + ".part", "w").write({json.dumps(READY)!r})
@@ -184,7 +184,7 @@ def supervisor(home: Path, monkeypatch: pytest.MonkeyPatch, *programs: str, pyth
         return [interpreter, "-c", programs[node_id - 1], self._ready_file, "--stop-with-stdin"]
 
     monkeypatch.setattr(BrokerProcess, "command", command)
-    return Supervisor(Plan.make(brokers=len(programs)), str(home / PLAN_FILE), str(home))
+    return Supervisor(Plan.create(brokers=len(programs)), str(home / PLAN_FILE), str(home))
 
 
 def assert_none_runs(supervisor: Supervisor) -> None:
@@ -195,10 +195,10 @@ def assert_none_runs(supervisor: Supervisor) -> None:
 def test_child_that_exits_before_ready_fails_the_start_immediately(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    all_of_them = supervisor(tmp_path, monkeypatch, NEVER_READY, ENDS)
+    parent = supervisor(tmp_path, monkeypatch, NEVER_READY, EXITS)
     with pytest.raises(StartFailed, match=r"^node 2 exited with code 3:\nno reason"):
-        all_of_them.start()
-    assert_none_runs(all_of_them)
+        parent.start()
+    assert_none_runs(parent)
 
 
 def test_ready_file_lists_nodes_in_id_order(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -213,13 +213,13 @@ def test_ready_file_lists_nodes_in_id_order(tmp_path: Path, monkeypatch: pytest.
         return Ready("cluster", (broker,), control={node: f"control {node}"}, metrics={node: f"metrics {node}"})
 
     monkeypatch.setattr(BrokerProcess, "poll_ready", poll)
-    ready = Supervisor(Plan.make(brokers=3), str(tmp_path / PLAN_FILE), str(tmp_path))._wait_ready(lambda: None)
+    ready = Supervisor(Plan.create(brokers=3), str(tmp_path / PLAN_FILE), str(tmp_path))._wait_ready(lambda: None)
     assert ready is not None
     assert [broker.id for broker in ready.brokers] == [1, 2, 3]
     assert (list(ready.control), list(ready.metrics)) == (["1", "2", "3"], ["1", "2", "3"])
 
 
-class Unread(io.StringIO):
+class BrokenStream(io.StringIO):
     """An output stream whose reader has closed the pipe."""
 
     def write(self, text: str) -> int:
@@ -228,70 +228,70 @@ class Unread(io.StringIO):
 
 @pytest.mark.usefixtures("signals")
 def test_broken_stderr_does_not_stop_the_children(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    all_of_them = supervisor(tmp_path, monkeypatch, READY_AND_ENDS, TALKS)
-    monkeypatch.setattr(sys, "stderr", Unread())
-    assert all_of_them.start() is not None
+    parent = supervisor(tmp_path, monkeypatch, READY_THEN_EXITS, PRINTS_LINES)
+    monkeypatch.setattr(sys, "stderr", BrokenStream())
+    assert parent.start() is not None
     wait_until(lambda: "line 999" in (tmp_path / "2.log").read_text(), "all lines are in the log", READY_S)
     threading.Timer(1.0, os.kill, (os.getpid(), signal.SIGTERM)).start()
-    all_of_them.watch()  # the first child exits during this call
-    assert all_of_them.stop() == 0
+    parent.watch()  # the first child exits during this call
+    assert parent.stop() == 0
 
 
 @pytest.mark.usefixtures("signals")
 def test_startup_banners_are_forwarded_before_start_returns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    said = []
+    output = []
 
     def say_slowly(node_id: int, line: str) -> None:
         time.sleep(0.1)
-        said.append((node_id, line))
+        output.append((node_id, line))
 
-    monkeypatch.setattr(launch, "_say", say_slowly)
-    greeting = f"blumfeld{GREETING}0.20 s\n  bootstrap"
-    all_of_them = supervisor(tmp_path, monkeypatch, *[f"print({greeting!r}, flush=True)\n{READY_AND_ENDS}"] * 3)
-    assert all_of_them.start() is not None
+    monkeypatch.setattr(launch, "_print_line", say_slowly)
+    greeting = f"blumfeld{BANNER_MARKER}0.20 s\n  bootstrap"
+    parent = supervisor(tmp_path, monkeypatch, *[f"print({greeting!r}, flush=True)\n{READY_THEN_EXITS}"] * 3)
+    assert parent.start() is not None
     for node in 1, 2, 3:
-        assert [line for node_id, line in said if node_id == node] == greeting.split("\n")
-    all_of_them.stop()
+        assert [line for node_id, line in output if node_id == node] == greeting.split("\n")
+    parent.stop()
 
 
 @pytest.mark.usefixtures("signals")
 def test_sigterm_during_startup_stops_all_children(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    all_of_them = supervisor(tmp_path, monkeypatch, NEVER_READY, NEVER_READY)
+    parent = supervisor(tmp_path, monkeypatch, NEVER_READY, NEVER_READY)
     timer = threading.Timer(0.3, os.kill, (os.getpid(), signal.SIGTERM))
     timer.start()
-    assert all_of_them.start() is None
+    assert parent.start() is None
     timer.join()
-    assert_none_runs(all_of_them)
+    assert_none_runs(parent)
 
 
 @pytest.mark.usefixtures("signals")
 def test_startup_timeout_names_the_node_that_is_not_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(launch, "START_TIMEOUT_S", 0.3)
-    all_of_them = supervisor(tmp_path, monkeypatch, READY_AND_ENDS, NEVER_READY)
+    parent = supervisor(tmp_path, monkeypatch, READY_THEN_EXITS, NEVER_READY)
     with pytest.raises(StartFailed, match="node 2 is not ready after"):
-        all_of_them.start()
-    assert_none_runs(all_of_them)
+        parent.start()
+    assert_none_runs(parent)
 
 
 @pytest.mark.usefixtures("signals")
 def test_spawn_failure_stops_the_other_children(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    all_of_them = supervisor(tmp_path, monkeypatch, NEVER_READY, NEVER_READY, python="/there/is/none")
+    parent = supervisor(tmp_path, monkeypatch, NEVER_READY, NEVER_READY, python="/there/is/none")
     with pytest.raises(FileNotFoundError):
-        all_of_them.start()
-    assert_none_runs(all_of_them)
+        parent.start()
+    assert_none_runs(parent)
 
 
 @pytest.mark.usefixtures("signals")
 def test_exit_code_is_nonzero_when_all_children_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    all_of_them = supervisor(tmp_path, monkeypatch, READY_AND_ENDS, READY_AND_ENDS)
-    assert all_of_them.start() is not None
-    all_of_them.watch()
-    assert all_of_them.stop() == 70
+    parent = supervisor(tmp_path, monkeypatch, READY_THEN_EXITS, READY_THEN_EXITS)
+    assert parent.start() is not None
+    parent.watch()
+    assert parent.stop() == 70
 
 
 def test_busy_port_of_one_node_is_reported_immediately(tmp_path: Path) -> None:
     data = tmp_path / "data"
-    plan = Plan.make(brokers=2, data=str(data))
+    plan = Plan.create(brokers=2, data=str(data))
     plan.save(str(data / PLAN_FILE))
     began = time.monotonic()
     with socket.create_server(("127.0.0.1", plan.nodes[1].port)):

@@ -23,18 +23,18 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka import TopicPartition as KafkaPythonPartition
 
 from blumfeld.launch.ports import free_port
-from tests.certificates import HERE, Certificates
+from tests.certificates import LOCAL_HOSTS, Certificates
 from tests.cluster_e2e.story import wait_until
-from tests.launch.brokers import Running, refused, running
+from tests.launch.brokers import RunningBroker, failed_start_output, running
 
 VALUES = [b"a", b"b" * 100_000, b"c" * 900_000]
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
-class Served(NamedTuple):
+class TlsBroker(NamedTuple):
     """A broker with a plaintext listener and a TLS listener."""
 
-    broker: Running
+    broker: RunningBroker
     address: str
     """The address of the TLS listener."""
     certificates: Certificates
@@ -45,17 +45,17 @@ def as_settings(properties: dict[str, str]) -> list[str]:
 
 
 @pytest.fixture(scope="module")
-def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
+def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsBroker]:
     certificates = Certificates(tmp_path_factory.mktemp("certificates"))
     with ExitStack() as stack:
         port = free_port("127.0.0.1")
         listeners = f"listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:{port}"
         given = as_settings(certificates.server_properties(ssl_client_auth="required"))
         broker = stack.enter_context(running(tmp_path_factory.mktemp("broker"), "--set", listeners, *given))
-        yield Served(broker, f"127.0.0.1:{port}", certificates)
+        yield TlsBroker(broker, f"127.0.0.1:{port}", certificates)
 
 
-def by_kafka_python(served: Served, topic: str) -> list[bytes]:
+def by_kafka_python(served: TlsBroker, topic: str) -> list[bytes]:
     settings: dict[str, Any] = {
         "bootstrap_servers": served.address,
         "security_protocol": "SSL",
@@ -65,7 +65,7 @@ def by_kafka_python(served: Served, topic: str) -> list[bytes]:
     }
     producer = KafkaProducer(**settings)
     for value in VALUES:
-        producer.send(topic, value).get(PATIENCE_S)
+        producer.send(topic, value).get(TIMEOUT_S)
     producer.close()
     consumer = KafkaConsumer(auto_offset_reset="earliest", **settings)
     consumer.assign([KafkaPythonPartition(topic, 0)])
@@ -74,7 +74,7 @@ def by_kafka_python(served: Served, topic: str) -> list[bytes]:
     return found
 
 
-def by_confluent(served: Served, topic: str) -> list[bytes]:
+def by_confluent(served: TlsBroker, topic: str) -> list[bytes]:
     settings = {
         "bootstrap.servers": served.address,
         "security.protocol": "SSL",
@@ -85,16 +85,16 @@ def by_confluent(served: Served, topic: str) -> list[bytes]:
     producer = Producer(settings)
     for value in VALUES:
         producer.produce(topic, value)
-    assert producer.flush(PATIENCE_S) == 0
+    assert producer.flush(TIMEOUT_S) == 0
     consumer = Consumer({**settings, "group.id": "unused", "auto.offset.reset": "earliest"})
     consumer.assign([ConfluentPartition(topic, 0, 0)])
-    found = [message.value() for message in consumer.consume(len(VALUES), PATIENCE_S)]
+    found = [message.value() for message in consumer.consume(len(VALUES), TIMEOUT_S)]
     consumer.close()
     return found
 
 
-def by_aiokafka(served: Served, topic: str) -> list[bytes]:
-    async def story() -> list[bytes]:
+def by_aiokafka(served: TlsBroker, topic: str) -> list[bytes]:
+    async def round_trip() -> list[bytes]:
         certificates = served.certificates
         context = create_ssl_context(cafile=certificates.ca, certfile=certificates.client, keyfile=certificates.client)
         settings: dict[str, Any] = {
@@ -109,15 +109,15 @@ def by_aiokafka(served: Served, topic: str) -> list[bytes]:
             consumer.assign([TopicPartition(topic, 0)])
             return [(await consumer.getone()).value for _ in VALUES]
 
-    return asyncio.run(story())
+    return asyncio.run(round_trip())
 
 
 @pytest.mark.parametrize("client", [by_kafka_python, by_confluent, by_aiokafka])
-def test_records_round_trip_over_tls(served: Served, client: Any) -> None:
+def test_records_round_trip_over_tls(served: TlsBroker, client: Any) -> None:
     assert client(served, served.broker.kafka.topic()) == VALUES
 
 
-def blumfeld(served: Served, tmp_path: Path, *arguments: str, **properties: str) -> subprocess.CompletedProcess[str]:
+def blumfeld(served: TlsBroker, tmp_path: Path, *arguments: str, **properties: str) -> subprocess.CompletedProcess[str]:
     """Run a `blumfeld` command with TLS settings in a `--command-config` file."""
     given = {
         "security.protocol": "SSL",
@@ -130,10 +130,10 @@ def blumfeld(served: Served, tmp_path: Path, *arguments: str, **properties: str)
     file = tmp_path / "client.properties"
     file.write_text("".join(f"{name}={value}\n" for name, value in given.items() if value))
     command = [sys.executable, "-m", "blumfeld", *arguments, "-b", served.address, "--command-config", str(file)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
 
-def test_commands_connect_over_tls_and_explain_handshake_failures(served: Served, tmp_path: Path) -> None:
+def test_commands_connect_over_tls_and_explain_handshake_failures(served: TlsBroker, tmp_path: Path) -> None:
     topic = served.broker.kafka.topic()
     listed = blumfeld(served, tmp_path, "topics", "--json")
     assert topic in {found["topic"] for found in json.loads(listed.stdout)}, listed.stderr
@@ -155,7 +155,7 @@ def connected(address: str, certificates: Certificates) -> ssl.SSLSocket:
     return context.wrap_socket(socket.create_connection((host, int(port))), server_hostname=host)
 
 
-def number(address: str, certificates: Certificates) -> Any:
+def serial_number(address: str, certificates: Certificates) -> Any:
     """Return the serial number of the certificate that the listener presents."""
     with connected(address, certificates) as connection:
         return (connection.getpeercert() or {})["serialNumber"]
@@ -166,30 +166,32 @@ def test_dynamic_certificate_change_persists_and_keeps_connections_open(tmp_path
     address = f"127.0.0.1:{free_port('127.0.0.1')}"
     listeners = f"listeners=PLAINTEXT://127.0.0.1:0,SSL://{address}"
     arguments = ("--data", str(tmp_path / "data"), "--set", listeners, *as_settings(certificates.server_properties()))
-    renewed = certificates.issue("renewed.pem", "localhost", HERE)
+    renewed = certificates.issue("renewed.pem", "localhost", LOCAL_HOSTS)
     change = ConfigEntry(
         "listener.name.ssl.ssl.keystore.location", renewed, incremental_operation=AlterConfigOpType.SET
     )
     with running(tmp_path, *arguments) as broker:
-        first = number(address, certificates)
+        first = serial_number(address, certificates)
         admin = AdminClient({"bootstrap.servers": broker.kafka.bootstrap_servers})
         resource = ConfigResource(ConfigResource.Type.BROKER, "1", incremental_configs=[change])
-        with connected(address, certificates) as standing:
+        with connected(address, certificates) as open_connection:
             for done in admin.incremental_alter_configs([resource]).values():
-                done.result(PATIENCE_S)
-            wait_until(lambda: number(address, certificates) != first, "the listener presents the new certificate")
-            standing.sendall(bytes.fromhex("0000000a 0012 0000 00000007 0000"))  # ApiVersions
-            assert standing.recv(8)[4:] == bytes.fromhex("00000007")
-        second = number(address, certificates)
+                done.result(TIMEOUT_S)
+            wait_until(
+                lambda: serial_number(address, certificates) != first, "the listener presents the new certificate"
+            )
+            open_connection.sendall(bytes.fromhex("0000000a 0012 0000 00000007 0000"))  # ApiVersions
+            assert open_connection.recv(8)[4:] == bytes.fromhex("00000007")
+        second = serial_number(address, certificates)
     with running(tmp_path, *arguments):
-        assert number(address, certificates) == second
+        assert serial_number(address, certificates) == second
 
 
 def test_missing_key_store_fails_the_start(tmp_path: Path) -> None:
     listeners = ("--set", "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0")
-    assert "ssl.keystore.location: no value (default) is not allowed" in refused(*listeners)
+    assert "ssl.keystore.location: no value (default) is not allowed" in failed_start_output(*listeners)
     properties = {**Certificates(tmp_path).server_properties(), "ssl.keystore.location": str(tmp_path / "none.pem")}
-    assert "No such file or directory" in refused(*listeners, *as_settings(properties))
+    assert "No such file or directory" in failed_start_output(*listeners, *as_settings(properties))
 
 
 def test_plaintext_broker_does_not_import_security_modules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -201,9 +203,9 @@ def test_plaintext_broker_does_not_import_security_modules(tmp_path: Path, monke
     lines = (tmp_path / "log").read_text().splitlines()
     imported = {line.rpartition("|")[2].strip() for line in lines if line.startswith("import time:")}
     assert "blumfeld.broker.network.listener" in imported
-    rooms = ("blumfeld.security.", "blumfeld.broker.middleware.authorization", "cryptography", "jwt")
+    packages = ("blumfeld.security.", "blumfeld.broker.middleware.authorization", "cryptography", "jwt")
     small = {"blumfeld.security.access", "blumfeld.security.principal"}
-    assert {name for name in imported if name.startswith(rooms)} <= small
+    assert {name for name in imported if name.startswith(packages)} <= small
     others = {"network.sasl_connection", "network.tls_listener", "network.connection_rates", "middleware.quotas"}
     others.add("dynamic_config.certificate_changes")
     assert imported.isdisjoint(f"blumfeld.broker.{name}" for name in others)

@@ -12,7 +12,7 @@ from blumfeld.launch.errors import StartError
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.launch.security.users import read_users
 from blumfeld.launch.seed.seed_file import Seed, SeedError, read_seed
-from tests.launch.brokers import refused
+from tests.launch.brokers import failed_start_output
 
 
 def users_of(path: Path, content: bytes) -> dict[str, str]:
@@ -46,7 +46,7 @@ def test_an_invalid_user_line_is_named_without_its_password(tmp_path: Path) -> N
 def test_only_the_users_of_the_file_can_authenticate(tmp_path: Path) -> None:
     file = tmp_path / "users"
     file.write_bytes(b"")
-    assert "contains no users" in refused("--user", f"@{file}")
+    assert "contains no users" in failed_start_output("--user", f"@{file}")
     file.write_bytes(b"\xef\xbb\xbfsam:secret\r\n#bob:old\r\n")
     arguments = ["up", "--port", "0", "--user", f"@{file}", "--sasl", "plain"]
     broker = BrokerProcess(arguments, ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log"))

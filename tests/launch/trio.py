@@ -13,7 +13,7 @@ from blumfeld.env.environment import Env
 from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
-from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.rpc.node_client import LinkError, NodeClient
 from tests.cluster_e2e.story import METADATA_TOPIC
 from tests.guarded import jaas
 
@@ -36,10 +36,10 @@ def voters_known_at(port: int) -> dict[int, set[str]]:
     )
 
     async def ask() -> DescribeQuorumResponse:
-        link = Link(Env.real(), HOST, port)
+        link = NodeClient(Env.real(), HOST, port)
         try:
-            answer: DescribeQuorumResponse = await link.send(request, timeout_ms=5_000)
-            return answer
+            response: DescribeQuorumResponse = await link.send(request, timeout_ms=5_000)
+            return response
         finally:
             link.close()
 

@@ -124,5 +124,5 @@ def _streams(cluster: Cluster) -> None:
             generation_id_or_member_epoch=joined.member_epoch,
             topics=[OffsetCommitRequest.Topic(name=TOPIC, partitions=read)],
         )
-        (answer,) = raw.ask(commit, 9).topics
-        assert [partition.error_code for partition in answer.partitions] == [0] * PARTITIONS
+        (response,) = raw.ask(commit, 9).topics
+        assert [partition.error_code for partition in response.partitions] == [0] * PARTITIONS

@@ -20,7 +20,7 @@ _OPERATORS: dict[str, Callable[[str, str], bool]] = {
     "=~": lambda value, wanted: re.fullmatch(wanted, value) is not None,
     "!~": lambda value, wanted: re.fullmatch(wanted, value) is None,
 }
-OF_THE_SCRAPE = ("job", "instance")
+SCRAPE_LABELS = ("job", "instance")
 """Labels that Prometheus adds."""
 
 
@@ -35,8 +35,8 @@ class Scrape:
 
     def __init__(self, url: str | None) -> None:
         assert url is not None
-        with urlopen(url, timeout=60) as answer:
-            self.text = answer.read().decode()
+        with urlopen(url, timeout=60) as response:
+            self.text = response.read().decode()
         families = text_string_to_metric_families(self.text)
         self.samples = [Sample(s.name, s.labels, s.value) for family in families for s in family.samples]
         series = [(sample.name, tuple(sorted(sample.labels.items()))) for sample in self.samples]
@@ -46,7 +46,7 @@ class Scrape:
         """Return the samples that match a PromQL selector, ignoring the job and instance labels."""
         found = _SELECTOR.fullmatch(selector)
         assert found is not None, selector
-        matchers = [m for m in _MATCHER.findall(found[2] or "") if m[0] not in OF_THE_SCRAPE]
+        matchers = [m for m in _MATCHER.findall(found[2] or "") if m[0] not in SCRAPE_LABELS]
         return [
             sample
             for sample in self.samples
@@ -76,4 +76,4 @@ def selectors(query: str) -> Iterator[str]:
 def grouped_by(query: str) -> set[str]:
     """Return the labels by which a query groups or joins."""
     names = ",".join(_GROUPING.findall(query)).split(",")
-    return {name.strip() for name in names if name.strip()} - set(OF_THE_SCRAPE)
+    return {name.strip() for name in names if name.strip()} - set(SCRAPE_LABELS)

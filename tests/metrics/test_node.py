@@ -22,5 +22,5 @@ def test_unclean_election_is_counted_once_while_the_leader_is_recovering() -> No
     numbers = []
     for states in ((RECOVERED, RECOVERED), (RECOVERED, RECOVERING), (RECOVERING, RECOVERING), (RECOVERING, RECOVERED)):
         elections(change(*states), SimpleNamespace())
-        numbers.append(elections.number)
+        numbers.append(elections.count)
     assert numbers == [0, 1, 1, 1]

@@ -24,11 +24,11 @@ def connect(cluster: Cluster) -> socket.socket:
     return socket.create_connection(("127.0.0.1", place.port), 30)
 
 
-def answer_to(cluster: Cluster, request: bytes) -> bytes:
+def response_to(cluster: Cluster, request: bytes) -> bytes:
     """Send `request` and return the complete response."""
-    with connect(cluster) as connection, connection.makefile("rb") as answer:
+    with connect(cluster) as connection, connection.makefile("rb") as response:
         connection.sendall(request)
-        return answer.read()
+        return response.read()
 
 
 @pytest.mark.parametrize(
@@ -44,21 +44,21 @@ def answer_to(cluster: Cluster, request: bytes) -> bytes:
     ],
 )
 def test_http_requests_get_the_expected_status(cluster: Cluster, request_text: str, status: int, words: str) -> None:
-    answer = answer_to(cluster, request_text.encode("latin-1")).decode()
-    assert (answer.split()[1], words in answer) == (str(status), True), answer[:1000]
+    response = response_to(cluster, request_text.encode("latin-1")).decode()
+    assert (response.split()[1], words in response) == (str(status), True), response[:1000]
 
 
 def test_connection_limit_is_freed_when_idle_clients_disconnect(cluster: Cluster) -> None:
     silent = [connect(cluster) for _ in range(MAX_CONNECTIONS)]
-    assert not is_answered(cluster)
+    assert not is_served(cluster)
     for connection in silent:
         connection.close()
-    wait_until(lambda: is_answered(cluster), "a new connection is served")
+    wait_until(lambda: is_served(cluster), "a new connection is served")
 
 
-def is_answered(cluster: Cluster) -> bool:
+def is_served(cluster: Cluster) -> bool:
     try:
-        return answer_to(cluster, b"GET /metrics HTTP/1.1\r\n\r\n").startswith(b"HTTP/1.1 200")
+        return response_to(cluster, b"GET /metrics HTTP/1.1\r\n\r\n").startswith(b"HTTP/1.1 200")
     except ConnectionError:
         return False
 

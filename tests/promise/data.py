@@ -26,7 +26,7 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 
 CONTENTS = "contents.json"
-FOR_EVER = {"retention.ms": "-1"}
+INFINITE_RETENTION = {"retention.ms": "-1"}
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 GROUPS = ("readers", "a reader of one partition")
 FIRST_PORTS = {"one": 11_100, "three": 11_200, "killed": 11_300}
@@ -69,9 +69,9 @@ def _fill(cluster: Cluster, *, begun_later: bool) -> None:
     from confluent_kafka.admin import AdminClient
 
     kafka, servers = cluster.kafka, cluster.bootstrap_servers
-    kafka.topic("plain", partitions=3, config=FOR_EVER)
-    kafka.topic("codecs", partitions=len(CODECS), config=FOR_EVER)
-    kafka.topic("begun.later", config={**FOR_EVER, "max.message.bytes": "2000000"})
+    kafka.topic("plain", partitions=3, config=INFINITE_RETENTION)
+    kafka.topic("codecs", partitions=len(CODECS), config=INFINITE_RETENTION)
+    kafka.topic("begun.later", config={**INFINITE_RETENTION, "max.message.bytes": "2000000"})
     compact = {"cleanup.policy": "compact", "segment.ms": "50", "min.cleanable.dirty.ratio": "0.01"}
     kafka.topic("compacted", config=compact)
     for number in range(60):
@@ -106,7 +106,7 @@ def _rolled(cluster: Cluster) -> bool:
 
 def _write(directory: Path, kind: str) -> dict[str, Any]:
     port, brokers = FIRST_PORTS[kind], 3 if kind == "three" else 1
-    plan = Plan.make(brokers=brokers, port=port, data=str(directory), profile="test")
+    plan = Plan.create(brokers=brokers, port=port, data=str(directory), profile="test")
     nodes = tuple(replace(node, controller_port=port + 50 + node.id) for node in plan.nodes)
     replace(plan, nodes=nodes).save(str(directory / PLAN_FILE))
     small = {"log.index.size.max.bytes": "4096", "log.cleaner.backoff.ms": "50", "offsets.topic.num.partitions": "3"}

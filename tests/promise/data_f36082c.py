@@ -35,7 +35,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster
-from tests.promise.data import CONTENTS, FOR_EVER, NOTHING_EXPIRES, TIME_MS, _anonymous
+from tests.promise.data import CONTENTS, INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS, _anonymous
 from tests.promise.requests import send
 
 FIRST_PORTS = {"one": 11_400, "three": 11_500, "killed": 11_600}
@@ -204,7 +204,7 @@ def _write(directory: Path, kind: str) -> dict[str, Any]:
     cluster._plan = replace(cluster._plan, nodes=nodes)
     with cluster:
         for topic, partitions in (("orders", 1), ("payments", 1), ("sarama", len(UNSET_CODECS))):
-            cluster.kafka.topic(topic, partitions=partitions, replication_factor=brokers, config=FOR_EVER)
+            cluster.kafka.topic(topic, partitions=partitions, replication_factor=brokers, config=INFINITE_RETENTION)
         client = admin.AdminClient(cluster.clients.confluent)
         _write_reader(client)
         _write_groups(cluster, client)

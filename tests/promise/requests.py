@@ -8,7 +8,7 @@ from typing import Any
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.env.environment import Env
 from blumfeld.protocol.schema import Request
-from blumfeld.security.access import client_access
+from blumfeld.security.access import client_security_from_properties
 from blumfeld.testing import Cluster
 
 
@@ -17,7 +17,7 @@ def send(cluster: Cluster, node_id: int, request: Request) -> Any:
 
     async def exchange() -> Any:
         env = Env.real()
-        access = client_access(cluster.clients.java, "test", env)
+        access = client_security_from_properties(cluster.clients.java, "test", env)
         client = ClusterClient(env, cluster.bootstrap_servers, access=access, timeout_s=60)
         try:
             await client.metadata()

@@ -33,7 +33,7 @@ from blumfeld.config.sources import environment_properties
 from blumfeld.config.values import Members, OneOf
 from tests.promise.cluster_surface import cluster_surface, json_documents, json_keys
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 CLUSTER_ID = "the-cluster_of-a-test"
 DOCUMENTED_IMPORTS = {
     "blumfeld.client.cluster": ("ClusterClient",),
@@ -148,7 +148,7 @@ def _documented_imports(demands: dict[str, list[str]]) -> Iterator[str]:
 
 def _documented_commands() -> Iterator[str]:
     for name, arguments in DOCUMENTED_COMMANDS.items():
-        done = subprocess.run([sys.executable, *arguments], capture_output=True, timeout=PATIENCE_S)
+        done = subprocess.run([sys.executable, *arguments], capture_output=True, timeout=TIMEOUT_S)
         if done.returncode == 0 and done.stdout:
             yield name
 
@@ -196,7 +196,7 @@ def _is_public(name: str) -> bool:
 def _plugin(scratch: str) -> Iterator[str]:
     def pytest(*arguments: str) -> str:
         command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-c", os.devnull, *arguments]
-        return subprocess.run(command, cwd=scratch, capture_output=True, text=True, timeout=PATIENCE_S).stdout
+        return subprocess.run(command, cwd=scratch, capture_output=True, text=True, timeout=TIMEOUT_S).stdout
 
     found = re.findall(r"^((?:kafka|blumfeld)\w*)(?: \[(\w+) scope\])? -- ", pytest("--fixtures", "-q"), re.MULTILINE)
     yield from (f"fixture {name}, one for each {scope or 'function'}" for name, scope in found)
@@ -231,14 +231,14 @@ def _ready_file(scratch: str) -> Iterator[str]:
         command = [sys.executable, "-m", "blumfeld", "up", *node]
         process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
         try:
-            deadline = time.monotonic() + PATIENCE_S
+            deadline = time.monotonic() + TIMEOUT_S
             while not ready.exists():
                 assert process.poll() is None, "the broker exited before it was ready"
                 assert time.monotonic() < deadline
                 time.sleep(0.02)
             found = json.loads(ready.read_text())
             process.send_signal(signal.SIGTERM)
-            yield f"exit code {process.wait(PATIENCE_S)} after SIGTERM"
+            yield f"exit code {process.wait(TIMEOUT_S)} after SIGTERM"
         finally:
             process.kill()
             process.wait()
@@ -307,7 +307,7 @@ def _commit(servers: str) -> None:
 def _blumfeld(cluster: testing.Cluster, *arguments: str) -> tuple[int, str]:
     environment = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": cluster.bootstrap_servers}
     command = [sys.executable, "-m", "blumfeld", *arguments]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S)
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=TIMEOUT_S)
     return done.returncode, done.stdout
 
 

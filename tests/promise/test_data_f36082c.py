@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.own_network import in_own_network
+from tests.own_network import in_network_namespace
 from tests.promise.data import CONTENTS
 from tests.promise.data_f36082c import FIRST_PORTS, UNSET_CODECS, UNSET_RECORDS
 
@@ -23,7 +23,7 @@ def test_data_opens_without_loss_and_clients_resume(kind: str, tmp_path: Path) -
     with tarfile.open(ARCHIVE) as tar:
         tar.extractall(tmp_path, filter="data")
     stored = json.loads((tmp_path / CONTENTS).read_text())[kind]
-    command = in_own_network(sys.executable, "-m", "tests.promise.data_f36082c", "read", str(tmp_path / kind))
+    command = in_network_namespace(sys.executable, "-m", "tests.promise.data_f36082c", "read", str(tmp_path / kind))
     results = json.loads(subprocess.run(command, stdout=subprocess.PIPE, timeout=TIMEOUT_S, check=True).stdout)
 
     assert results["contents"] == [stored, stored]

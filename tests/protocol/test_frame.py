@@ -19,7 +19,7 @@ from blumfeld.protocol.frame import (
     request_header_version,
     response_header_version,
 )
-from blumfeld.protocol.keys import DEAD_KEYS, ApiKey, request_class
+from blumfeld.protocol.keys import REMOVED_KEYS, ApiKey, request_class
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from blumfeld.protocol.messages.header import RequestHeader, ResponseHeader
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
@@ -52,7 +52,7 @@ def test_header_version_depends_on_api_key_and_version(
     assert response_header_version(key, version) == response_header
 
 
-@pytest.mark.parametrize("key", [-1, 95, 32767, *DEAD_KEYS])
+@pytest.mark.parametrize("key", [-1, 95, 32767, *REMOVED_KEYS])
 def test_unknown_and_removed_api_keys_are_rejected(key: int) -> None:
     with pytest.raises(LookupError):
         request_header_version(key, 0)

@@ -11,7 +11,7 @@ import pytest
 from blumfeld.protocol.decoders import MAX_ELEMENTS
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.fields import Field
-from blumfeld.protocol.keys import DEAD_KEYS, ApiKey, request_class
+from blumfeld.protocol.keys import REMOVED_KEYS, ApiKey, request_class
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.schema import Message, Struct, StructMeta
@@ -30,7 +30,7 @@ SAMPLES: dict[str, Any] = {
 def declared_requests() -> list[type[Message]]:
     found: list[type[Message]] = []
     for key in ApiKey:
-        if key not in DEAD_KEYS:
+        if key not in REMOVED_KEYS:
             try:
                 found.append(request_class(key))
             except LookupError:
@@ -40,8 +40,8 @@ def declared_requests() -> list[type[Message]]:
 
 def sample(struct: StructMeta, version: int) -> Struct:
     """Build an instance with every field of the version set and two elements in every array."""
-    made: Struct = struct(**{one.name: _content(one, version) for one in struct.fields if version in one.versions})
-    return made
+    instance: Struct = struct(**{one.name: _content(one, version) for one in struct.fields if version in one.versions})
+    return instance
 
 
 def _content(one: Field, version: int) -> Any:
@@ -50,35 +50,35 @@ def _content(one: Field, version: int) -> Any:
     return values if one.is_array else values[0]
 
 
-def mutations(data: bytes, chance: random.Random) -> list[bytes]:
+def mutations(data: bytes, rng: random.Random) -> list[bytes]:
     """Return truncated, extended and randomized copies of `data`, and copies overwritten with extreme lengths."""
-    found = [data[: chance.randrange(len(data) + 1)], data + chance.randbytes(3), chance.randbytes(len(data))]
+    found = [data[: rng.randrange(len(data) + 1)], data + rng.randbytes(3), rng.randbytes(len(data))]
     for _ in range(MUTATIONS):
         damaged = bytearray(data)
-        position = chance.randrange(len(data) + 1)
-        absurd = chance.choice(
+        position = rng.randrange(len(data) + 1)
+        extreme = rng.choice(
             ["ff", "7f", "80", "00", "ffff", "7fff", "ffffffff", "7fffffff", "ffffffff0f", "8080808080"]
         )
-        damaged[position : position + len(absurd) // 2] = bytes.fromhex(absurd)
+        damaged[position : position + len(extreme) // 2] = bytes.fromhex(extreme)
         found.append(bytes(damaged))
     return found
 
 
 @pytest.mark.parametrize("request_type", declared_requests(), ids=lambda message: message.__name__)
 def test_mutated_request_decodes_or_raises_protocol_error(request_type: type[Message]) -> None:
-    chance = random.Random(request_type.__name__)
-    refused = 0
+    rng = random.Random(request_type.__name__)
+    rejected = 0
     for version in request_type.VERSIONS.all:
-        made = sample(request_type, version)
-        assert isinstance(made, request_type)
-        encoded = made.encode(version)
-        assert request_type.decode(encoded, version) == made
-        for damaged in mutations(encoded, chance):
+        instance = sample(request_type, version)
+        assert isinstance(instance, request_type)
+        encoded = instance.encode(version)
+        assert request_type.decode(encoded, version) == instance
+        for damaged in mutations(encoded, rng):
             try:
                 request_type.decode(damaged, version).encode(version)
             except ProtocolError:
-                refused += 1
-    assert refused or not request_type.fields
+                rejected += 1
+    assert rejected or not request_type.fields
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
-from blumfeld.protocol.keys import DEAD_KEYS, ApiKey, request_class, response_class
+from blumfeld.protocol.keys import REMOVED_KEYS, ApiKey, request_class, response_class
 from blumfeld.protocol.schema import Request, Response
 
-DECLARED = [key for key in ApiKey if key not in DEAD_KEYS and (key < 76 or 80 <= key <= 82 or key == 94)]
+DECLARED = [key for key in ApiKey if key not in REMOVED_KEYS and (key < 76 or 80 <= key <= 82 or key == 94)]
 
 
 def test_api_keys_have_no_gaps() -> None:
@@ -39,7 +39,7 @@ def test_request_and_response_classes_are_linked(key: ApiKey) -> None:
     assert request.VERSIONS == response.VERSIONS
 
 
-@pytest.mark.parametrize("key", sorted(DEAD_KEYS))
+@pytest.mark.parametrize("key", sorted(REMOVED_KEYS))
 def test_removed_api_keys_have_no_messages(key: ApiKey) -> None:
     with pytest.raises(LookupError):
         request_class(key)

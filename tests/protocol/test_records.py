@@ -27,7 +27,7 @@ from blumfeld.protocol.records import (
     read_control_records,
     read_records,
     read_times,
-    repack,
+    recompress,
 )
 from tests.protocol import golden_batches
 
@@ -341,7 +341,7 @@ def test_recompression_preserves_the_header_and_records(codec: Codec) -> None:
         "transactional": True,
     }
     for source in Codec:
-        batch = RecordBatch(repack(RecordBatch(build_batch(records, codec=source, **options)), codec))
+        batch = RecordBatch(recompress(RecordBatch(build_batch(records, codec=source, **options)), codec))
         assert batch.codec == codec
         assert batch.is_valid_crc()
         assert list(read_records(batch)) == records
@@ -351,9 +351,9 @@ def test_recompression_preserves_the_header_and_records(codec: Codec) -> None:
 def test_recompression_rejects_oversized_and_corrupt_batches() -> None:
     batch = build_batch([Record(0, 1000, b"k", bytes(1000))], codec=Codec.ZSTD)
     with pytest.raises(CorruptBatch, match=r"(more than|limited to) 500"):
-        repack(RecordBatch(batch), Codec.NONE, max_bytes=500)
+        recompress(RecordBatch(batch), Codec.NONE, max_bytes=500)
     with pytest.raises(CorruptBatch):
-        repack(RecordBatch(batch[:61] + bytes(len(batch) - 61)), Codec.GZIP)
+        recompress(RecordBatch(batch[:61] + bytes(len(batch) - 61)), Codec.GZIP)
 
 
 def test_decoded_record_count_is_limited() -> None:

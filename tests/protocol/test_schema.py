@@ -95,19 +95,19 @@ def test_request_class_exposes_key_versions_and_response() -> None:
 
 
 def test_field_defaults_match_kafka() -> None:
-    made = Defaults()  # type: ignore[call-arg]  # The type checker requires the fields without an explicit default.
-    assert made.flag is False
-    assert (made.number, made.ratio, made.text, made.blob) == (0, 0.0, "", b"")
-    assert made.uuid == ZERO_UUID
-    assert made.records == b""
-    assert made.maybe_records is None
-    assert made.maybe_text == ""
-    assert made.no_text is None
-    assert made.items == []
-    assert made.maybe_items == []
-    assert made.no_items is None
-    assert made.inner.number == 0
-    assert made.unknown_tagged_fields is None
+    instance = Defaults()  # type: ignore[call-arg]  # The type checker requires the fields without an explicit default.
+    assert instance.flag is False
+    assert (instance.number, instance.ratio, instance.text, instance.blob) == (0, 0.0, "", b"")
+    assert instance.uuid == ZERO_UUID
+    assert instance.records == b""
+    assert instance.maybe_records is None
+    assert instance.maybe_text == ""
+    assert instance.no_text is None
+    assert instance.items == []
+    assert instance.maybe_items == []
+    assert instance.no_items is None
+    assert instance.inner.number == 0
+    assert instance.unknown_tagged_fields is None
 
 
 def test_default_lists_are_unshared_and_default_structs_are_immutable() -> None:
@@ -128,9 +128,9 @@ def test_default_struct_equals_a_constructed_one() -> None:
 
 
 def test_undeclared_fields_and_positional_arguments_are_rejected() -> None:
-    made: Any = LikeRequest(topic="t", inner=LikeRequest.Inner(number=1))
+    instance: Any = LikeRequest(topic="t", inner=LikeRequest.Inner(number=1))
     with pytest.raises(AttributeError):
-        made.tpoic = "x"
+        instance.tpoic = "x"
     with pytest.raises(TypeError):
         LikeRequest(tpoic="x")  # type: ignore[call-arg]  # a typing error on purpose
     with pytest.raises(TypeError):
@@ -150,13 +150,13 @@ def test_equality_is_by_fields_and_class() -> None:
 
 
 def test_repr_hides_payloads() -> None:
-    made = Defaults(  # type: ignore[call-arg]  # as above
+    instance = Defaults(  # type: ignore[call-arg]  # as above
         blob=b"b" * 33, records=memoryview(bytes(1000)), text="short"
     )
-    assert "blob=<33 bytes>" in repr(made)
-    assert "records=<1000 bytes>" in repr(made)
-    assert "text='short'" in repr(made)
-    assert "unknown_tagged_fields" not in repr(made)
+    assert "blob=<33 bytes>" in repr(instance)
+    assert "records=<1000 bytes>" in repr(instance)
+    assert "text='short'" in repr(instance)
+    assert "unknown_tagged_fields" not in repr(instance)
     assert repr(LikeRequest.Inner.Deep()) == "LikeRequest.Inner.Deep(flag=True)"
 
 
@@ -191,9 +191,9 @@ def test_invalid_declaration_fails_on_first_use(annotation: str, given: Any, rea
     namespace: dict[str, Any] = {"__annotations__": {"wrong": annotation}, "__module__": __name__}
     if given is not None:
         namespace["wrong"] = given
-    made = StructMeta("Wrong", (Struct,), namespace)
+    instance = StructMeta("Wrong", (Struct,), namespace)
     with pytest.raises(TypeError, match=reason):
-        made()
+        instance()
 
 
 def test_declaring_a_class_is_fast() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from blumfeld.rpc.connection_pool import AddressPool, ConnectionPool
-from blumfeld.rpc.node_client import Link
+from blumfeld.rpc.node_client import NodeClient
 from tests.cluster.peers import listening
 from tests.rpc.test_node_client import ENV, FETCH, LIST, peer
 
@@ -23,7 +23,7 @@ async def test_requests_to_one_address_share_a_connection() -> None:
 async def test_connections_follow_the_addresses_of_their_nodes() -> None:
     async with listening(peer()) as old, listening(peer()) as new:
         addresses = {1: ("127.0.0.1", old.port)}
-        pool = ConnectionPool(addresses.get, partial(Link, ENV))
+        pool = ConnectionPool(addresses.get, partial(NodeClient, ENV))
         first = pool.get(1)
         await first.connect()
         pool.close_stale()

@@ -18,15 +18,15 @@ from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRespons
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeResponse
 from blumfeld.rpc.node_client import (
     Closed,
-    Link,
     LoginFailed,
+    NodeClient,
     Refused,
     TimedOut,
     Unreachable,
     UnsupportedByPeer,
     probe,
 )
-from blumfeld.security.access import Access
+from blumfeld.security.access import ClientSecurity
 from blumfeld.security.sasl.exchange import ClientLogin
 from blumfeld.security.sasl.plain import PlainClient
 from tests.cluster.peers import CUT, Peer, listening
@@ -62,7 +62,7 @@ def test_client_works_on_uvloop() -> None:
 
     async def ask() -> None:
         async with listening(peer()) as node:
-            link = Link(ENV, "127.0.0.1", node.port)
+            link = NodeClient(ENV, "127.0.0.1", node.port)
             assert isinstance(await link.send(FETCH), FetchResponse)
             link.close()
 
@@ -72,7 +72,7 @@ def test_client_works_on_uvloop() -> None:
 
 async def test_versions_are_negotiated_before_anything_is_sent() -> None:
     async with listening(peer()) as node:
-        link = Link(ENV, "127.0.0.1", node.port)
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         response = await link.send(FETCH)
         assert isinstance(response, FetchResponse)
         assert response.session_id == 7
@@ -84,7 +84,7 @@ async def test_versions_are_negotiated_before_anything_is_sent() -> None:
 
 async def test_highest_common_version_is_used_up_to_max_version() -> None:
     async with listening(peer(versions={ApiKey.FETCH: (4, 99)})) as node:
-        link = Link(ENV, "127.0.0.1", node.port)
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         assert await link.version_for(FetchRequest) == FetchRequest.VERSIONS.high
         await link.send(FETCH, max_version=12)
         assert node.seen[-1] == (ApiKey.FETCH, 12)
@@ -95,7 +95,7 @@ async def test_api_versions_is_retried_with_an_older_version() -> None:
     node = peer()
     node.versions[ApiKey.API_VERSIONS] = (0, 2)
     async with listening(node):
-        link = Link(ENV, "127.0.0.1", node.port)
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         await link.send(FETCH)
         assert node.seen[:2] == [(ApiKey.API_VERSIONS, 4), (ApiKey.API_VERSIONS, 2)]
         link.close()
@@ -103,7 +103,7 @@ async def test_api_versions_is_retried_with_an_older_version() -> None:
 
 async def test_request_unsupported_by_the_peer_is_not_sent() -> None:
     async with listening(peer(versions={ApiKey.FETCH: (90, 99)})) as node:
-        link = Link(ENV, "127.0.0.1", node.port)
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         with pytest.raises(UnsupportedByPeer, match="Fetch versions 90 to 99"):
             await link.send(FETCH)
         with pytest.raises(UnsupportedByPeer):
@@ -116,9 +116,9 @@ async def test_requests_are_pipelined_and_share_one_connection() -> None:
     node = peer()
     async with listening(node):
         node.delay_s = 0.01
-        link = Link(ENV, "127.0.0.1", node.port)
-        answers = await asyncio.gather(*(link.send(FETCH if n % 2 else LIST) for n in range(20)))
-        assert [type(answer) for answer in answers] == [ListOffsetsResponse, FetchResponse] * 10
+        link = NodeClient(ENV, "127.0.0.1", node.port)
+        responses = await asyncio.gather(*(link.send(FETCH if n % 2 else LIST) for n in range(20)))
+        assert [type(expected) for expected in responses] == [ListOffsetsResponse, FetchResponse] * 10
         assert len(node.transports) == 1
         link.close()
 
@@ -126,17 +126,17 @@ async def test_requests_are_pipelined_and_share_one_connection() -> None:
 async def test_request_without_a_response_is_confirmed_by_a_follow_up_request() -> None:
     node = Peer({ApiKey.PRODUCE: (3, 9)}, {ApiKey.PRODUCE: lambda request: None})
     async with listening(node):
-        link = Link(ENV, "127.0.0.1", node.port)
-        await link.tell(ProduceRequest(acks=0, timeout_ms=1, topic_data=[]))
+        link = NodeClient(ENV, "127.0.0.1", node.port)
+        await link.send_without_response(ProduceRequest(acks=0, timeout_ms=1, topic_data=[]))
         assert node.seen == [(ApiKey.API_VERSIONS, 4), (ApiKey.PRODUCE, 9), (ApiKey.API_VERSIONS, 4)]
-        node.answers[ApiKey.PRODUCE] = lambda request: CUT
+        node.handlers[ApiKey.PRODUCE] = lambda request: CUT
         with pytest.raises(Closed):
-            await link.tell(ProduceRequest(acks=0, timeout_ms=1, topic_data=[]))
+            await link.send_without_response(ProduceRequest(acks=0, timeout_ms=1, topic_data=[]))
 
 
 async def test_large_responses_arrive_intact() -> None:
     records = bytes(range(256)) * 20_000
-    answer = FetchResponse(
+    expected = FetchResponse(
         responses=[
             FetchResponse.Topic(
                 topic_id=b"x" * 16,
@@ -148,8 +148,8 @@ async def test_large_responses_arrive_intact() -> None:
             )
         ]
     )
-    async with listening(peer(fetch=lambda request: answer)) as node:
-        link = Link(ENV, "127.0.0.1", node.port)
+    async with listening(peer(fetch=lambda request: expected)) as node:
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         for response in await asyncio.gather(link.send(FETCH), link.send(FETCH)):
             assert response.responses[0].partitions[0].records == records
         link.close()
@@ -166,12 +166,12 @@ async def free_port() -> int:
 async def test_connection_refused_has_its_own_error() -> None:
     port = await free_port()
     with pytest.raises(Refused):
-        await Link(ENV, "127.0.0.1", port).send(FETCH)
+        await NodeClient(ENV, "127.0.0.1", port).send(FETCH)
     assert isinstance(await probe(ENV, "127.0.0.1", port), Refused)
 
 
 async def test_connect_timeout_is_unreachable_but_not_refused() -> None:
-    link = Link(SILENT, "nowhere", 9, connect_timeout_ms=30)
+    link = NodeClient(SILENT, "nowhere", 9, connect_timeout_ms=30)
     with pytest.raises(Unreachable) as failure:
         await link.send(FETCH)
     assert not isinstance(failure.value, Refused)
@@ -180,7 +180,7 @@ async def test_connect_timeout_is_unreachable_but_not_refused() -> None:
 @pytest.mark.parametrize(("host", "port"), [("controller..local", 9093), ("a" * 64, 9093), ("127.0.0.1", 70_000)])
 async def test_invalid_address_is_unreachable(host: str, port: int) -> None:
     with pytest.raises(Unreachable):
-        await Link(ENV, host, port).connect()
+        await NodeClient(ENV, host, port).connect()
     assert isinstance(await probe(ENV, host, port), Unreachable)
 
 
@@ -191,7 +191,7 @@ async def test_a_listening_peer_passes_the_probe() -> None:
 
 async def test_request_without_a_response_times_out() -> None:
     async with listening(peer(fetch=lambda request: None)) as node:
-        link = Link(ENV, "127.0.0.1", node.port)
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         with pytest.raises(TimedOut):
             await link.send(FETCH, timeout_ms=30)
         assert not link.connected, "a timeout closes the connection"
@@ -202,7 +202,7 @@ async def test_request_without_a_response_times_out() -> None:
 
 async def test_a_timeout_of_one_request_fails_the_others_on_that_connection() -> None:
     async with listening(peer(fetch=lambda request: None)) as node:
-        link = Link(ENV, "127.0.0.1", node.port)
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         patient = asyncio.ensure_future(link.send(FETCH, timeout_ms=5000))
         with pytest.raises(TimedOut):
             await link.send(FETCH, timeout_ms=30)
@@ -211,10 +211,10 @@ async def test_a_timeout_of_one_request_fails_the_others_on_that_connection() ->
 
 
 async def test_lost_connection_fails_in_flight_requests_and_is_reported_once() -> None:
-    lost: list[Link] = []
+    lost: list[NodeClient] = []
     node = peer(fetch=lambda request: None)
     async with listening(node):
-        link = Link(ENV, "127.0.0.1", node.port, on_lost=lost.append)
+        link = NodeClient(ENV, "127.0.0.1", node.port, on_lost=lost.append)
         first, second = (asyncio.ensure_future(link.send(FETCH)) for _ in range(2))
         while len(node.requests) < 2:
             await asyncio.sleep(0.001)
@@ -229,7 +229,7 @@ async def test_lost_connection_fails_in_flight_requests_and_is_reported_once() -
 async def test_lost_connection_is_reopened_on_the_next_request() -> None:
     node = peer(fetch=lambda request: CUT)
     async with listening(node):
-        link = Link(ENV, "127.0.0.1", node.port)
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         with pytest.raises(Closed):
             await link.send(FETCH)
         assert isinstance(await link.send(LIST), ListOffsetsResponse)
@@ -251,7 +251,7 @@ async def test_connection_closed_during_the_first_response_is_reopened() -> None
             return transport, conversation
 
     async with listening(peer()) as node:
-        link = Link(Env(ENV.clock, ENV.entropy, ENV.disk, Network()), "127.0.0.1", node.port)
+        link = NodeClient(Env(ENV.clock, ENV.entropy, ENV.disk, Network()), "127.0.0.1", node.port)
         with pytest.raises(Closed):
             await link.send(FETCH)
         assert isinstance(await link.send(FETCH), FetchResponse)
@@ -259,9 +259,9 @@ async def test_connection_closed_during_the_first_response_is_reopened() -> None
 
 
 async def test_close_does_not_call_on_lost() -> None:
-    lost: list[Link] = []
+    lost: list[NodeClient] = []
     async with listening(peer(fetch=lambda request: None)) as node:
-        link = Link(ENV, "127.0.0.1", node.port, on_lost=lost.append)
+        link = NodeClient(ENV, "127.0.0.1", node.port, on_lost=lost.append)
         sending = asyncio.ensure_future(link.send(FETCH))
         while not node.requests:
             await asyncio.sleep(0.001)
@@ -272,7 +272,7 @@ async def test_close_does_not_call_on_lost() -> None:
 
 
 async def test_close_while_connecting_fails_waiting_requests() -> None:
-    link = Link(SILENT, "nowhere", 9)
+    link = NodeClient(SILENT, "nowhere", 9)
     sending = asyncio.ensure_future(link.send(FETCH))
     await asyncio.sleep(0.01)
     link.close()
@@ -284,7 +284,7 @@ async def test_cancelled_request_does_not_affect_the_others() -> None:
     node = peer()
     async with listening(node):
         node.delay_s = 0.02
-        link = Link(ENV, "127.0.0.1", node.port)
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         await link.connect()
         gone, stays = (asyncio.ensure_future(link.send(FETCH)) for _ in range(2))
         await asyncio.sleep(0.005)
@@ -297,7 +297,7 @@ async def test_cancelled_request_does_not_affect_the_others() -> None:
 async def test_malformed_response_closes_the_connection() -> None:
     node = peer()
     async with listening(node):
-        link = Link(ENV, "127.0.0.1", node.port)
+        link = NodeClient(ENV, "127.0.0.1", node.port)
         await link.connect()
         sending = asyncio.ensure_future(link.send(FETCH))
         await asyncio.sleep(0)
@@ -310,13 +310,13 @@ async def test_malformed_response_closes_the_connection() -> None:
 async def test_failed_authentication_is_retried_after_a_backoff() -> None:
     node, codes = peer(), [ErrorCode.SASL_AUTHENTICATION_FAILED, ErrorCode.NONE]
     node.versions |= {ApiKey.SASL_HANDSHAKE: (0, 1), ApiKey.SASL_AUTHENTICATE: (0, 2)}
-    node.answers[ApiKey.SASL_HANDSHAKE] = lambda _: SaslHandshakeResponse(error_code=0, mechanisms=["PLAIN"])
-    node.answers[ApiKey.SASL_AUTHENTICATE] = lambda _: SaslAuthenticateResponse(
+    node.handlers[ApiKey.SASL_HANDSHAKE] = lambda _: SaslHandshakeResponse(error_code=0, mechanisms=["PLAIN"])
+    node.handlers[ApiKey.SASL_AUTHENTICATE] = lambda _: SaslAuthenticateResponse(
         error_code=codes.pop(0), error_message="no such user", auth_bytes=b""
     )
     async with listening(node):
-        access = Access(login=ClientLogin("PLAIN", lambda: PlainClient("broker", "secret")))
-        link = Link(ENV, "127.0.0.1", node.port, access=access)
+        access = ClientSecurity(login=ClientLogin("PLAIN", lambda: PlainClient("broker", "secret")))
+        link = NodeClient(ENV, "127.0.0.1", node.port, access=access)
         for _ in range(10):
             with pytest.raises(LoginFailed, match="rejected authentication with PLAIN: no such user"):
                 await link.send(FETCH)

@@ -8,39 +8,39 @@ from typing import Any
 import pytest
 
 from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord
-from blumfeld.security.acls import Filter, Operation, PatternType, Permission, ResourceType
-from blumfeld.security.authorizer import Access, Authorizer
+from blumfeld.security.acls import AclFilter, Operation, PatternType, Permission, ResourceType
+from blumfeld.security.authorizer import Authorizer, Permissions
 from blumfeld.security.principal import ANONYMOUS, Principal
 
 ALICE = Principal("User", "alice")
 BOB = Principal("User", "bob")
-HOME = "10.0.0.1"
+CLIENT_HOST = "10.0.0.1"
 
 
 def acl(text: str) -> AccessControlEntryRecord:
     """Parse `allow alice read topic payments*` or `deny * all group g @10.0.0.1`; a trailing star marks a prefix."""
     words, _, host = text.partition(" @")
-    permission, who, operation, kind, name = words.split()
+    permission, principal, operation, kind, name = words.split()
     prefixed = len(name) > 1 and name.endswith("*")
     return AccessControlEntryRecord(
         id=text.encode(),
         resource_type=ResourceType[kind.upper()],
         resource_name=name.removesuffix("*") if prefixed else name,
         pattern_type=PatternType.PREFIXED if prefixed else PatternType.LITERAL,
-        principal=who if ":" in who else f"User:{who}",
+        principal=principal if ":" in principal else f"User:{principal}",
         host=host or "*",
         operation=Operation[operation.upper()],
         permission_type=Permission[permission.upper()],
     )
 
 
-def authorizer(*acls: str, refusals: list[str] | None = None, **more: Any) -> Authorizer:
-    made = Authorizer(more.pop("super_users", ()), everybody=False, tell=(refusals or []).append, **more)
-    made.follow({one.encode(): acl(one) for one in acls})
+def authorizer(*acls: str, denials: list[str] | None = None, **more: Any) -> Authorizer:
+    made = Authorizer(more.pop("super_users", ()), allow_if_no_acl=False, log_denial=(denials or []).append, **more)
+    made.update_acls({one.encode(): acl(one) for one in acls})
     return made
 
 
-def may(access: Access | None, operation: str, kind: str, name: str) -> bool:
+def may(access: Permissions | None, operation: str, kind: str, name: str) -> bool:
     return access is None or access.may(Operation[operation.upper()], ResourceType[kind.upper()], name)
 
 
@@ -65,30 +65,30 @@ def may(access: Access | None, operation: str, kind: str, name: str) -> bool:
     ],
 )  # fmt: skip
 def test_acls_allow_and_deny_operations(acls: list[str], allowed: str, refused: str) -> None:
-    access = authorizer(*acls).access_of(ALICE, HOME)
-    for text, answer in ((allowed, True), (refused, False)):
+    access = authorizer(*acls).permissions_for(ALICE, CLIENT_HOST)
+    for text, expected in ((allowed, True), (refused, False)):
         for wanted in filter(None, text.split(", ")):
-            assert may(access, *wanted.split()) is answer, wanted
+            assert may(access, *wanted.split()) is expected, wanted
 
 
 def test_super_users_bypass_acls() -> None:
     guard = authorizer("deny * all topic *", super_users=["User:alice"])
-    assert guard.access_of(ALICE, HOME) is None
-    assert guard.access_of(ALICE._replace(by_token=True), HOME) is None
-    assert not may(guard.access_of(BOB, HOME), "read", "topic", "a")
+    assert guard.permissions_for(ALICE, CLIENT_HOST) is None
+    assert guard.permissions_for(ALICE._replace(by_token=True), CLIENT_HOST) is None
+    assert not may(guard.permissions_for(BOB, CLIENT_HOST), "read", "topic", "a")
 
 
 def test_allow_everyone_applies_only_to_resources_without_acls() -> None:
-    guard = Authorizer((), everybody=True, tell=lambda _: None)
-    assert may(guard.access_of(ANONYMOUS, HOME), "cluster_action", "cluster", "kafka-cluster")
-    everywhere = guard.access_of(BOB, HOME)
+    guard = Authorizer((), allow_if_no_acl=True, log_denial=lambda _: None)
+    assert may(guard.permissions_for(ANONYMOUS, CLIENT_HOST), "cluster_action", "cluster", "kafka-cluster")
+    everywhere = guard.permissions_for(BOB, CLIENT_HOST)
     assert everywhere is not None
-    assert everywhere.rules.allow_everywhere(Operation.READ, ResourceType.TOPIC)
-    guard.follow({b"1": acl("allow alice read topic a"), b"2": acl("deny alice write topic p*")})
-    bob = guard.access_of(BOB, HOME)
+    assert everywhere.rules.allows_all(Operation.READ, ResourceType.TOPIC)
+    guard.update_acls({b"1": acl("allow alice read topic a"), b"2": acl("deny alice write topic p*")})
+    bob = guard.permissions_for(BOB, CLIENT_HOST)
     assert [may(bob, "write", "topic", name) for name in ("a", "b", "pay", "q")] == [False, True, False, True]
-    guard.follow({b"1": acl("allow alice read topic a"), b"3": acl("allow alice read topic *")})
-    assert not may(guard.access_of(BOB, HOME), "write", "topic", "b")
+    guard.update_acls({b"1": acl("allow alice read topic a"), b"3": acl("allow alice read topic *")})
+    assert not may(guard.permissions_for(BOB, CLIENT_HOST), "write", "topic", "b")
 
 
 @pytest.mark.parametrize(
@@ -107,65 +107,73 @@ def test_allow_everyone_applies_only_to_resources_without_acls() -> None:
     ],
 )
 def test_authorization_by_resource_type(acls: list[str], anywhere: bool) -> None:
-    access = authorizer(*acls).access_of(ALICE, HOME)
+    access = authorizer(*acls).permissions_for(ALICE, CLIENT_HOST)
     assert access is not None
-    assert access.rules.allow_somewhere(Operation.WRITE, ResourceType.TOPIC) is anywhere
+    assert access.rules.allows_any(Operation.WRITE, ResourceType.TOPIC) is anywhere
 
 
 def test_authorized_operations_reflect_the_acls() -> None:
-    access = authorizer("allow alice read topic a", "allow * alter cluster kafka-cluster").access_of(ALICE, HOME)
+    access = authorizer("allow alice read topic a", "allow * alter cluster kafka-cluster").permissions_for(
+        ALICE, CLIENT_HOST
+    )
     assert access is not None
-    assert access.on_topic("a") == 1 << Operation.READ | 1 << Operation.DESCRIBE
-    assert access.on_cluster() == 1 << Operation.ALTER | 1 << Operation.DESCRIBE
-    assert access.on_group("g") == 0
-    only = authorizer("allow alice create cluster kafka-cluster").access_of(ALICE, HOME)
+    assert access.topic_operations("a") == 1 << Operation.READ | 1 << Operation.DESCRIBE
+    assert access.cluster_operations() == 1 << Operation.ALTER | 1 << Operation.DESCRIBE
+    assert access.group_operations("g") == 0
+    only = authorizer("allow alice create cluster kafka-cluster").permissions_for(ALICE, CLIENT_HOST)
     assert only is not None
-    assert only.on_cluster() == 0, "the cluster may not be described"
+    assert only.cluster_operations() == 0, "the cluster may not be described"
 
 
 def test_acl_changes_apply_to_new_decisions() -> None:
     guard = authorizer("allow alice read topic a")
-    before = guard.access_of(ALICE, HOME)
-    assert before is guard.access_of(ALICE, HOME)
+    before = guard.permissions_for(ALICE, CLIENT_HOST)
+    assert before is guard.permissions_for(ALICE, CLIENT_HOST)
     acls = {b"1": acl("allow alice read topic b"), b"2": acl("allow bob read topic a")}
-    guard.follow(acls)
-    assert [may(guard.access_of(who, HOME), "read", "topic", "a") for who in (ALICE, BOB)] == [False, True]
+    guard.update_acls(acls)
+    assert [may(guard.permissions_for(principal, CLIENT_HOST), "read", "topic", "a") for principal in (ALICE, BOB)] == [
+        False,
+        True,
+    ]
     assert may(before, "read", "topic", "a"), "an earlier snapshot is unchanged"
-    guard.follow({})
-    assert not may(guard.access_of(BOB, HOME), "read", "topic", "a")
+    guard.update_acls({})
+    assert not may(guard.permissions_for(BOB, CLIENT_HOST), "read", "topic", "a")
 
 
 def test_clients_with_the_same_acls_share_cached_rules() -> None:
     guard = authorizer("allow * read topic a", "allow alice read topic b @10.0.0.9")
-    rules = [guard.access_of(who, host).rules for who, host in ((BOB, HOME), (ANONYMOUS, "10.0.0.7"), (ALICE, HOME))]  # type: ignore[union-attr]
+    rules = [
+        guard.permissions_for(principal, host).rules
+        for principal, host in ((BOB, CLIENT_HOST), (ANONYMOUS, "10.0.0.7"), (ALICE, CLIENT_HOST))
+    ]  # type: ignore[union-attr]
     assert rules[0] is rules[1] is not rules[2]
-    assert guard.access_of(ALICE, "10.0.0.8").rules is rules[2]  # type: ignore[union-attr]
-    assert guard.access_of(ALICE, "10.0.0.9").rules is not rules[2]  # type: ignore[union-attr]
+    assert guard.permissions_for(ALICE, "10.0.0.8").rules is rules[2]  # type: ignore[union-attr]
+    assert guard.permissions_for(ALICE, "10.0.0.9").rules is not rules[2]  # type: ignore[union-attr]
 
 
 @pytest.mark.parametrize("written", ["::1", "0:0:0:0:0:0:0:1"])
 def test_ipv6_host_matches_in_short_and_java_notation(written: str) -> None:
     guard = authorizer(f"allow alice read topic a @{written}")
-    assert may(guard.access_of(ALICE, "::1"), "read", "topic", "a")
-    assert not may(guard.access_of(ALICE, "::2"), "read", "topic", "a")
+    assert may(guard.permissions_for(ALICE, "::1"), "read", "topic", "a")
+    assert not may(guard.permissions_for(ALICE, "::2"), "read", "topic", "a")
 
 
 def test_ipv4_host_matches_an_ipv4_mapped_address() -> None:
     guard = authorizer("allow alice read topic a @10.0.0.1")
-    assert may(guard.access_of(ALICE, "::ffff:10.0.0.1"), "read", "topic", "a")
+    assert may(guard.permissions_for(ALICE, "::ffff:10.0.0.1"), "read", "topic", "a")
 
 
 def test_denials_are_logged_except_for_silent_checks() -> None:
-    refusals: list[str] = [""]
-    access = authorizer(refusals=refusals).access_of(ALICE, HOME)
+    denials: list[str] = [""]
+    access = authorizer(denials=denials).permissions_for(ALICE, CLIENT_HOST)
     assert access is not None
-    assert not access.rules.allow(Operation.READ, ResourceType.TOPIC, "a")
+    assert not access.rules.allows(Operation.READ, ResourceType.TOPIC, "a")
     assert not access.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, "t")
-    assert refusals[1:] == ["Principal User:alice is denied WRITE on transactional id 't' from host 10.0.0.1"]
+    assert denials[1:] == ["Principal User:alice is denied WRITE on transactional id 't' from host 10.0.0.1"]
 
 
 def _matching(acls: Iterable[str], **wanted: Any) -> list[str]:
-    return [one for one in acls if Filter(**wanted).matches(acl(one))]
+    return [one for one in acls if AclFilter(**wanted).matches(acl(one))]
 
 
 def test_acl_filters_match_by_each_field() -> None:
@@ -186,7 +194,7 @@ def test_acl_filters_match_by_each_field() -> None:
 
 
 def test_very_long_resource_names_are_not_cached() -> None:
-    access = authorizer("allow alice read group g*").access_of(ALICE, HOME)
+    access = authorizer("allow alice read group g*").permissions_for(ALICE, CLIENT_HOST)
     assert access is not None
     assert may(access, "read", "group", "g" * 30_000)
-    assert not access.rules._known
+    assert not access.rules._decisions

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.security.principal import address
+from blumfeld.security.principal import canonical_address
 from blumfeld.security.quotas.limits import Limit, Limits
 from blumfeld.security.quotas.meters import Meters
 from blumfeld.security.quotas.rates import Rate, TokenBucket, Window
@@ -83,17 +83,17 @@ def test_the_most_specific_of_eight_levels_applies() -> None:
     quotas = {frozenset(entity): {"producer_byte_rate": float(i)} for i, (entity, _) in enumerate(ORDER, start=1)}
     others = {frozenset({("user", "ann"), ("client-id", "other")}): {"producer_byte_rate": 9.0}}
     for level, (entity, share) in enumerate(ORDER, start=1):
-        assert Limits("producer_byte_rate", others | quotas).of("ann", "app") == Limit(share, level)
+        assert Limits("producer_byte_rate", others | quotas).find("ann", "app") == Limit(share, level)
         del quotas[frozenset(entity)]
-    assert Limits("producer_byte_rate", others).of("ann", "app") is None
+    assert Limits("producer_byte_rate", others).find("ann", "app") is None
     assert not Limits("consumer_byte_rate", others)
 
 
 def test_client_without_an_id_gets_only_user_quotas() -> None:
     quotas = {frozenset(entity): {"k": float(i)} for i, (entity, _) in enumerate(ORDER, start=1)}
-    assert Limits("k", quotas).of("ann", "") == Limit(("ann", ""), 3)
-    assert Limits("k", quotas).of("bob", "") == Limit(("bob", ""), 6)
-    assert Limits("k", {frozenset({("client-id", None)}): {"k": 1.0}}).of("bob", "") is None
+    assert Limits("k", quotas).find("ann", "") == Limit(("ann", ""), 3)
+    assert Limits("k", quotas).find("bob", "") == Limit(("bob", ""), 6)
+    assert Limits("k", {frozenset({("client-id", None)}): {"k": 1.0}}).find("bob", "") is None
 
 
 @pytest.mark.parametrize(
@@ -102,17 +102,17 @@ def test_client_without_an_id_gets_only_user_quotas() -> None:
     + [(name, None) for name in ("broker", "10.0.0", "")],
 )
 def test_ip_addresses_are_normalized(name: str, found: str | None) -> None:
-    assert address(name) == found
+    assert canonical_address(name) == found
 
 
 def test_idle_meters_expire_when_new_clients_arrive() -> None:
     meters: Meters[int, Rate] = Meters(lambda: Rate(Window()))
     for client in range(5000):
-        meters.of(client, client * 100).record(1, client * 100)
+        meters.get_or_create(client, client * 100).record(1, client * 100)
     assert len(meters) < 150
     buckets: Meters[int, TokenBucket] = Meters(lambda: TokenBucket(Window()))
-    buckets.of(-1, 0).record(1e6, 5.0, 0)
+    buckets.get_or_create(-1, 0).record(1e6, 5.0, 0)
     for client in range(1000):
-        buckets.of(client, client * 1000).record(1, 5.0, client * 1000)
+        buckets.get_or_create(client, client * 1000).record(1, 5.0, client * 1000)
     assert len(buckets) < 20
-    assert buckets.of(-1, 1_000_000).throttle_ms(5.0, 1_000_000) > 0
+    assert buckets.get_or_create(-1, 1_000_000).throttle_ms(5.0, 1_000_000) > 0

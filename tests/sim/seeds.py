@@ -16,16 +16,16 @@ import pytest
 from tests.sim.transactions.plants import Patcher
 from tests.sim.workers import workers
 
-SHARE = 50
+SEEDS_PER_TASK = 50
 """The number of seeds in one worker task."""
-TOLD = 5
+MAX_PRINTED_FAILURES = 5
 """The number of failures that are printed in full."""
 
 
 class Summary(NamedTuple):
     """The results of a range of seeds."""
 
-    happened: Counter[str]
+    occurrences: Counter[str]
     """The number of seeds in which each fault or event occurred."""
     steps: int
     done: int
@@ -43,7 +43,7 @@ class Simulation:
 
     name: str
     world: Callable[..., Any]
-    happenings: Sequence[str]
+    events: Sequence[str]
     plants: Mapping[Callable[[Patcher], None], int]
     """Each planted bug and the first seed to try."""
     counted: str = ""
@@ -61,7 +61,7 @@ class Simulation:
 
     def run_seeds(self, first: int, count: int) -> Summary:
         """Run `count` consecutive seeds, starting at `first`."""
-        happened: Counter[str] = Counter()
+        occurrences: Counter[str] = Counter()
         steps = done = 0
         failures: list[tuple[int, str]] = []
         for seed in range(first, first + count):
@@ -69,10 +69,10 @@ class Simulation:
             if world is None:
                 failures.append((seed, failure))
                 continue
-            happened.update(what for what, times in world.counts.items() if times)
+            occurrences.update(what for what, times in world.counts.items() if times)
             steps += world.steps
             done += self.count(world)
-        return Summary(happened, steps, done, failures)
+        return Summary(occurrences, steps, done, failures)
 
     def find_plant(self, plant: Callable[[Patcher], None], limit: int = 1_000) -> int | None:
         """Return a seed that fails with the planted bug and passes without it, or None."""
@@ -115,30 +115,30 @@ class Simulation:
 
     def _run(self, program: str, first: int, count: int, processes: int) -> int:
         began = time.monotonic()
-        happened: Counter[str] = Counter()
+        occurrences: Counter[str] = Counter()
         steps = done = 0
         failed: list[int] = []
         for summary in self._summaries(first, count, processes):
-            happened += summary.happened
+            occurrences += summary.occurrences
             steps += summary.steps
             done += summary.done
             for seed, failure in summary.failures:
                 failed.append(seed)
-                if len(failed) <= TOLD:
+                if len(failed) <= MAX_PRINTED_FAILURES:
                     print(f"seed {seed} failed; replay: {program} --seed {seed}\n{failure}", flush=True)
         counted = f"{done} {self.counted}, " if self.counted else ""
         print(f"{count} seeds, {steps} steps, {counted}{time.monotonic() - began:.1f} s")
-        for what in self.happenings:
-            print(f"  {what:<28} in {100 * happened[what] / count:5.1f} % of seeds")
+        for what in self.events:
+            print(f"  {what:<28} in {100 * occurrences[what] / count:5.1f} % of seeds")
         if failed:
             print(f"{len(failed)} of {count} seeds failed: {failed[:50]}")
         return int(bool(failed))
 
     def _summaries(self, first: int, count: int, processes: int) -> Iterator[Summary]:
-        starts = range(first, first + count, SHARE)
-        shares = [min(SHARE, first + count - start) for start in starts]
+        starts = range(first, first + count, SEEDS_PER_TASK)
+        counts = [min(SEEDS_PER_TASK, first + count - start) for start in starts]
         if processes == 1:
-            yield from map(self.run_seeds, starts, shares)
+            yield from map(self.run_seeds, starts, counts)
         else:
             with workers(processes) as pool:
-                yield from pool.map(self.run_seeds, starts, shares)
+                yield from pool.map(self.run_seeds, starts, counts)

@@ -9,12 +9,12 @@ import pytest
 from tests.sim.cluster.__main__ import find_plant, run_seeds
 from tests.sim.cluster.plants import (
     Patcher,
-    act_on_history,
+    act_on_stale_metadata,
     count_only_the_committed_isr,
     expand_before_catch_up,
     ignore_divergence,
-    keep_what_the_leader_has_not,
     shrink_before_it_is_committed,
+    skip_follower_truncation,
 )
 from tests.sim.cluster.world import FAULTS, World
 
@@ -24,8 +24,8 @@ QUICKLY_FOUND = (
     count_only_the_committed_isr,
     shrink_before_it_is_committed,
     ignore_divergence,
-    act_on_history,
-    keep_what_the_leader_has_not,
+    act_on_stale_metadata,
+    skip_follower_truncation,
 )
 """The planted bugs that few seeds detect quickly. The others need hundreds or thousands of seeds; run `python -m
 tests.sim.cluster --plants`.
@@ -34,10 +34,10 @@ tests.sim.cluster --plants`.
 
 @pytest.mark.slow
 def test_replication_invariants_hold_and_every_fault_occurs() -> None:
-    happened, steps, _, failures = run_seeds(0, SEEDS)
+    occurrences, steps, _, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
     assert steps >= 1_000 * SEEDS
-    rare = {what: happened[what] for what in (*FAULTS, "election") if happened[what] < 0.05 * SEEDS}
+    rare = {what: occurrences[what] for what in (*FAULTS, "election") if occurrences[what] < 0.05 * SEEDS}
     assert not rare, f"in too few of {SEEDS} seeds: {rare}"
 
 

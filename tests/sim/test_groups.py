@@ -8,7 +8,7 @@ import pytest
 
 from tests.sim.groups.__main__ import find_plant, run_seeds
 from tests.sim.groups.plants import PLANTS
-from tests.sim.groups.world import FAULTS, HAPPENINGS, World
+from tests.sim.groups.world import EVENTS, FAULTS, World
 from tests.sim.transactions.plants import Patcher
 
 SEEDS = 80
@@ -16,9 +16,9 @@ SEEDS = 80
 
 @pytest.mark.slow
 def test_groups_converge_with_one_owner_per_partition() -> None:
-    happened, _, _, failures = run_seeds(0, SEEDS)
+    occurrences, _, _, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
-    absent = [what for what in (*FAULTS, *HAPPENINGS) if not happened[what]]
+    absent = [what for what in (*FAULTS, *EVENTS) if not occurrences[what]]
     assert not absent, f"in none of {SEEDS} seeds: {absent}"
 
 

@@ -40,7 +40,7 @@ from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.schema import Record
 from tests.cluster.controller.story import Controller
-from tests.cluster.world import Member, World, batch, context
+from tests.cluster.world import FakeBroker, FakeCluster, batch, context
 
 BROKERS = (1, 2, 3, 4)
 TOPICS = ("a", OFFSETS_TOPIC)
@@ -48,10 +48,10 @@ PARTITIONS = 2
 STEPS = 300
 
 
-class Deciding(Controller):
+class PublishingController(Controller):
     """A controller that publishes its records to the simulated brokers."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: FakeCluster) -> None:
         super().__init__()
         self.world = world
         world.commit(*self.image.to_records())
@@ -63,21 +63,21 @@ class Deciding(Controller):
             world.commit(*records)
 
 
-class Turmoil:
+class Scenario:
     """One seed's brokers, controller, group coordinators and pending requests."""
 
     def __init__(self, seed: int) -> None:
-        self.chance = Random(seed)
-        self.world = World(0)
+        self.rng = Random(seed)
+        self.world = FakeCluster(0)
         self.groups: dict[int, GroupCoordinator] = {}
         self.waiting: list[asyncio.Future[Any]] = []
         for node_id in BROKERS:
-            self._add(Member(self.world, node_id, MemoryDisk()))
-        self.controller = Deciding(self.world)
+            self._add(FakeBroker(self.world, node_id, MemoryDisk()))
+        self.controller = PublishingController(self.world)
         for node_id in BROKERS:
             self._register(node_id)
 
-    def _add(self, member: Member) -> None:
+    def _add(self, member: FakeBroker) -> None:
         member.with_purgatory()
         config = Config([Layer("test", {"offsets.topic.num.partitions": str(PARTITIONS)})])
         groups = GroupCoordinator(member.broker.env, config, member.replicas, cast(Any, None))
@@ -96,10 +96,10 @@ class Turmoil:
         self.world[node_id].membership.broker_epoch = self.controller.epoch_of(node_id)
         self.controller.unfence(node_id)
 
-    def _somebody(self) -> Member:
-        return self.world[self.chance.choice(BROKERS)]
+    def _random_broker(self) -> FakeBroker:
+        return self.world[self.rng.choice(BROKERS)]
 
-    def _ask(self, reply: Any) -> None:
+    def _track(self, reply: Any) -> None:
         if isinstance(reply, Awaitable):
             self.waiting.append(asyncio.ensure_future(reply))
 
@@ -107,31 +107,31 @@ class Turmoil:
 
     def create(self) -> None:
         topic = CreateTopicsRequest.Topic(
-            name=self.chance.choice(TOPICS),
+            name=self.rng.choice(TOPICS),
             num_partitions=PARTITIONS,
-            replication_factor=self.chance.randrange(1, 4),
+            replication_factor=self.rng.randrange(1, 4),
             assignments=[],
             configs=[],
         )
         self.controller.send(CreateTopicsRequest(topics=[topic], timeout_ms=1))
 
     def delete(self) -> None:
-        topic = DeleteTopicsRequest.Topic(name=self.chance.choice(TOPICS), topic_id=ZERO_UUID)
+        topic = DeleteTopicsRequest.Topic(name=self.rng.choice(TOPICS), topic_id=ZERO_UUID)
         self.controller.send(DeleteTopicsRequest(topics=[topic], timeout_ms=1))
 
     def reassign(self) -> None:
-        name = self.chance.choice(TOPICS)
+        name = self.rng.choice(TOPICS)
         wanted = AlterPartitionReassignmentsRequest.Topic.Partition
         partitions = []
         for index in range(PARTITIONS):
-            standing = self.controller.image.topics.partition_by_name(name, index)
-            near = [] if standing is None else [*standing.replicas]
-            if len(near) > 1 and self.chance.random() < 0.5:
-                near.remove(self.chance.choice(near))
+            current = self.controller.image.topics.partition_by_name(name, index)
+            near = [] if current is None else [*current.replicas]
+            if len(near) > 1 and self.rng.random() < 0.5:
+                near.remove(self.rng.choice(near))
             else:
-                near.extend(self.chance.sample([broker for broker in BROKERS if broker not in near], len(near) < 4))
-            anywhere = self.chance.sample(BROKERS, self.chance.randrange(1, 4))
-            target = self.chance.choice([None, near, near, near, anywhere])
+                near.extend(self.rng.sample([broker for broker in BROKERS if broker not in near], len(near) < 4))
+            anywhere = self.rng.sample(BROKERS, self.rng.randrange(1, 4))
+            target = self.rng.choice([None, near, near, near, anywhere])
             partitions.append(wanted(partition_index=index, replicas=target))
         topic = AlterPartitionReassignmentsRequest.Topic(name=name, partitions=partitions)
         self.controller.send(AlterPartitionReassignmentsRequest(topics=[topic], timeout_ms=1))
@@ -140,32 +140,32 @@ class Turmoil:
         self.controller.send(ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=1))
 
     def fence_or_unfence(self) -> None:
-        self.controller.heartbeat(self.chance.choice(BROKERS), want_fence=self.chance.random() < 0.3)
+        self.controller.heartbeat(self.rng.choice(BROKERS), want_fence=self.rng.random() < 0.3)
 
-    def register_anew(self) -> None:
-        node_id = self.chance.choice(BROKERS)
+    def reregister(self) -> None:
+        node_id = self.rng.choice(BROKERS)
         self.controller.send(UnregisterBrokerRequest(broker_id=node_id))
         self._register(node_id)
 
     def decide_isrs(self) -> None:
-        member = self._somebody()
+        member = self._random_broker()
         request = member.isr_queue.next_request()
         if request is None:
             return
-        answer = self.controller.send(request)
-        if self.chance.random() < 0.9:
-            changed = member.isr_queue.answered(answer, self.world.clock.monotonic())
+        response = self.controller.send(request)
+        if self.rng.random() < 0.9:
+            changed = member.isr_queue.handle_response(response, self.world.clock.monotonic())
         else:
-            changed = member.isr_queue.failed(ErrorCode.REQUEST_TIMED_OUT)
+            changed = member.isr_queue.handle_failure(ErrorCode.REQUEST_TIMED_OUT)
         for partition in changed:
-            member.replicas.settle(partition)
+            member.replicas.notify_waiters(partition)
 
     def lose_a_directory(self) -> None:
-        member = self._somebody()
+        member = self._random_broker()
         partition = next(iter(member.replicas.all()), None)
         if partition is None:
             return
-        partition.log.home.fail(OSError(5, "Input/output error"), "writing")
+        partition.log.log_dir.fail(OSError(5, "Input/output error"), "writing")
         member.replicas.directory_failed()
         directory = AssignReplicasToDirsRequest.Directory
         lost = directory.Topic.Partition(partition_index=partition.index)
@@ -180,22 +180,22 @@ class Turmoil:
 
     # Metadata propagation, replication and time
 
-    def turn_deaf_or_listen(self) -> None:
-        node_id = self.chance.choice(BROKERS)
-        if node_id in self.world.deaf:
-            self.world.deaf.remove(node_id)
+    def toggle_metadata_delivery(self) -> None:
+        node_id = self.rng.choice(BROKERS)
+        if node_id in self.world.metadata_blocked:
+            self.world.metadata_blocked.remove(node_id)
             self.world.publish(node_id)
-        elif len(self.world.deaf) < 2:
-            self.world.deaf.add(node_id)
+        elif len(self.world.metadata_blocked) < 2:
+            self.world.metadata_blocked.add(node_id)
 
     def replicate(self) -> None:
         for member in self.world.members.values():
             for leader in sorted(set(member.follows.leaders.values())):
-                if self.chance.random() < 0.7:
+                if self.rng.random() < 0.7:
                     member.fetch(self.world[leader])
 
     def pass_time(self) -> None:
-        self.world.clock.advance(self.chance.choice([0.1, 1, 1, 1, 40]))
+        self.world.clock.advance(self.rng.choice([0.1, 1, 1, 1, 40]))
         for member in self.world.members.values():
             assert member.purgatory is not None
             member.purgatory.expire()
@@ -208,43 +208,43 @@ class Turmoil:
         topic = ProduceRequest.Topic
         data = [topic.Partition(index=index, records=batch("x")) for index in range(PARTITIONS)]
         request = ProduceRequest(
-            acks=self.chance.choice([1, -1]),
+            acks=self.rng.choice([1, -1]),
             timeout_ms=1_000,
             transactional_id=None,
             topic_data=[topic(name=TOPICS[0], partition_data=data)],
         )
-        self._ask(produce(self._somebody().broker, context(ApiKey.PRODUCE, 9), request))
+        self._track(produce(self._random_broker().broker, context(ApiKey.PRODUCE, 9), request))
 
     def consume(self) -> None:
         topic = FetchRequest.Topic
-        asked = [
-            topic.Partition(partition=index, fetch_offset=self.chance.randrange(4), partition_max_bytes=1 << 20)
+        partitions = [
+            topic.Partition(partition=index, fetch_offset=self.rng.randrange(4), partition_max_bytes=1 << 20)
             for index in range(PARTITIONS)
         ]
         request = FetchRequest(
             max_wait_ms=1_000,
             min_bytes=1,
-            session_epoch=self.chance.choice([-1, 0]),
-            isolation_level=self.chance.choice([0, 1]),
-            topics=[topic(topic=self.chance.choice(TOPICS), partitions=asked)],
+            session_epoch=self.rng.choice([-1, 0]),
+            isolation_level=self.rng.choice([0, 1]),
+            topics=[topic(topic=self.rng.choice(TOPICS), partitions=partitions)],
         )
-        self._ask(fetch(self._somebody().broker, context(ApiKey.FETCH, 12), request))
+        self._track(fetch(self._random_broker().broker, context(ApiKey.FETCH, 12), request))
 
     def delete_records(self) -> None:
         topic = DeleteRecordsRequest.Topic
-        asked = [topic.Partition(partition_index=index, offset=-1) for index in range(PARTITIONS)]
-        request = DeleteRecordsRequest(topics=[topic(name=TOPICS[0], partitions=asked)], timeout_ms=1_000)
-        self._ask(delete_records(self._somebody().broker, context(ApiKey.DELETE_RECORDS, 2), request))
+        partitions = [topic.Partition(partition_index=index, offset=-1) for index in range(PARTITIONS)]
+        request = DeleteRecordsRequest(topics=[topic(name=TOPICS[0], partitions=partitions)], timeout_ms=1_000)
+        self._track(delete_records(self._random_broker().broker, context(ApiKey.DELETE_RECORDS, 2), request))
 
     def commit_offsets(self) -> None:
         topic = OffsetCommitRequest.Topic
         committed = topic.Partition(partition_index=0, committed_offset=5, committed_metadata=None)
-        broker = self._somebody().broker
+        broker = self._random_broker().broker
         for group_id in "abcdef":
             request = OffsetCommitRequest(
                 group_id=group_id, member_id="", topics=[topic(name="a", partitions=[committed])]
             )
-            self._ask(offset_commit(broker, context(ApiKey.OFFSET_COMMIT, 8), request))
+            self._track(offset_commit(broker, context(ApiKey.OFFSET_COMMIT, 8), request))
 
     # Invariants
 
@@ -255,27 +255,27 @@ class Turmoil:
                 if not registration.has_leader:
                     continue
                 leader = self.world[registration.leader].replicas.find(topic.id, index)
-                if leader is None or leader.leader_epoch != registration.leader_epoch or leader.log.home.error:
+                if leader is None or leader.leader_epoch != registration.leader_epoch or leader.log.log_dir.error:
                     continue
                 for replica in registration.isr:
                     follower = self.world[replica].replicas.find(topic.id, index)
                     if follower is None:
-                        assert replica in self.world.deaf
-                    elif follower.log.home.error is None:
+                        assert replica in self.world.metadata_blocked
+                    elif follower.log.log_dir.error is None:
                         assert follower.log_end_offset >= leader.high_watermark, (leader, follower)
 
     async def run(self) -> None:
         """Run the random actions, and check the invariants after each."""
-        deeds: dict[Callable[[], None], int] = {
+        actions: dict[Callable[[], None], int] = {
             self.create: 3,
             self.delete: 1,
             self.reassign: 15,
             self.elect: 1,
             self.fence_or_unfence: 2,
-            self.register_anew: 1,
+            self.reregister: 1,
             self.decide_isrs: 15,
             self.lose_a_directory: 1,
-            self.turn_deaf_or_listen: 8,
+            self.toggle_metadata_delivery: 8,
             self.replicate: 30,
             self.pass_time: 2,
             self.produce: 6,
@@ -285,7 +285,7 @@ class Turmoil:
         }
         try:
             for _ in range(STEPS):
-                self.chance.choices([*deeds], [*deeds.values()])[0]()
+                self.rng.choices([*actions], [*actions.values()])[0]()
                 await asyncio.sleep(0)
                 self.check()
         finally:
@@ -302,5 +302,5 @@ class Turmoil:
 async def test_random_metadata_changes_never_crash_a_broker_or_lose_committed_records(seed: int) -> None:
     failures: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, failure: failures.append(failure))
-    await Turmoil(seed).run()
+    await Scenario(seed).run()
     assert failures == []

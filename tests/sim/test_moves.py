@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim.storage.moves import MUST_HAPPEN, PLANTS, find, run_seeds
+from tests.sim.storage.moves import PLANTS, REQUIRED_EVENTS, find, run_seeds
 
 CHUNK = 40
 
 
 @pytest.mark.parametrize("first", range(0, 80, CHUNK))
 def test_move_invariants_hold_and_required_events_occur(first: int) -> None:
-    happened, failures = run_seeds(first, CHUNK)
+    occurrences, failures = run_seeds(first, CHUNK)
     assert not failures, failures[0]
-    for what in MUST_HAPPEN:
-        assert happened[what] >= CHUNK * 0.05, f"{what} occurred in too few seeds: {happened}"
+    for what in REQUIRED_EVENTS:
+        assert occurrences[what] >= CHUNK * 0.05, f"{what} occurred in too few seeds: {occurrences}"
 
 
 @pytest.mark.parametrize("name", PLANTS)

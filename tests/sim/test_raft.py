@@ -8,18 +8,18 @@ import pytest
 
 from tests.sim.raft.__main__ import SIMULATION, find_plant, run_seeds
 from tests.sim.raft.plants import PLANTS, Patcher, forget_the_fsync
-from tests.sim.raft.world import FAULTS, HAPPENINGS, STEPS, World
+from tests.sim.raft.world import EVENTS, FAULTS, STEPS, World
 
 SEEDS = 80
 
 
 def test_raft_invariants_hold_and_every_fault_occurs() -> None:
-    happened, steps, committed, failures = run_seeds(0, SEEDS)
+    occurrences, steps, committed, failures = run_seeds(0, SEEDS)
     assert not failures, f"replay: python -m tests.sim.raft --seed {failures[0][0]}\n{failures[0][1]}"
     assert steps >= SEEDS * STEPS
     assert committed >= SEEDS * 50
-    for what in (*FAULTS, *HAPPENINGS):
-        share = happened[what] / SEEDS
+    for what in (*FAULTS, *EVENTS):
+        share = occurrences[what] / SEEDS
         print(f"{what:<22} in {100 * share:5.1f} % of seeds")
         assert share >= 0.05, f"{what}: in {share:.1%} of seeds only"
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.sim.shares.__main__ import find_plant, run_seeds
 from tests.sim.shares.plants import PLANTS
-from tests.sim.shares.world import FAULTS, HAPPENINGS, World
+from tests.sim.shares.world import EVENTS, FAULTS, World
 from tests.sim.transactions.plants import Patcher
 
 SEEDS = 60
@@ -16,10 +16,10 @@ SEEDS = 60
 
 @pytest.mark.slow
 def test_every_record_completes_and_no_confirmed_record_is_redelivered() -> None:
-    happened, _, records, failures = run_seeds(0, SEEDS)
+    occurrences, _, records, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
     assert records >= 100 * SEEDS
-    rare = {what: happened[what] for what in (*FAULTS, *HAPPENINGS) if happened[what] < 0.05 * SEEDS}
+    rare = {what: occurrences[what] for what in (*FAULTS, *EVENTS) if occurrences[what] < 0.05 * SEEDS}
     assert not rare, f"in too few of {SEEDS} seeds: {rare}"
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim.storage.__main__ import MUST_HAPPEN, run_seeds
+from tests.sim.storage.__main__ import REQUIRED_EVENTS, run_seeds
 from tests.sim.storage.plants import PLANTS, find
 
 _SEEDS = 60
@@ -13,11 +13,11 @@ _CHUNK = 30
 
 @pytest.mark.parametrize("first", range(0, _SEEDS, _CHUNK))
 def test_storage_invariants_hold_and_required_events_occur(first: int) -> None:
-    happened, failures = run_seeds(first, _CHUNK)
+    occurrences, failures = run_seeds(first, _CHUNK)
     assert not failures, failures[0]
-    print(f"seeds {first} to {first + _CHUNK - 1}: {dict(happened)}")
-    for what in MUST_HAPPEN:
-        assert happened[what] >= _CHUNK * 0.05, f"{what} occurred in too few seeds: {happened}"
+    print(f"seeds {first} to {first + _CHUNK - 1}: {dict(occurrences)}")
+    for what in REQUIRED_EVENTS:
+        assert occurrences[what] >= _CHUNK * 0.05, f"{what} occurred in too few seeds: {occurrences}"
 
 
 @pytest.mark.parametrize("name", PLANTS)

@@ -8,17 +8,17 @@ import pytest
 
 from tests.sim.transactions.__main__ import find_plant, run_seeds
 from tests.sim.transactions.plants import PLANTS, Patcher
-from tests.sim.transactions.world import FAULTS, HAPPENINGS, World
+from tests.sim.transactions.world import EVENTS, FAULTS, World
 
 SEEDS = 100
 
 
 @pytest.mark.slow
 def test_every_transaction_commits_or_aborts_atomically() -> None:
-    happened, _, transactions, failures = run_seeds(0, SEEDS)
+    occurrences, _, transactions, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
     assert transactions >= 10 * SEEDS
-    rare = {what: happened[what] for what in (*FAULTS, *HAPPENINGS) if happened[what] < 0.05 * SEEDS}
+    rare = {what: occurrences[what] for what in (*FAULTS, *EVENTS) if occurrences[what] < 0.05 * SEEDS}
     assert not rare, f"in too few of {SEEDS} seeds: {rare}"
 
 

@@ -9,12 +9,12 @@ import pytest
 
 from tests.sim.universe.faults import FAULTS
 from tests.sim.universe.plants import PLANTS, Patcher
-from tests.sim.universe.running import find, live, lives
+from tests.sim.universe.running import find, run_seed, run_seeds
 
 SEEDS = 12
-MOST_EVENTS = 120_000
+MAX_EVENTS = 120_000
 """The event limit of one seed. 20,000 events take about a second of CPU time."""
-FAILED_ONCE = (521, 615, 622, 724)
+REGRESSION_SEEDS = (521, 615, 622, 724)
 """Seeds that found bugs. A change in event order changes these runs, so unit tests also cover each bug.
 
 - 521: a broker delivered share group records after it had stopped sharing them.
@@ -31,13 +31,13 @@ PARTS = 3
 def test_cluster_invariants_hold_under_faults(part: int) -> None:
     count = SEEDS // PARTS
     counts: Counter[str] = Counter()
-    for life in lives(part * count, count):
-        again = f"python -m tests.sim.universe --seed {life.seed}"
-        assert not life.failure, f"{life.story}\nseed {life.seed}: {life.failure}\nreplay: {again}"
-        assert life.simulated_s >= 60
-        assert life.nodes >= 3
-        assert life.events <= MOST_EVENTS
-        counts += life.counts
+    for result in run_seeds(part * count, count):
+        replay = f"python -m tests.sim.universe --seed {result.seed}"
+        assert not result.failure, f"{result.story}\nseed {result.seed}: {result.failure}\nreplay: {replay}"
+        assert result.simulated_s >= 60
+        assert result.nodes >= 3
+        assert result.events <= MAX_EVENTS
+        counts += result.counts
     assert sum(counts[f"fault: {fault.__name__}"] for fault in FAULTS) >= 3 * count
     assert counts["a record acknowledged"] >= 500 * count
     assert counts["a transaction committed"] >= 10 * count
@@ -46,12 +46,14 @@ def test_cluster_invariants_hold_under_faults(part: int) -> None:
 @pytest.mark.slow
 @pytest.mark.full
 def test_regression_seeds_pass() -> None:
-    assert [life.failure for seed in FAILED_ONCE for life in lives(seed, 1)] == [""] * len(FAILED_ONCE)
+    assert [result.failure for seed in REGRESSION_SEEDS for result in run_seeds(seed, 1)] == [""] * len(
+        REGRESSION_SEEDS
+    )
 
 
 @pytest.mark.slow
 def test_simulation_is_deterministic() -> None:
-    assert live(1).fingerprint == live(1).fingerprint
+    assert run_seed(1).fingerprint == run_seed(1).fingerprint
 
 
 @pytest.mark.slow

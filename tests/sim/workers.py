@@ -19,7 +19,7 @@ from threading import Thread
 def workers(count: int, context: BaseContext | None = None) -> Iterator[ProcessPoolExecutor]:
     """Provide a process pool whose workers are killed if the block raises, including on Ctrl-C."""
     others = set(active_children())
-    with ProcessPoolExecutor(count, mp_context=context, initializer=_begin) as pool:
+    with ProcessPoolExecutor(count, mp_context=context, initializer=_initialize_worker) as pool:
         try:
             yield pool
         except BaseException:
@@ -28,12 +28,12 @@ def workers(count: int, context: BaseContext | None = None) -> Iterator[ProcessP
             raise
 
 
-def _begin() -> None:
+def _initialize_worker() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # The terminal sends SIGINT to the whole group; the parent handles it.
-    Thread(target=_end_with_parent, daemon=True).start()
+    Thread(target=_exit_with_parent, daemon=True).start()
 
 
-def _end_with_parent() -> None:
+def _exit_with_parent() -> None:
     """Exit when the parent process exits, even if it was killed."""
     parent = parent_process()
     assert parent is not None

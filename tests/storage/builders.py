@@ -86,9 +86,9 @@ def ranges(records: Buffer) -> list[tuple[int, int]]:
 def look_up(log: Log, timestamp: int | None) -> TimestampOffset | None:
     """Return the first record at or after `timestamp`, or for None the one with the largest. May block on the disk."""
     result = log.offset_of_max_timestamp() if timestamp is None else log.offset_for_timestamp(timestamp)
-    if result.cold is not None:
-        result = result.cold()
-    assert result.cold is None
+    if result.blocking_read is not None:
+        result = result.blocking_read()
+    assert result.blocking_read is None
     assert result.error is ErrorCode.NONE, result
     return result.found
 
@@ -98,7 +98,7 @@ def keeps_deleted_files(disk: Disk) -> bool:
     return not getattr(disk, "volatile", False)
 
 
-class LogBench:
+class LogHarness:
     """A harness for one log on one disk."""
 
     def __init__(self, disk: Disk, clock: ManualClock, root: str) -> None:
@@ -118,7 +118,7 @@ class LogBench:
         assert self._log is not None
         return self._log
 
-    def configure(self, **settings: Any) -> LogBench:
+    def configure(self, **settings: Any) -> LogHarness:
         """Change the log's config."""
         self.config = replace(self.config, **settings)
         if self._log is not None:
@@ -129,14 +129,14 @@ class LogBench:
         """Open the log, by default as after a crash."""
         home = LogDirectory(self.root, self.disk, self.clock, max_open_files=options.pop("max_open_files", 16))
         self._homes.append(home)
-        self._log = Log.open(self.directory, self.config, self.disk, self.clock, home=home, **options)
+        self._log = Log.open(self.directory, self.config, self.disk, self.clock, log_dir=home, **options)
         return self._log
 
     def begin(self, topic_id: bytes) -> Log:
         """Create a new log that has no files on disk yet."""
         home = LogDirectory(self.root, self.disk, self.clock)
         self._homes.append(home)
-        self._log = Log.begin(self.directory, self.config, topic_id, home)
+        self._log = Log.create_empty(self.directory, self.config, topic_id, home)
         return self._log
 
     def kill(self) -> None:
@@ -195,7 +195,7 @@ class LogBench:
     def read(self, offset: int, max_bytes: int = 1 << 20, **options: Any) -> ReadResult:
         """Read from the log, blocking on the disk if needed."""
         result = self.log.read(offset, max_bytes, **options)
-        return result.cold() if result.cold is not None else result
+        return result.blocking_read() if result.blocking_read is not None else result
 
     def look_up(self, timestamp: int | None) -> TimestampOffset | None:
         """Look up an offset by timestamp in this log."""

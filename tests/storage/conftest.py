@@ -10,7 +10,7 @@ import pytest
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk, RealDisk
 from blumfeld.env.memory_disk import MemoryDisk
-from tests.storage.builders import LogBench
+from tests.storage.builders import LogHarness
 
 
 @pytest.fixture(params=["real", "memory"])
@@ -24,10 +24,10 @@ def clock() -> ManualClock:
 
 
 @pytest.fixture
-def bench(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogBench]:
+def bench(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogHarness]:
     """A harness that opens, kills and reopens one log."""
     root = str(tmp_path)
     disk.make_directories(root)
-    bench = LogBench(disk, clock, root)
+    bench = LogHarness(disk, clock, root)
     yield bench
     bench.stop()

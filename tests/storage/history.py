@@ -17,7 +17,12 @@ from blumfeld.protocol.records import (
     end_transaction_batch,
     read_records,
 )
-from blumfeld.storage.cleaner.compaction import Limits, Result, Round, assess
+from blumfeld.storage.cleaner.compaction import (
+    CompactionLimits,
+    CompactionResult,
+    CompactionRound,
+    find_cleanable_range,
+)
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log
 
@@ -112,18 +117,18 @@ class History:
         if self.log.active.size:
             self.log.roll()
 
-    def compact(self, *, first_dirty: int = 0, map_bytes: int = 1 << 20) -> Result | None:
+    def compact(self, *, first_dirty: int = 0, map_bytes: int = 1 << 20) -> CompactionResult | None:
         """Run a full compaction round. Return None if nothing is cleanable."""
-        due = assess(self.log, first_dirty, self.clock.time_ms())
+        due = find_cleanable_range(self.log, first_dirty, self.clock.time_ms())
         if due is None:
             return None
-        steps = Round(due, self.clock.time_ms(), Limits(map_bytes, 700)).steps()
+        steps = CompactionRound(due, self.clock.time_ms(), CompactionLimits(map_bytes, 700)).steps()
         while True:
             try:
                 step = next(steps)
             except StopIteration as stop:
                 result = stop.value
-                assert isinstance(result, Result)
+                assert isinstance(result, CompactionResult)
                 return result
             step()
 
@@ -146,7 +151,7 @@ class History:
         offset = self.log.log_start_offset
         while offset < self.log.log_end_offset:
             result = self.log.read(offset, 1_500)
-            result = result if result.cold is None else result.cold()
+            result = result if result.blocking_read is None else result.blocking_read()
             assert result.error is ErrorCode.NONE
             assert result.next_offset > offset
             found += [batch for batch in iterate_batches(bytes(result.records)) if batch.last_offset >= offset]

@@ -12,7 +12,7 @@ from tests.interop.java_tools import JavaTools
 
 PROGRAM = Path(__file__).parent / "java" / "Logs.java"
 FILES = (".log", ".index", ".timeindex", ".txnindex", ".snapshot")
-COMPLAINTS = ("Found", "mismatch", "Mismatch", "isvalid: false", "corrupt", "Exception", "misplaced")
+ERROR_MARKERS = ("Found", "mismatch", "Mismatch", "isvalid: false", "corrupt", "Exception", "misplaced")
 GAPS = "Non-consecutive"
 
 
@@ -31,9 +31,9 @@ class KafkaLogs:
         print(*words, file=self._process.stdin, flush=True)
         while line := self._process.stdout.readline():
             if line.startswith("{"):
-                answer: dict[str, Any] = json.loads(line)
-                assert "error" not in answer, answer
-                return answer
+                result: dict[str, Any] = json.loads(line)
+                assert "error" not in result, result
+                return result
         raise AssertionError("the Java process exited")
 
     def close(self) -> None:
@@ -48,7 +48,7 @@ def files_of(directory: Path) -> list[Path]:
 def dump(*files: Path, options: tuple[str, ...] = ("--deep-iteration",), has_gaps: bool = False) -> str:
     """Run DumpLogSegments, assert that it reports no problem, and return its output. `has_gaps` allows offset gaps."""
     names = ",".join(str(file) for file in files)
-    said = JavaTools().run("DumpLogSegments", *options, "--files", names)
-    for complaint in COMPLAINTS if has_gaps else (*COMPLAINTS, GAPS):
-        assert complaint not in said, said[said.index(complaint) :][:1000]
-    return said
+    output = JavaTools().run("DumpLogSegments", *options, "--files", names)
+    for marker in ERROR_MARKERS if has_gaps else (*ERROR_MARKERS, GAPS):
+        assert marker not in output, output[output.index(marker) :][:1000]
+    return output

@@ -21,7 +21,7 @@ ID_A, ID_B = bytes([0xA]) * 16, bytes([0xB]) * 16
 MINUTE_MS = 60_000
 
 
-class Inline(Executor):
+class InlineExecutor(Executor):
     """An executor that runs tasks immediately in the calling thread."""
 
     def submit(self, fn: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
@@ -30,24 +30,24 @@ class Inline(Executor):
         return future
 
 
-class Late(Executor):
+class ManualExecutor(Executor):
     """An executor that queues tasks until the test calls `run`."""
 
     def __init__(self) -> None:
-        self.given: list[tuple[Future[Any], Callable[[], Any]]] = []
+        self.queued: list[tuple[Future[Any], Callable[[], Any]]] = []
 
     def submit(self, fn: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
         future: Future[Any] = Future()
-        self.given.append((future, partial(fn, *args, **kwargs)))
+        self.queued.append((future, partial(fn, *args, **kwargs)))
         return future
 
     def run(self) -> None:
-        given, self.given = self.given, []
-        for future, work in given:
+        queued, self.queued = self.queued, []
+        for future, work in queued:
             future.set_result(work())
 
 
-class Office:
+class LogManagerHarness:
     """A log manager that can be restarted or killed on the same directories."""
 
     def __init__(self, disk: Disk, clock: ManualClock, *roots: str) -> None:
@@ -56,7 +56,7 @@ class Office:
         self.roots = roots
         self.properties: dict[str, str] = {"log.dirs": ",".join(roots), "log.segment.bytes": str(1 << 20)}
         self.entropy = SeededEntropy(5)
-        self.executor: Executor = Inline()
+        self.executor: Executor = InlineExecutor()
         self._manager: LogManager | None = None
 
     @property
@@ -86,9 +86,9 @@ class Office:
             self._manager.release()
         self._manager = None
 
-    def turn(self, ms: int = 0) -> None:
+    def advance(self, ms: int = 0) -> None:
         self.clock.advance(ms=ms)
-        self.manager.turn(self.clock.time_ms())
+        self.manager.poll(self.clock.time_ms())
 
     def file(self, name: str, root: int = 0) -> str:
         return self.disk.read_file(f"{self.roots[root]}/{name}").decode()
@@ -100,7 +100,7 @@ def fill(log: Log, count: int = 3, *, clock: ManualClock, size: int = 1000) -> N
         assert log.append_as_leader(data, 1, now_ms=clock.time_ms()).error is ErrorCode.NONE
 
 
-def everything(log: Log) -> list[int]:
+def all_offsets(log: Log) -> list[int]:
     found: list[int] = []
     while len(records := log.read(found[-1] + 1 if found else log.log_start_offset, 1 << 20).records):
         found += offsets(records)

@@ -11,10 +11,10 @@ from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Header, Record, build_batch, read_records
-from tests.storage.builders import NOW, LogBench, batch, first_batch, offsets, ranges, sized_batch
+from tests.storage.builders import NOW, LogHarness, batch, first_batch, offsets, ranges, sized_batch
 
 
-def test_an_empty_log(bench: LogBench) -> None:
+def test_an_empty_log(bench: LogHarness) -> None:
     log = bench.log
     assert (log.log_start_offset, log.high_watermark, log.log_end_offset, log.recovery_point) == (0, 0, 0, 0)
     assert log.latest_epoch == -1
@@ -23,7 +23,7 @@ def test_an_empty_log(bench: LogBench) -> None:
     assert (log.topic, log.partition, log.topic_partition) == ("topic", 0, "topic-0")
 
 
-def test_batches_get_the_next_offsets_and_the_leaders_epoch(bench: LogBench) -> None:
+def test_batches_get_the_next_offsets_and_the_leaders_epoch(bench: LogHarness) -> None:
     first = bench.append(batch(b"a", b"b", b"c"), epoch=5)
     second = bench.append(batch(b"d"), epoch=5)
     assert (first.base_offset, first.last_offset) == (0, 2)
@@ -34,7 +34,7 @@ def test_batches_get_the_next_offsets_and_the_leaders_epoch(bench: LogBench) -> 
     assert [(b.base_offset, b.leader_epoch, b.is_valid_crc()) for b in written] == [(0, 5, True), (3, 5, True)]
 
 
-def test_a_writable_buffer_is_patched_in_place_and_a_read_only_one_left_alone(bench: LogBench) -> None:
+def test_a_writable_buffer_is_patched_in_place_and_a_read_only_one_left_alone(bench: LogHarness) -> None:
     bench.append()
     mine = batch(b"mine")
     bench.append(memoryview(mine), epoch=2)
@@ -45,13 +45,13 @@ def test_a_writable_buffer_is_patched_in_place_and_a_read_only_one_left_alone(be
     assert [b.base_offset for b in iterate_batches(bench.read(0).records)] == [0, 1, 2]
 
 
-def test_several_batches_in_one_append(bench: LogBench) -> None:
+def test_several_batches_in_one_append(bench: LogHarness) -> None:
     result = bench.append(batch(b"a", b"b") + batch(b"c") + batch(b"d", b"e", b"f"))
     assert (result.base_offset, result.last_offset) == (0, 5)
     assert ranges(bench.read(0).records) == [(0, 1), (2, 2), (3, 5)]
 
 
-def test_leader_epochs_are_recorded_with_their_start_offsets(bench: LogBench) -> None:
+def test_leader_epochs_are_recorded_with_their_start_offsets(bench: LogHarness) -> None:
     bench.append(epoch=1)
     bench.append(epoch=1)
     bench.append(epoch=4)
@@ -63,7 +63,7 @@ def test_leader_epochs_are_recorded_with_their_start_offsets(bench: LogBench) ->
 
 
 @pytest.mark.parametrize("codec", list(Codec))
-def test_compressed_batches_stay_as_they_are(bench: LogBench, codec: Codec) -> None:
+def test_compressed_batches_stay_as_they_are(bench: LogHarness, codec: Codec) -> None:
     data = batch(b"x" * 500, b"y" * 500, codec=codec)
     payload = bytes(data[HEADER_SIZE:])
     bench.append(data)
@@ -75,7 +75,7 @@ def test_compressed_batches_stay_as_they_are(bench: LogBench, codec: Codec) -> N
 @pytest.mark.parametrize(
     ("setting", "codec"), [("gzip", Codec.GZIP), ("zstd", Codec.ZSTD), ("uncompressed", Codec.NONE), ("lz4", Codec.LZ4)]
 )
-def test_compression_type_recompresses_batches(bench: LogBench, setting: str, codec: Codec) -> None:
+def test_compression_type_recompresses_batches(bench: LogHarness, setting: str, codec: Codec) -> None:
     bench.configure(compression_type=setting)
     bench.append(
         batch(b"x" * 500, codec=Codec.SNAPPY, timestamp=NOW - 5, producer_id=4, producer_epoch=1, base_sequence=0)
@@ -93,7 +93,7 @@ def test_compression_type_recompresses_batches(bench: LogBench, setting: str, co
 @pytest.mark.parametrize(
     ("codec", "weak", "strong"), [(Codec.GZIP, 1, 9), (Codec.LZ4, 9, 12), (Codec.ZSTD, -100, 19), (Codec.GZIP, 1, -1)]
 )
-def test_topic_compression_level_is_applied(bench: LogBench, codec: Codec, weak: int, strong: int) -> None:
+def test_topic_compression_level_is_applied(bench: LogHarness, codec: Codec, weak: int, strong: int) -> None:
     text = " ".join(f"{n * n} is the square of {n}" for n in range(2000)).encode()
     sizes = []
     for level in (weak, strong):
@@ -106,7 +106,7 @@ def test_topic_compression_level_is_applied(bench: LogBench, codec: Codec, weak:
     assert sizes[1] < sizes[0]
 
 
-def test_header_name_that_is_not_utf8_is_accepted(bench: LogBench) -> None:
+def test_header_name_that_is_not_utf8_is_accepted(bench: LogHarness) -> None:
     bench.configure(cleanup_policy=("compact",))
     data = bytearray(build_batch([Record(0, NOW, b"k", b"v", (Header("name", b"1"),))]))
     at = data.index(b"name")
@@ -118,7 +118,7 @@ def test_header_name_that_is_not_utf8_is_accepted(bench: LogBench) -> None:
     assert found.offset == 0
 
 
-def test_log_append_time_stamps_batches(bench: LogBench) -> None:
+def test_log_append_time_stamps_batches(bench: LogHarness) -> None:
     bench.configure(message_timestamp_type="LogAppendTime")
     bench.clock.advance(ms=1234)
     result = bench.append(batch(b"a", b"b", timestamp=NOW - 99_999))
@@ -129,7 +129,7 @@ def test_log_append_time_stamps_batches(bench: LogBench) -> None:
     assert [record.timestamp for record in read_records(written)] == [NOW + 1234] * 2
 
 
-def test_create_time_topic_resets_a_wrong_timestamp_type(bench: LogBench) -> None:
+def test_create_time_topic_resets_a_wrong_timestamp_type(bench: LogHarness) -> None:
     assert bench.append().log_append_time == -1
     bench.append(batch(b"a", timestamp_type=1, max_timestamp=NOW))
     written = list(iterate_batches(bench.read(0).records))[1]
@@ -137,7 +137,7 @@ def test_create_time_topic_resets_a_wrong_timestamp_type(bench: LogBench) -> Non
     assert written.is_valid_crc()
 
 
-def test_a_segment_rolls_by_size(bench: LogBench) -> None:
+def test_a_segment_rolls_by_size(bench: LogHarness) -> None:
     bench.configure(segment_bytes=5000)
     bench.fill(12, size=1000)
     assert [segment.base_offset for segment in bench.log.segments] == [0, 5, 10]
@@ -147,7 +147,7 @@ def test_a_segment_rolls_by_size(bench: LogBench) -> None:
     assert bench.disk.size(f"{bench.directory}/00000000000000000000.index") == 0
 
 
-def test_a_segment_rolls_by_the_time_of_its_records(bench: LogBench) -> None:
+def test_a_segment_rolls_by_the_time_of_its_records(bench: LogHarness) -> None:
     bench.configure(segment_ms=1000, message_timestamp_after_max_ms=10**9)
     bench.append(batch(b"a", timestamp=NOW))
     bench.append(batch(b"b", timestamp=NOW + 1000))
@@ -156,7 +156,7 @@ def test_a_segment_rolls_by_the_time_of_its_records(bench: LogBench) -> None:
 
 
 @pytest.mark.parametrize(("policy", "bases"), [("compact", [0, 2]), ("delete", [0])])
-def test_compacted_segment_rolls_after_max_compaction_lag(bench: LogBench, policy: str, bases: list[int]) -> None:
+def test_compacted_segment_rolls_after_max_compaction_lag(bench: LogHarness, policy: str, bases: list[int]) -> None:
     """An active segment is never compacted, so it has to roll within that lag."""
     bench.configure(cleanup_policy=(policy,), max_compaction_lag_ms=1000, message_timestamp_after_max_ms=10**9)
     for wait_ms in (0, 1000, 1001):
@@ -164,7 +164,7 @@ def test_compacted_segment_rolls_after_max_compaction_lag(bench: LogBench, polic
     assert [segment.base_offset for segment in bench.log.segments] == bases
 
 
-def test_a_segment_without_timestamps_rolls_by_the_clock(bench: LogBench) -> None:
+def test_a_segment_without_timestamps_rolls_by_the_clock(bench: LogHarness) -> None:
     bench.configure(segment_ms=1000)
     bench.append(batch(b"a", timestamp=-1))
     bench.clock.advance(ms=1001)
@@ -172,7 +172,7 @@ def test_a_segment_without_timestamps_rolls_by_the_clock(bench: LogBench) -> Non
     assert [segment.base_offset for segment in bench.log.segments] == [0, 1]
 
 
-def test_a_segment_rolls_when_its_index_is_full(bench: LogBench) -> None:
+def test_a_segment_rolls_when_its_index_is_full(bench: LogHarness) -> None:
     bench.configure(segment_index_bytes=24, index_interval_bytes=100)  # two time entries, one of them kept in reserve
     for number in range(5):
         bench.append(batch(b"x" * 200, timestamp=NOW + number))
@@ -180,7 +180,7 @@ def test_a_segment_rolls_when_its_index_is_full(bench: LogBench) -> None:
     assert bench.read_all() == list(range(5))
 
 
-def test_a_segment_rolls_when_offsets_are_too_far_from_its_base(bench: LogBench) -> None:
+def test_a_segment_rolls_when_offsets_are_too_far_from_its_base(bench: LogHarness) -> None:
     bench.follow(batch(b"a", base_offset=0))
     bench.follow(batch(b"b", base_offset=2**31 - 1))
     bench.follow(batch(b"c", base_offset=2**31))
@@ -188,9 +188,9 @@ def test_a_segment_rolls_when_offsets_are_too_far_from_its_base(bench: LogBench)
     assert bench.read_all() == [0, 2**31 - 1, 2**31]
 
 
-def test_the_jitter_of_rolling_is_drawn_once_for_a_segment(bench: LogBench) -> None:
+def test_the_jitter_of_rolling_is_drawn_once_for_a_segment(bench: LogHarness) -> None:
     bench.configure(segment_ms=1000, segment_jitter_ms=500, message_timestamp_after_max_ms=10**9)
-    bench.log.home.jitter = lambda bound: bound - 100
+    bench.log.log_dir.jitter = lambda bound: bound - 100
     bench.log.roll()
     bench.log.truncate_and_start_at(0)
     log = bench.log
@@ -201,12 +201,12 @@ def test_the_jitter_of_rolling_is_drawn_once_for_a_segment(bench: LogBench) -> N
     assert log.active.roll_jitter_ms == 400
 
 
-def test_rolling_an_empty_log_changes_nothing(bench: LogBench) -> None:
+def test_rolling_an_empty_log_changes_nothing(bench: LogHarness) -> None:
     assert bench.log.roll() is bench.log.segments[0]
     assert len(bench.log.segments) == 1
 
 
-def test_an_index_entry_every_four_kibibytes(bench: LogBench) -> None:
+def test_an_index_entry_every_four_kibibytes(bench: LogHarness) -> None:
     bench.fill(30, size=1000)
     entries = bench.log.active.offset_index.all()
     assert entries == [(5, 5000), (10, 10000), (15, 15000), (20, 20000), (25, 25000)]
@@ -215,14 +215,14 @@ def test_an_index_entry_every_four_kibibytes(bench: LogBench) -> None:
         assert RecordBatch(records, position).last_offset == last_offset
 
 
-def test_append_result_reports_that_a_flush_is_due(bench: LogBench) -> None:
+def test_append_result_reports_that_a_flush_is_due(bench: LogHarness) -> None:
     bench.configure(flush_messages=3)
     assert [bench.append().must_flush for _ in range(3)] == [False, False, True]
     bench.log.flush()
     assert not bench.append().must_flush
 
 
-def test_a_preallocated_segment_has_its_full_size_until_it_is_sealed(bench: LogBench) -> None:
+def test_a_preallocated_segment_has_its_full_size_until_it_is_sealed(bench: LogHarness) -> None:
     bench.configure(preallocate=True, segment_bytes=5000)
     bench.fill(3)
     path = bench.log.active.data.path
@@ -235,7 +235,7 @@ def test_a_preallocated_segment_has_its_full_size_until_it_is_sealed(bench: LogB
     assert bench.disk.size(bench.log.active.data.path) == 1000
 
 
-def test_raft_batches_keep_their_offsets_and_epochs(bench: LogBench) -> None:
+def test_raft_batches_keep_their_offsets_and_epochs(bench: LogHarness) -> None:
     bench.append(batch(b"a", b"b", base_offset=0, leader_epoch=3), epoch=3, origin="raft")
     bench.append(
         batch(b"c", base_offset=2, leader_epoch=3) + batch(b"d", base_offset=3, leader_epoch=3), epoch=3, origin="raft"
@@ -248,17 +248,17 @@ def test_raft_batches_keep_their_offsets_and_epochs(bench: LogBench) -> None:
     assert too_low.error is ErrorCode.OFFSET_OUT_OF_RANGE
 
 
-def test_open_files_stay_within_their_bound(bench: LogBench) -> None:
+def test_open_files_stay_within_their_bound(bench: LogHarness) -> None:
     bench.configure(segment_bytes=1000)
     log = bench.open(max_open_files=4)
     bench.fill(20, size=1000)
     assert len(log.segments) == 20
     for _ in range(2):
         assert bench.read_all(max_bytes=1000) == list(range(20))
-        assert len(log.home.open_files) <= 4
+        assert len(log.log_dir.open_files) <= 4
 
 
-def test_a_batch_as_large_as_the_segment(bench: LogBench) -> None:
+def test_a_batch_as_large_as_the_segment(bench: LogHarness) -> None:
     bench.configure(segment_bytes=5000)
     bench.append(sized_batch(5000))
     bench.append(sized_batch(5000))

@@ -14,7 +14,7 @@ from blumfeld.protocol.batch import HEADER
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.compression import Codec
 from blumfeld.storage.log.unified_log import Log
-from tests.storage.builders import NOW, LogBench, batch, marker
+from tests.storage.builders import NOW, LogHarness, batch, marker
 
 FIELDS = {"base_offset": (0, ">q"), "length": (8, ">i"), "magic": (16, ">b"), "attributes": (21, ">h")} | {
     "last_offset_delta": (23, ">i"),
@@ -62,7 +62,7 @@ def batches(draw: st.DrawFn) -> bytearray:
 def make() -> Log:
     disk = MemoryDisk()
     disk.make_directories("/x")
-    return LogBench(disk, ManualClock(time_ms=NOW), "/x").configure(segment_bytes=1000, max_message_bytes=300).log
+    return LogHarness(disk, ManualClock(time_ms=NOW), "/x").configure(segment_bytes=1000, max_message_bytes=300).log
 
 
 def state(log: Log) -> Any:
@@ -76,24 +76,24 @@ def state(log: Log) -> Any:
     )
 
 
-def fully(log: Log) -> Log:
+def without_fast_path(log: Log) -> Log:
     """Disable the log's fast append path."""
-    log._plain = log._plain_inside = False
+    log._client_fast_path = log._coordinator_fast_path = False
     return log
 
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.tuples(batches(), st.booleans()), max_size=12))
 def test_both_paths_give_the_same_log(sent: list[tuple[bytearray, bool]]) -> None:
-    common, full = make(), fully(make())
+    fast, full = make(), without_fast_path(make())
     for number, (data, writable) in enumerate(sent):
         mine, theirs = (bytearray(data), bytearray(data)) if writable else (bytes(data), bytes(data))
         results = [
-            log.append_as_leader(records, number // 4, now_ms=NOW) for log, records in ((common, mine), (full, theirs))
+            log.append_as_leader(records, number // 4, now_ms=NOW) for log, records in ((fast, mine), (full, theirs))
         ]
         assert repr(results[0]) == repr(results[1])
         assert mine == theirs
-    assert state(common) == state(full)
+    assert state(fast) == state(full)
 
 
 STEPS = st.tuples(
@@ -108,27 +108,27 @@ STEPS = st.tuples(
 @settings(max_examples=300, deadline=None)
 @given(st.lists(STEPS, max_size=16))
 def test_both_paths_handle_transactions_equally(steps: list[tuple[str, int, int, int]]) -> None:
-    common, full = make(), fully(make())
+    fast, full = make(), without_fast_path(make())
     for kind, producer_id, epoch, off in steps:
-        who = {"producer_id": producer_id, "producer_epoch": epoch}
-        known = common.producers.by_id.get(producer_id)
+        identity = {"producer_id": producer_id, "producer_epoch": epoch}
+        known = fast.producers.by_id.get(producer_id)
         due = known.last_sequence + 1 if known is not None and known.epoch == epoch else 0
         if kind in ("first", "later"):
-            data = batch(base_sequence=max(due + off, 0), transactional=True, **who)
+            data = batch(base_sequence=max(due + off, 0), transactional=True, **identity)
         elif kind in ("commit", "abort"):
-            data = marker(commit=kind == "commit", **who)
+            data = marker(commit=kind == "commit", **identity)
         else:
-            data = batch(count=2, **(dict(who, transactional=True) if kind == "offsets" else {}))
+            data = batch(count=2, **(dict(identity, transactional=True) if kind == "offsets" else {}))
         results = []
-        for log in (common, full):
-            told: dict[str, Any] = {"origin": "client" if kind in ("first", "later") else "coordinator"}
+        for log in (fast, full):
+            options: dict[str, Any] = {"origin": "client" if kind in ("first", "later") else "coordinator"}
             if kind == "first":
-                told["verification"] = log.producers.start_verification(producer_id, epoch, due, NOW)
-            results.append(repr(log.append_as_leader(bytearray(data), 0, now_ms=NOW, **told)))
+                options["verification"] = log.producers.start_verification(producer_id, epoch, due, NOW)
+            results.append(repr(log.append_as_leader(bytearray(data), 0, now_ms=NOW, **options)))
         assert results[0] == results[1]
-        assert list(common.producers.ongoing.items()) == list(full.producers.ongoing.items())
-        assert common.producers.verifications.keys() == full.producers.verifications.keys()
-    assert state(common) == state(full)
+        assert list(fast.producers.ongoing.items()) == list(full.producers.ongoing.items())
+        assert fast.producers.verifications.keys() == full.producers.verifications.keys()
+    assert state(fast) == state(full)
 
 
 def test_field_positions_match_the_batch_header() -> None:

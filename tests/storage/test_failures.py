@@ -9,17 +9,17 @@ import pytest
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
-from tests.storage.builders import NOW, LogBench, batch, marker, sized_batch
+from tests.storage.builders import NOW, LogHarness, batch, marker, sized_batch
 from tests.storage.history import DIRECTORY, History
 
 STORAGE_ERROR = ErrorCode.KAFKA_STORAGE_ERROR
 
 
-def faulty(seed: int = 1, cold: float = 0.0) -> tuple[LogBench, FaultyDisk]:
+def faulty(seed: int = 1, cold: float = 0.0) -> tuple[LogHarness, FaultyDisk]:
     disk = FaultyDisk(seed, cold=cold)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogBench(disk, ManualClock(time_ms=NOW), "/data")
+    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
     return bench.configure(segment_bytes=4000, index_interval_bytes=500), disk
 
 
@@ -105,7 +105,7 @@ def test_a_failed_read_takes_the_directory_offline(operation: str) -> None:
 def test_abandoned_cold_read_holds_no_file() -> None:
     bench, disk = faulty(cold=1.0)
     bench.fill(2)
-    assert bench.log.read(0, 1000).cold is not None
+    assert bench.log.read(0, 1000).blocking_read is not None
     bench.log.abandon()
     assert disk.open_handles() == []
 
@@ -116,7 +116,7 @@ def test_cold_read_of_a_deleted_file_returns_no_records(loss: str) -> None:
     bench.fill(12)
     bench.commit()
     log = bench.log
-    first, last = log.read(0, 1000).cold, log.read(11, 1000).cold
+    first, last = log.read(0, 1000).blocking_read, log.read(11, 1000).blocking_read
     assert first is not None
     assert last is not None
     log.segments[0].data.close()
@@ -126,8 +126,8 @@ def test_cold_read_of_a_deleted_file_returns_no_records(loss: str) -> None:
         log.truncate_and_start_at(100)
     else:
         log.deleted = True
-        log.home.disk.remove_tree(log.directory)
-    log.home.empty_trash(NOW + 100_000)
+        log.log_dir.disk.remove_tree(log.directory)
+    log.log_dir.delete_due_files(NOW + 100_000)
     result = first()
     assert (result.error, result.records, result.next_offset) == (ErrorCode.NONE, b"", 0)
     assert not log.offline
@@ -148,7 +148,7 @@ def test_failed_abort_index_write_is_recovered_from_the_marker() -> None:
     assert bench.log.last_stable_offset == 2
 
 
-def work(bench: LogBench) -> None:
+def work(bench: LogHarness) -> None:
     """Run every kind of log operation, stopping at the first disk error."""
     bench.open()
     for number in range(14):
@@ -165,7 +165,7 @@ def work(bench: LogBench) -> None:
         return
     bench.commit()
     bench.log.delete_old_segments(lambda segment, following: segment.base_offset == 0, "test")
-    bench.log.home.empty_trash(NOW + 10**9)
+    bench.log.log_dir.delete_due_files(NOW + 10**9)
     bench.log.close()
 
 
@@ -199,7 +199,7 @@ def test_an_error_at_any_call_leaves_a_log_that_opens(code: int) -> None:
         bench.stop()
 
 
-def left_by_a_kill(number: int) -> tuple[LogBench, FaultyDisk, list[int]]:
+def left_by_a_kill(number: int) -> tuple[LogHarness, FaultyDisk, list[int]]:
     """Return a killed log with transactions, a torn tail and pending deletions, its disk, and its offsets."""
     bench, disk = faulty(number)
     bench.open(topic_id=bytes(range(16)))
@@ -305,7 +305,7 @@ def test_other_files_are_closed_when_descriptors_run_out() -> None:
     bench.commit()
     assert len(bench.log.segments) > 3
     bench.read_all()
-    open_files = bench.log.home.open_files
+    open_files = bench.log.log_dir.open_files
     first = bench.log.segments[0].data
     first.close()
     before = len(open_files)

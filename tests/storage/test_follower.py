@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from tests.storage.builders import LogBench, batch, marker, ranges, sized_batch
+from tests.storage.builders import LogHarness, batch, marker, ranges, sized_batch
 
 
-def test_offsets_and_epochs_are_kept(bench: LogBench) -> None:
+def test_offsets_and_epochs_are_kept(bench: LogHarness) -> None:
     data = batch(b"a", b"b", base_offset=10, leader_epoch=3) + batch(b"c", base_offset=15, leader_epoch=4)
     result = bench.follow(data)
     assert (result.base_offset, result.last_offset) == (10, 15)
@@ -17,13 +17,13 @@ def test_offsets_and_epochs_are_kept(bench: LogBench) -> None:
     assert bytes(bench.read(0).records) == bytes(data)
 
 
-def test_a_read_only_buffer_is_written_unchanged(bench: LogBench) -> None:
+def test_a_read_only_buffer_is_written_unchanged(bench: LogHarness) -> None:
     data = bytes(batch(b"a", base_offset=0, leader_epoch=1))
     bench.follow(data)
     assert bytes(bench.read(0).records) == data
 
 
-def test_partial_last_batch_is_ignored(bench: LogBench) -> None:
+def test_partial_last_batch_is_ignored(bench: LogHarness) -> None:
     whole = batch(b"a", base_offset=0)
     torn = batch(b"b" * 100, base_offset=1)
     for missing in (1, 99, len(torn) - 12, len(torn) - 3):
@@ -34,7 +34,7 @@ def test_partial_last_batch_is_ignored(bench: LogBench) -> None:
     assert (result.base_offset, result.last_offset) == (-1, -1)
 
 
-def test_offsets_below_the_log_end_are_rejected(bench: LogBench) -> None:
+def test_offsets_below_the_log_end_are_rejected(bench: LogHarness) -> None:
     bench.follow(batch(b"a", b"b", base_offset=0))
     result = bench.log.append_as_follower(batch(b"c", base_offset=1))
     assert result.error is ErrorCode.OFFSET_OUT_OF_RANGE
@@ -43,7 +43,7 @@ def test_offsets_below_the_log_end_are_rejected(bench: LogBench) -> None:
     assert bench.log.log_end_offset == 2
 
 
-def test_corrupt_batches_are_rejected(bench: LogBench) -> None:
+def test_corrupt_batches_are_rejected(bench: LogHarness) -> None:
     data = batch(b"a", base_offset=0)
     data[-1] ^= 1
     assert bench.log.append_as_follower(data).error is ErrorCode.CORRUPT_MESSAGE
@@ -51,7 +51,7 @@ def test_corrupt_batches_are_rejected(bench: LogBench) -> None:
     assert bench.log.log_end_offset == 0
 
 
-def test_append_larger_than_a_segment_is_split(bench: LogBench) -> None:
+def test_append_larger_than_a_segment_is_split(bench: LogHarness) -> None:
     bench.configure(segment_bytes=2500)
     fetched = bytearray()
     for offset in range(7):
@@ -62,7 +62,7 @@ def test_append_larger_than_a_segment_is_split(bench: LogBench) -> None:
     assert bench.read_all() == list(range(7))
 
 
-def test_every_batch_can_be_indexed(bench: LogBench) -> None:
+def test_every_batch_can_be_indexed(bench: LogHarness) -> None:
     fetched = bytearray()
     for offset in range(20):
         fetched += sized_batch(1000, base_offset=offset)
@@ -70,7 +70,7 @@ def test_every_batch_can_be_indexed(bench: LogBench) -> None:
     assert bench.log.active.offset_index.all() == [(5, 5000), (10, 10000), (15, 15000)]
 
 
-def test_producer_state_is_updated_without_validation(bench: LogBench) -> None:
+def test_producer_state_is_updated_without_validation(bench: LogHarness) -> None:
     bench.follow(
         batch(b"a", base_offset=0, producer_id=1, producer_epoch=5, base_sequence=40, transactional=True)
         + batch(b"b", base_offset=1, producer_id=1, producer_epoch=5, base_sequence=70, transactional=True)
@@ -110,7 +110,7 @@ def interleaved() -> list[bytearray]:
 
 
 @pytest.mark.parametrize("at_once", [1, 2, 3, 8])
-def test_aborted_transactions_do_not_depend_on_append_size(bench: LogBench, at_once: int) -> None:
+def test_aborted_transactions_do_not_depend_on_append_size(bench: LogHarness, at_once: int) -> None:
     batches = interleaved()
     for start in range(0, len(batches), at_once):
         bench.follow(b"".join(batches[start : start + at_once]))
@@ -124,7 +124,7 @@ def test_aborted_transactions_do_not_depend_on_append_size(bench: LogBench, at_o
         assert [found.producer_id for found in bench.log.aborted_transactions(0, end)] == [3, 1, 2]
 
 
-def test_open_transactions_are_ordered_by_first_offset(bench: LogBench) -> None:
+def test_open_transactions_are_ordered_by_first_offset(bench: LogHarness) -> None:
     batches = interleaved()
     bench.follow(b"".join(batches[:3]))
     # producer 3 appears first in the append, but its new transaction starts after producer 4's

@@ -11,7 +11,7 @@ from blumfeld.protocol.batch import HEADER_SIZE
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log import log_validator
-from tests.storage.builders import NOW, LogBench, batch
+from tests.storage.builders import NOW, LogHarness, batch
 
 CODECS = [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD]
 OPENING: list[dict[str, Any]] = [
@@ -29,7 +29,7 @@ def bomb(size: int, codec: Codec) -> bytearray:
 
 @pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name)
 @pytest.mark.parametrize("settings", OPENING, ids=lambda settings: next(iter(settings)))
-def test_decompressed_size_limit_is_exact(bench: LogBench, settings: dict[str, Any], codec: Codec) -> None:
+def test_decompressed_size_limit_is_exact(bench: LogHarness, settings: dict[str, Any], codec: Codec) -> None:
     bench.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB, max_message_bytes=8 * MIB, **settings)
     bench.append(bomb(MIB, codec))
     result = bench.try_append(bomb(MIB + 1, codec))
@@ -38,8 +38,8 @@ def test_decompressed_size_limit_is_exact(bench: LogBench, settings: dict[str, A
     assert bench.log.log_end_offset == 1
 
 
-def test_batch_with_too_many_records_is_rejected(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_validator, "MAX_OPENED_RECORDS", 100)
+def test_batch_with_too_many_records_is_rejected(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_validator, "MAX_DECODED_RECORDS", 100)
     bench.configure(cleanup_policy=("compact",))
     bench.append(batch(count=100))
     result = bench.try_append(batch(count=101))
@@ -47,14 +47,14 @@ def test_batch_with_too_many_records_is_rejected(bench: LogBench, monkeypatch: p
     assert "101 records" in (result.message or "")
 
 
-def test_number_of_record_errors_is_limited(bench: LogBench) -> None:
+def test_number_of_record_errors_is_limited(bench: LogHarness) -> None:
     bench.configure(cleanup_policy=("compact",))
     result = bench.try_append(batch(count=1500, key=None))
     assert result.error is ErrorCode.INVALID_RECORD
     assert len(result.record_errors) == 1000
 
 
-def test_timestamp_lookup_skips_a_decompression_bomb_in_bounded_memory(bench: LogBench) -> None:
+def test_timestamp_lookup_skips_a_decompression_bomb_in_bounded_memory(bench: LogHarness) -> None:
     bench.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB)
     bench.append(bomb(64 * MIB, Codec.ZSTD))
     bench.append(batch(b"after", timestamp=NOW + 1))

@@ -14,7 +14,7 @@ from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import DiskBusy, RealDisk
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Record, build_batch
-from blumfeld.storage.cleaner.compaction import Limits, Round, assess
+from blumfeld.storage.cleaner.compaction import CompactionLimits, CompactionRound, find_cleanable_range
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.segment.log_segment import Segment
@@ -76,7 +76,7 @@ def describe(log: Log, times: list[list[int]]) -> dict[str, Any]:
     offset = log.log_start_offset
     while offset < log.log_end_offset:
         result = log.read(offset, 3000)
-        for each in iterate_batches(result.records if result.cold is None else result.cold().records):
+        for each in iterate_batches(result.records if result.blocking_read is None else result.blocking_read().records):
             records += [[r.offset, r.timestamp, len(r.value or b"")] for r in read_records(each)]
             offset = each.next_offset
     found = [(time, look_up(log, time)) for time, _ in times]
@@ -168,9 +168,9 @@ def test_kafka_and_blumfeld_alternate_on_one_log(kafka: KafkaLogs, tmp_path: Pat
 def compact(log: Log) -> None:
     """Run one compaction round over the whole log."""
     now_ms = SystemClock().time_ms()
-    due = assess(log, 0, now_ms)
+    due = find_cleanable_range(log, 0, now_ms)
     assert due is not None
-    for step in Round(due, now_ms, Limits(1 << 20, 4_096)).steps():
+    for step in CompactionRound(due, now_ms, CompactionLimits(1 << 20, 4_096)).steps():
         step()
 
 

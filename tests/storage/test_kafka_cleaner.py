@@ -15,7 +15,7 @@ from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import read_records
-from blumfeld.storage.cleaner.compaction import assess
+from blumfeld.storage.cleaner.compaction import find_cleanable_range
 from tests.storage.history import History
 from tests.storage.kafka_logs import KafkaLogs, dump, files_of
 
@@ -84,7 +84,7 @@ class Pair:
     def clean(self) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
         """Compact both copies and return Blumfeld's and Kafka's batches."""
         log = self.history.log
-        due = assess(log, self.first_dirty, self.clock.time_ms())
+        due = find_cleanable_range(log, self.first_dirty, self.clock.time_ms())
         assert due is not None
         self.history.reopen()
         shutil.rmtree(self.theirs, ignore_errors=True)
@@ -94,7 +94,7 @@ class Pair:
         answer = self._kafka.ask("clean", self.theirs, self.first_dirty, due.upper, self.clock.time_ms(), RETENTION_MS)
         assert answer["end"] == result.end
         self.first_dirty = result.end
-        return [as_told(batch) for batch in self.history.batches()], answer["batches"]
+        return [describe_batch(batch) for batch in self.history.batches()], answer["batches"]
 
     def assert_empty_ones(self, ours: list[dict[str, Any]], theirs: list[dict[str, Any]]) -> None:
         """Assert that Blumfeld keeps Kafka's empty batches, and others only at the end of a segment."""
@@ -110,7 +110,7 @@ def with_records(batches: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return [batch for batch in batches if batch["records"]]
 
 
-def as_told(batch: RecordBatch) -> dict[str, Any]:
+def describe_batch(batch: RecordBatch) -> dict[str, Any]:
     """Describe a batch in the format of the Java program."""
     records = [
         [

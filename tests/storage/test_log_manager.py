@@ -23,19 +23,19 @@ from blumfeld.storage.errors import CorruptLog, StorageError
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.log_manager import LogManager
 from tests.storage.builders import batch, keeps_deleted_files
-from tests.storage.office import CLUSTER, ID_A, ID_B, MINUTE_MS, Late, Office, everything, fill
+from tests.storage.office import CLUSTER, ID_A, ID_B, MINUTE_MS, LogManagerHarness, ManualExecutor, all_offsets, fill
 
 
 @pytest.fixture
-def office(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
-    office = Office(disk, clock, f"{tmp_path}/a")
+def office(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
+    office = LogManagerHarness(disk, clock, f"{tmp_path}/a")
     yield office
     office.release()
 
 
 @pytest.fixture
-def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
-    office = Office(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
+def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
+    office = LogManagerHarness(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
     yield office
     office.release()
 
@@ -47,13 +47,13 @@ def test_manager_works_with_its_default_executor(disk: Disk, clock: ManualClock,
         manager.open(CLUSTER, 1)
         log = manager.create("t", 0, ID_A)
         fill(log, 4, clock=clock, size=400_000)
-        assert manager.flushed(log, log.log_end_offset).result(10) == log.log_end_offset
-        manager.turn(clock.time_ms())
+        assert manager.request_flush(log, log.log_end_offset).result(10) == log.log_end_offset
+        manager.poll(clock.time_ms())
         manager.close()
 
 
 # Logs.
-def test_create_get_and_reconfigure_a_log(office: Office) -> None:
+def test_create_get_and_reconfigure_a_log(office: LogManagerHarness) -> None:
     log = office.manager.create("topic-with-dash", 3, ID_A, {"retention.ms": "5"})
     assert log.topic_partition == "topic-with-dash-3"
     assert log.config.retention_ms == 5
@@ -70,33 +70,33 @@ def test_create_get_and_reconfigure_a_log(office: Office) -> None:
 
 
 @pytest.mark.parametrize("stop", ["restart", "kill"])
-def test_logs_survive_a_restart(two: Office, stop: str) -> None:
+def test_logs_survive_a_restart(two: LogManagerHarness, stop: str) -> None:
     for number in range(6):
         fill(two.manager.create("t", number, ID_A), number + 1, clock=two.clock)
-    places = {log.partition: log.directory for log in two.manager.logs()}
-    assert len({directory.rpartition("/")[0] for directory in places.values()}) == 2
+    directories = {log.partition: log.directory for log in two.manager.logs()}
+    assert len({directory.rpartition("/")[0] for directory in directories.values()}) == 2
     getattr(two, stop)()
-    assert {log.partition: log.directory for log in two.manager.logs()} == places
+    assert {log.partition: log.directory for log in two.manager.logs()} == directories
     for number in range(6):
         log = two.manager.get("t", number)
         assert log is not None
         assert log.topic_id == ID_A
-        assert everything(log) == list(range(number + 1))
+        assert all_offsets(log) == list(range(number + 1))
 
 
 @pytest.mark.parametrize("stop", ["restart", "kill"])
-def test_empty_partition_is_recreated_after_a_restart(two: Office, stop: str) -> None:
+def test_empty_partition_is_recreated_after_a_restart(two: LogManagerHarness, stop: str) -> None:
     first = two.manager.create("t", 0, ID_A)
     fill(two.manager.create("t", 1, ID_A), 1, clock=two.clock)
     getattr(two, stop)()
     assert [log.partition for log in two.manager.logs()] == [1]
     directory_id = two.manager.directories[1].id
     again = two.manager.create("t", 0, ID_A, directory_id=directory_id, holds_data=True)
-    assert again.home.id == directory_id
+    assert again.log_dir.id == directory_id
     assert (again.log_start_offset, again.log_end_offset) == (first.log_start_offset, first.log_end_offset) == (0, 0)
 
 
-def test_a_partition_that_never_had_a_record_leaves_nothing_behind(office: Office) -> None:
+def test_a_partition_that_never_had_a_record_leaves_nothing_behind(office: LogManagerHarness) -> None:
     for topic_id in ID_A, ID_B:
         office.manager.create("t", 0, topic_id)
         office.manager.delete("t", 0)
@@ -105,7 +105,7 @@ def test_a_partition_that_never_had_a_record_leaves_nothing_behind(office: Offic
 
 
 def test_long_recovery_logs_its_progress(
-    office: Office, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    office: LogManagerHarness, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for number in range(4):
         fill(office.manager.create("t", number, ID_A), 1, clock=office.clock)
@@ -113,25 +113,25 @@ def test_long_recovery_logs_its_progress(
     monkeypatch.setattr(ManualClock, "monotonic", lambda _: next(seconds))
     with caplog.at_level(logging.INFO):
         office.kill()
-    said = [record.getMessage() for record in caplog.records if record.name.endswith("loading")]
+    output = [record.getMessage() for record in caplog.records if record.name.endswith("loading")]
     root = office.roots[0]
-    assert said[0] == f"{root} was not closed cleanly; recovering 4 logs"
-    assert any(line.endswith("of 4 logs recovered") for line in said[1:-1])
-    assert said[-1].startswith(f"{root}: 4 logs recovered in ")
+    assert output[0] == f"{root} was not closed cleanly; recovering 4 logs"
+    assert any(line.endswith("of 4 logs recovered") for line in output[1:-1])
+    assert output[-1].startswith(f"{root}: 4 logs recovered in ")
 
 
-def test_file_named_like_a_partition_is_ignored(office: Office) -> None:
+def test_file_named_like_a_partition_is_ignored(office: LogManagerHarness) -> None:
     fill(office.manager.create("t", 0, ID_A), clock=office.clock)
     file = office.disk.open(f"{office.roots[0]}/t-1", create=True)
     file.append(b"whose?")
     file.close()
-    for begin_again in office.kill, office.restart:
-        begin_again()
+    for reopen_manager in office.kill, office.restart:
+        reopen_manager()
         assert [log.topic_partition for log in office.manager.logs()] == ["t-0"]
         assert office.disk.read_file(f"{office.roots[0]}/t-1") == b"whose?"
 
 
-def test_log_is_created_in_its_assigned_directory(two: Office) -> None:
+def test_log_is_created_in_its_assigned_directory(two: LogManagerHarness) -> None:
     first, second = two.open().directory_ids()
     for number in range(3):
         log = two.manager.create("t", number, ID_A, directory_id=second)
@@ -139,7 +139,7 @@ def test_log_is_created_in_its_assigned_directory(two: Office) -> None:
     assert two.manager.directory_of(two.manager.create("t", 8, ID_A, directory_id=bytes(16))) == first
 
 
-def test_new_log_goes_to_the_directory_with_the_fewest_logs(two: Office) -> None:
+def test_new_log_goes_to_the_directory_with_the_fewest_logs(two: LogManagerHarness) -> None:
     first, second = two.open().directory_ids()
     homes = [two.manager.directory_of(two.manager.create("t", number, ID_A)) for number in range(6)]
     assert homes == [first, second] * 3
@@ -148,7 +148,7 @@ def test_new_log_goes_to_the_directory_with_the_fewest_logs(two: Office) -> None
     assert [two.manager.directory_of(two.manager.create("u", number, ID_B)) for number in range(3)] == [first] * 3
 
 
-def test_non_partition_directories_are_ignored(office: Office) -> None:
+def test_non_partition_directories_are_ignored(office: LogManagerHarness) -> None:
     office.open()
     office.release()
     for name in ("lost+found", "notes", "t-0.abc-future", "t-1.abc-stray", "__cluster_metadata-0"):
@@ -156,14 +156,14 @@ def test_non_partition_directories_are_ignored(office: Office) -> None:
     office.disk.make_directories(f"{office.roots[0]}/old-0.0123-delete")
     office.open()
     assert list(office.manager.logs()) == []
-    office.turn()
+    office.advance()
     names = office.disk.list(office.roots[0])
     assert "old-0.0123-delete" not in names
     assert {"lost+found", "notes", "t-0.abc-future", "t-1.abc-stray", "__cluster_metadata-0"} <= set(names)
 
 
 # Deleting.
-def test_deleted_log_is_renamed_and_removed_after_a_delay(office: Office) -> None:
+def test_deleted_log_is_renamed_and_removed_after_a_delay(office: LogManagerHarness) -> None:
     log = office.manager.create("t" * 249, 0, ID_A)
     fill(log, clock=office.clock)
     office.manager.delete("t" * 249, 0)
@@ -172,28 +172,28 @@ def test_deleted_log_is_renamed_and_removed_after_a_delay(office: Office) -> Non
     assert name.startswith("tttt")
     assert len(name) <= 255
     fill(office.manager.create("t" * 249, 0, ID_B), 1, clock=office.clock)
-    office.turn(59_999)
+    office.advance(59_999)
     assert (name in office.disk.list(office.roots[0])) is keeps_deleted_files(office.disk)
-    office.turn(1)
+    office.advance(1)
     assert name not in office.disk.list(office.roots[0])
     office.manager.delete("unknown", 0)
 
 
-def test_pending_deletions_complete_after_a_restart(office: Office) -> None:
+def test_pending_deletions_complete_after_a_restart(office: LogManagerHarness) -> None:
     office.manager.create("t", 0, ID_A)
     office.manager.delete("t", 0)
     office.kill()
-    office.turn()
+    office.advance()
     assert not [name for name in office.disk.list(office.roots[0]) if name.endswith("-delete")]
 
 
-def test_recreated_partition_ignores_old_checkpoints(office: Office) -> None:
+def test_recreated_partition_ignores_old_checkpoints(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A)
     fill(log, 5, clock=office.clock)
     log.update_high_watermark(5)
     log.advance_log_start_offset(2)
     log.flush()
-    office.turn(MINUTE_MS)
+    office.advance(MINUTE_MS)
     assert office.file("recovery-point-offset-checkpoint") == "0\n1\nt 0 4\n"
     office.manager.delete("t", 0)
     fill(office.manager.create("t", 0, ID_B), 3, clock=office.clock)
@@ -203,10 +203,10 @@ def test_recreated_partition_ignores_old_checkpoints(office: Office) -> None:
     assert (again.log_start_offset, again.log_end_offset, again.high_watermark) == (0, 3, 0)
 
 
-def test_recreated_partitions_leave_the_checkpoints_in_one_write(office: Office) -> None:
+def test_recreated_partitions_leave_the_checkpoints_in_one_write(office: LogManagerHarness) -> None:
     for number in range(5):
         fill(office.manager.create("t", number, ID_A), 1, clock=office.clock)
-    office.turn(MINUTE_MS)
+    office.advance(MINUTE_MS)
     for number in range(4):
         office.manager.delete("t", number)
         office.manager.create("t", number, ID_B)
@@ -217,16 +217,16 @@ def test_recreated_partitions_leave_the_checkpoints_in_one_write(office: Office)
 
 # Checkpoints and shutdown.
 @pytest.mark.parametrize("change", ["truncate", "make anew"])
-def test_queued_checkpoint_does_not_undo_a_later_change(office: Office, change: str) -> None:
-    office.executor = late = Late()
+def test_queued_checkpoint_does_not_undo_a_later_change(office: LogManagerHarness, change: str) -> None:
+    office.executor = late = ManualExecutor()
     log = office.manager.create("t", 0, ID_A)
     for each, records in (log, 9), (office.manager.create("u", 0, ID_B), 1):
         fill(each, records, clock=office.clock)
     log.update_high_watermark(5)
     log.advance_log_start_offset(5)
     log.flush()
-    office.turn(MINUTE_MS)
-    assert late.given, "checkpoint writes must be queued"
+    office.advance(MINUTE_MS)
+    assert late.queued, "checkpoint writes must be queued"
     if change == "truncate":
         log.truncate_to(6)
     else:
@@ -237,27 +237,27 @@ def test_queued_checkpoint_does_not_undo_a_later_change(office: Office, change: 
     again = office.manager.get("t", 0)
     assert again is not None
     assert again.log_end_offset == (6 if change == "truncate" else 3)
-    assert everything(again)[0] == 0
-    office.turn(MINUTE_MS)
+    assert all_offsets(again)[0] == 0
+    office.advance(MINUTE_MS)
     late.run()
     assert "u 0 0" in office.file("recovery-point-offset-checkpoint"), "later checkpoints must still be written"
 
 
-def test_late_checkpoint_write_does_not_overwrite_a_newer_one(office: Office) -> None:
-    office.executor = late = Late()
+def test_late_checkpoint_write_does_not_overwrite_a_newer_one(office: LogManagerHarness) -> None:
+    office.executor = late = ManualExecutor()
     log = office.manager.create("t", 0, ID_A)
     for start in (1, 2):
         fill(log, 3, clock=office.clock)
         log.update_high_watermark(log.log_end_offset)
         log.advance_log_start_offset(start)
-        office.turn(MINUTE_MS)
-    late.given.reverse()
+        office.advance(MINUTE_MS)
+    late.queued.reverse()
     late.run()
     assert office.file("log-start-offset-checkpoint") == "0\n1\nt 0 2\n"
 
 
-def test_late_flush_of_a_deleted_log_does_not_touch_its_successor(office: Office) -> None:
-    office.executor = late = Late()
+def test_late_flush_of_a_deleted_log_does_not_touch_its_successor(office: LogManagerHarness) -> None:
+    office.executor = late = ManualExecutor()
     log = office.manager.create("t", 0, ID_A)
     fill(log, 3, clock=office.clock)
     log.assign_epoch(7, 3)
@@ -268,36 +268,38 @@ def test_late_flush_of_a_deleted_log_does_not_touch_its_successor(office: Office
     new.flush()
     late.run()
     assert office.file("t-0/leader-epoch-checkpoint") == "0\n1\n1 0\n"
-    assert new.home.error is None
+    assert new.log_dir.error is None
 
 
-def test_unchanged_high_watermarks_are_not_checkpointed(office: Office, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unchanged_high_watermarks_are_not_checkpointed(
+    office: LogManagerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     log = office.manager.create("t", 0, ID_A)
     fill(log, 5, clock=office.clock)
-    office.turn(5_000)
+    office.advance(5_000)
     looked = []
     look = DataDirectory.checkpoint_high_watermarks
     monkeypatch.setattr(DataDirectory, "checkpoint_high_watermarks", lambda *a: looked.append(1) or look(*a))
-    office.turn(5_000)
+    office.advance(5_000)
     assert not looked
     log.update_high_watermark(3)
-    office.turn(5_000)
+    office.advance(5_000)
     log.truncate_to(2)
-    office.turn(5_000)
+    office.advance(5_000)
     assert len(looked) == 2
     assert office.file("replication-offset-checkpoint") == "0\n1\nt 0 2\n"
 
 
-def test_checkpoints_are_written_at_their_intervals(office: Office) -> None:
+def test_checkpoints_are_written_at_their_intervals(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A)
     fill(log, 5, clock=office.clock)
     log.update_high_watermark(4)
-    office.turn(5_000)
+    office.advance(5_000)
     assert office.file("replication-offset-checkpoint") == "0\n1\nt 0 4\n"
     assert not office.disk.exists(f"{office.roots[0]}/recovery-point-offset-checkpoint")
     log.flush()
     log.advance_log_start_offset(2)
-    office.turn(55_000)
+    office.advance(55_000)
     assert office.file("recovery-point-offset-checkpoint") == "0\n1\nt 0 4\n"
     assert office.file("log-start-offset-checkpoint") == "0\n1\nt 0 2\n"
     office.kill()
@@ -306,7 +308,7 @@ def test_checkpoints_are_written_at_their_intervals(office: Office) -> None:
     assert (again.log_start_offset, again.high_watermark, again.recovery_point) == (2, 4, 4)
 
 
-def test_clean_shutdown_marker_is_valid_for_one_start(office: Office) -> None:
+def test_clean_shutdown_marker_is_valid_for_one_start(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A)
     fill(log, 5, clock=office.clock)
     log.update_high_watermark(5)
@@ -321,7 +323,7 @@ def test_clean_shutdown_marker_is_valid_for_one_start(office: Office) -> None:
 
 
 def test_disk_failure_during_shutdown_writes_no_clean_shutdown_marker(
-    office: Office, monkeypatch: pytest.MonkeyPatch
+    office: LogManagerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fill(office.manager.create("t", 0, ID_A), 3, clock=office.clock)
     home, close = office.manager.directories[0], Log.close
@@ -335,7 +337,7 @@ def test_disk_failure_during_shutdown_writes_no_clean_shutdown_marker(
     assert not office.disk.exists(f"{home.path}/.kafka_cleanshutdown")
 
 
-def test_start_fails_if_the_only_directory_is_unreadable(office: Office) -> None:
+def test_start_fails_if_the_only_directory_is_unreadable(office: LogManagerHarness) -> None:
     office.manager.create("t", 0, ID_A)
     office.release()
     office.disk.make_directories(f"{office.roots[0]}/t-0/{5:020}.log")
@@ -346,7 +348,7 @@ def test_start_fails_if_the_only_directory_is_unreadable(office: Office) -> None
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
-def test_failed_start_leaves_directories_unchanged(two: Office, is_clean: bool) -> None:
+def test_failed_start_leaves_directories_unchanged(two: LogManagerHarness, is_clean: bool) -> None:
     log = two.manager.create("t", 0, ID_A)
     fill(log, 5, clock=two.clock)
     log.update_high_watermark(5)
@@ -368,7 +370,7 @@ def test_failed_start_leaves_directories_unchanged(two: Office, is_clean: bool) 
     assert (again.log_start_offset, again.high_watermark) == (2, 5)
 
 
-def test_different_broker_epochs_in_two_directories_mean_unclean_shutdown(two: Office) -> None:
+def test_different_broker_epochs_in_two_directories_mean_unclean_shutdown(two: LogManagerHarness) -> None:
     two.open()
     two.manager.close(broker_epoch=42)
     two.disk.write_file_atomically(f"{two.roots[1]}/.kafka_cleanshutdown", b'{"version":0,"brokerEpoch":41}')
@@ -376,21 +378,21 @@ def test_different_broker_epochs_in_two_directories_mean_unclean_shutdown(two: O
 
 
 @pytest.mark.parametrize("text", [b"", b"0\n0\n", b"garbage", b"0\n7\n"])
-def test_empty_and_malformed_checkpoints_cost_a_scan_but_no_data(office: Office, text: bytes) -> None:
+def test_empty_and_malformed_checkpoints_cost_a_scan_but_no_data(office: LogManagerHarness, text: bytes) -> None:
     fill(office.manager.create("t", 0, ID_A), 5, clock=office.clock)
     office.release()
     for name in ("recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "replication-offset-checkpoint"):
         office.disk.write_file_atomically(f"{office.roots[0]}/{name}", text)
     log = office.open().get("t", 0)
     assert log is not None
-    assert everything(log) == list(range(5))
+    assert all_offsets(log) == list(range(5))
 
 
-def test_a_truncation_lowers_the_checkpoint_first(office: Office) -> None:
+def test_a_truncation_lowers_the_checkpoint_first(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A)
     fill(log, 5, clock=office.clock)
     log.flush()
-    office.turn(MINUTE_MS)
+    office.advance(MINUTE_MS)
     log.truncate_to(2)
     assert office.file("recovery-point-offset-checkpoint") == "0\n1\nt 0 1\n"
     office.kill()
@@ -399,12 +401,12 @@ def test_a_truncation_lowers_the_checkpoint_first(office: Office) -> None:
     assert again.log_end_offset == 2
 
 
-def test_corrupt_log_stays_offline_until_repaired(office: Office) -> None:
+def test_corrupt_log_stays_offline_until_repaired(office: LogManagerHarness) -> None:
     fill(office.manager.create("t", 0, ID_A), 5, clock=office.clock)
     fill(office.manager.create("t", 1, ID_A), 5, clock=office.clock)
     for log in office.manager.logs():
         log.flush()
-    office.turn(MINUTE_MS)
+    office.advance(MINUTE_MS)
     office.release()
     path = f"{office.roots[0]}/t-0/00000000000000000000.log"
     good = office.disk.read_file(path)
@@ -419,15 +421,15 @@ def test_corrupt_log_stays_offline_until_repaired(office: Office) -> None:
         fill(healthy, 1, clock=office.clock)
     office.release()
     office.disk.write_file_atomically(path, good)
-    mended = office.open().get("t", 0)
-    assert mended is not None
-    assert everything(mended) == list(range(5))
+    repaired = office.open().get("t", 0)
+    assert repaired is not None
+    assert all_offsets(repaired) == list(range(5))
 
 
-def test_a_damaged_log_can_be_deleted(office: Office) -> None:
+def test_a_damaged_log_can_be_deleted(office: LogManagerHarness) -> None:
     fill(office.manager.create("t", 0, ID_A), 5, clock=office.clock)
     next(office.manager.logs()).flush()
-    office.turn(MINUTE_MS)
+    office.advance(MINUTE_MS)
     office.release()
     office.disk.write_file_atomically(f"{office.roots[0]}/t-0/00000000000000000000.log", b"garbage")
     office.open().delete("t", 0)
@@ -436,56 +438,56 @@ def test_a_damaged_log_can_be_deleted(office: Office) -> None:
 
 
 # Periodic tasks.
-def test_logs_are_flushed_after_flush_ms(office: Office) -> None:
+def test_logs_are_flushed_after_flush_ms(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A, {"flush.ms": "3000"})
     lazy = office.manager.create("t", 1, ID_A)
     fill(log, 2, clock=office.clock)
     fill(lazy, 2, clock=office.clock)
-    office.turn(2000)
+    office.advance(2000)
     assert log.recovery_point == 0
-    office.turn(1000)
+    office.advance(1000)
     assert (log.recovery_point, lazy.recovery_point) == (2, 0)
     fill(log, 1, clock=office.clock)
-    office.turn(1000)
-    office.turn(3000)
+    office.advance(1000)
+    office.advance(3000)
     assert log.recovery_point == 3
 
 
-def test_a_sealed_segment_is_flushed(office: Office) -> None:
+def test_a_sealed_segment_is_flushed(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A, {"segment.bytes": "1048576"})
     fill(log, 3, clock=office.clock, size=600_000)
     assert len(log.segments) == 3
     assert log.recovery_point == 2
 
 
-def test_waiting_for_a_flush(office: Office) -> None:
+def test_waiting_for_a_flush(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A, {"flush.messages": "1"})
     result = log.append_as_leader(batch(), 1, now_ms=office.clock.time_ms())
     assert result.must_flush
-    assert office.manager.flushed(log, result.last_offset + 1).result(0) == 1
+    assert office.manager.request_flush(log, result.last_offset + 1).result(0) == 1
 
 
-def test_retention_runs_at_its_interval(office: Office) -> None:
+def test_retention_runs_at_its_interval(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A, {"retention.ms": "60000", "segment.bytes": "1048576"})
     fill(log, 4, clock=office.clock, size=600_000)
     log.update_high_watermark(4)
-    office.turn(299_999)
+    office.advance(299_999)
     assert log.log_start_offset == 0
-    office.turn(1)
+    office.advance(1)
     assert log.log_start_offset == 4
-    office.turn(MINUTE_MS)
+    office.advance(MINUTE_MS)
     assert not [name for name in office.disk.list(log.directory) if name.endswith(".deleted")]
 
 
-def test_retention_deletes_many_segments_in_steps(office: Office) -> None:
+def test_retention_deletes_many_segments_in_steps(office: LogManagerHarness) -> None:
     log = office.manager.create("t", 0, ID_A, {"retention.ms": "60000", "segment.bytes": "1048576"})
     fill(log, 20, clock=office.clock, size=600_000)
     log.update_high_watermark(20)
     woken: list[Callable[[], None]] = []
     office.manager.wake = woken.append
-    office.turn(300_000)
+    office.advance(300_000)
     counts = [len(log.segments)]
-    office.turn(1_000)
+    office.advance(1_000)
     while woken:
         counts.append(len(log.segments))
         woken.pop(0)()
@@ -493,38 +495,38 @@ def test_retention_deletes_many_segments_in_steps(office: Office) -> None:
     assert max(before - after for before, after in pairwise(counts)) <= budgets.RETENTION_SEGMENTS
 
 
-def test_producers_expire_periodically(office: Office) -> None:
+def test_producers_expire_periodically(office: LogManagerHarness) -> None:
     office.properties["producer.id.expiration.ms"] = "1000"
     log = office.manager.create("t", 0, ID_A)
     log.append_as_leader(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=0), 1, now_ms=1_700_000_000_000)
-    office.turn(600_000)
+    office.advance(600_000)
     assert log.producers.by_id == {}
 
 
 # Failing disks.
 def test_a_disk_error_takes_one_directory_offline_and_leaves_the_other(clock: ManualClock) -> None:
     disk = FaultyDisk(1)
-    office = Office(disk, clock, "/a", "/b")
+    office = LogManagerHarness(disk, clock, "/a", "/b")
     first, second = office.open().directory_ids()
-    sick = office.manager.create("t", 0, ID_A, directory_id=first)
-    well = office.manager.create("t", 1, ID_A, directory_id=second)
-    told: list[bytes] = []
-    office.manager.on_directory_failure = told.append
+    failing = office.manager.create("t", 0, ID_A, directory_id=first)
+    healthy = office.manager.create("t", 1, ID_A, directory_id=second)
+    failed_ids: list[bytes] = []
+    office.manager.on_directory_failure = failed_ids.append
     disk.inject(5, operation="append", path="/a/", times=None)
-    result = sick.append_as_leader(batch(), 1, now_ms=clock.time_ms())
+    result = failing.append_as_leader(batch(), 1, now_ms=clock.time_ms())
     assert result.error is ErrorCode.KAFKA_STORAGE_ERROR
-    assert told == [first]
+    assert failed_ids == [first]
     assert office.manager.offline_directory_ids() == [first]
     assert office.manager.directory_ids() == [second]
     assert office.manager.get("t", 0) is None
-    assert list(office.manager.logs()) == [well]
-    fill(well, clock=clock)
+    assert list(office.manager.logs()) == [healthy]
+    fill(healthy, clock=clock)
     with pytest.raises(StorageError, match="offline"):
         office.manager.create("t", 0, ID_A)
     with pytest.raises(StorageError, match="offline"):
         office.manager.create("t", 5, ID_A, directory_id=first)
     assert office.manager.create("t", 6, ID_A).directory == "/b/t-6"
-    office.turn(10 * MINUTE_MS)
+    office.advance(10 * MINUTE_MS)
     office.manager.close()
     assert disk.exists("/b/.kafka_cleanshutdown")
     assert not disk.exists("/a/.kafka_cleanshutdown")
@@ -534,7 +536,7 @@ def test_a_disk_error_takes_one_directory_offline_and_leaves_the_other(clock: Ma
 @pytest.mark.parametrize("seed", range(20))
 def test_clean_shutdown_survives_a_power_loss(seed: int, clock: ManualClock) -> None:
     disk = FaultyDisk(seed)
-    office = Office(disk, clock, "/data/a")
+    office = LogManagerHarness(disk, clock, "/data/a")
     disk.make_directories("/data/a")
     disk.sync_directory("/")
     disk.sync_directory("/data")
@@ -549,7 +551,7 @@ def test_clean_shutdown_survives_a_power_loss(seed: int, clock: ManualClock) -> 
     for number in range(1, 4):
         again = manager.get("t", number)
         assert again is not None
-        assert everything(again) == list(range(number))
+        assert all_offsets(again) == list(range(number))
         assert again.high_watermark == number
     office.release()
 
@@ -560,7 +562,7 @@ def test_checkpointed_recovery_point_is_valid_after_a_power_loss(seed: int, cloc
     disk.make_directories("/data/a")
     disk.sync_directory("/")
     disk.sync_directory("/data")
-    office = Office(disk, clock, "/data/a")
+    office = LogManagerHarness(disk, clock, "/data/a")
     log = office.manager.create("t", 0, ID_A, {"segment.bytes": "1048576"})
     for step in range(seed % 5 + 2):
         fill(log, 2, clock=clock, size=300_000)
@@ -568,10 +570,10 @@ def test_checkpointed_recovery_point_is_valid_after_a_power_loss(seed: int, cloc
             log.flush()
         if step == 3:
             log.truncate_to(3)
-        office.turn(20_000)
+        office.advance(20_000)
     office.release()
     disk.crash()
     again = office.open().get("t", 0)
-    found = everything(again) if again is not None else []
+    found = all_offsets(again) if again is not None else []
     assert found == list(range(len(found)))
     office.release()

@@ -10,21 +10,26 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
-from blumfeld.storage.cleaner.compaction import Interrupted, Limits, Round, assess
+from blumfeld.storage.cleaner.compaction import (
+    CompactionAborted,
+    CompactionLimits,
+    CompactionRound,
+    find_cleanable_range,
+)
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import batch
-from tests.storage.office import ID_A, ID_B, Late, Office, fill
+from tests.storage.office import ID_A, ID_B, LogManagerHarness, ManualExecutor, fill
 
 
 @pytest.fixture
-def office(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
-    office = Office(disk, clock, f"{tmp_path}/a")
+def office(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
+    office = LogManagerHarness(disk, clock, f"{tmp_path}/a")
     yield office
     office.release()
 
 
-def compacted(office: Office, partition: int = 0) -> Log:
+def compacted(office: LogManagerHarness, partition: int = 0) -> Log:
     """Return a committed, compacted log of several segments with a few repeatedly overwritten keys."""
     overrides = {"cleanup.policy": "compact", "internal.segment.bytes": "2000"}
     log = office.manager.create("compacted", partition, ID_A, overrides)
@@ -34,73 +39,73 @@ def compacted(office: Office, partition: int = 0) -> Log:
     return log
 
 
-def test_dirty_log_is_compacted_and_checkpointed(office: Office) -> None:
+def test_dirty_log_is_compacted_and_checkpointed(office: LogManagerHarness) -> None:
     log = compacted(office)
     before = log.size
     for _ in range(100):
-        office.turn(100)
+        office.advance(100)
     assert log.size < before / 2
-    written = office.disk.read_file(f"{log.home.path}/{checkpoint.CLEANER_OFFSETS}")
+    written = office.disk.read_file(f"{log.log_dir.path}/{checkpoint.CLEANER_OFFSETS}")
     assert checkpoint.decode_offsets(written) == {("compacted", 0): log.active.base_offset}
     log.truncate_to(10)
-    written = office.disk.read_file(f"{log.home.path}/{checkpoint.CLEANER_OFFSETS}")
+    written = office.disk.read_file(f"{log.log_dir.path}/{checkpoint.CLEANER_OFFSETS}")
     assert checkpoint.decode_offsets(written)["compacted", 0] <= 10
 
 
-def test_finished_step_wakes_the_event_loop(office: Office) -> None:
+def test_finished_step_wakes_the_event_loop(office: LogManagerHarness) -> None:
     log = compacted(office)
     before = log.size
     woken: list[Callable[[], None]] = []
     office.manager.wake = woken.append
-    office.turn(100)
+    office.advance(100)
     while woken:
         woken.pop(0)()
     assert log.size < before / 2
 
 
-def test_step_finished_just_before_shutdown_starts_no_further_step(office: Office) -> None:
-    office.executor = late = Late()
+def test_step_finished_just_before_shutdown_starts_no_further_step(office: LogManagerHarness) -> None:
+    office.executor = late = ManualExecutor()
     compacted(office)
     woken: list[Callable[[], None]] = []
     office.manager.wake = woken.append
     late.run()
-    office.turn(100)
+    office.advance(100)
     late.run()
     office.manager.wake = None
     woken.pop()()
-    given = list(late.given)
+    given = list(late.queued)
     late.run()
     assert not given, "no further step"
 
 
-def test_topic_recreated_during_a_round_gets_no_cleaned_files(office: Office) -> None:
+def test_topic_recreated_during_a_round_gets_no_cleaned_files(office: LogManagerHarness) -> None:
     log = compacted(office)
-    due = assess(log, 0, office.clock.time_ms())
+    due = find_cleanable_range(log, 0, office.clock.time_ms())
     assert due is not None
     made: list[Log] = []
 
-    def make_anew(size: int) -> None:
+    def recreate(size: int) -> None:
         if size > 300 and not made:  # the cleaned segment is about to be written
             office.manager.delete("compacted", 0)
             made.append(office.manager.create("compacted", 0, ID_B))
             fill(made[0], 1, clock=office.clock)
 
-    steps = Round(due, office.clock.time_ms(), Limits(throttle=make_anew)).steps()
-    with pytest.raises(Interrupted, match="changed"):
+    steps = CompactionRound(due, office.clock.time_ms(), CompactionLimits(throttle=recreate)).steps()
+    with pytest.raises(CompactionAborted, match="changed"):
         deque(step() for step in steps)
     assert made
     assert not [name for name in office.disk.list(made[0].directory) if name.endswith(".cleaned")]
 
 
-def test_restart_resumes_from_the_cleaner_checkpoint(office: Office) -> None:
+def test_restart_resumes_from_the_cleaner_checkpoint(office: LogManagerHarness) -> None:
     log = compacted(office)
     for _ in range(100):
-        office.turn(100)
+        office.advance(100)
     clean = log.active.base_offset
     office.restart()
     again = office.manager.get("compacted", 0)
     assert again is not None
     size = again.size
     for _ in range(100):
-        office.turn(1_000)
+        office.advance(1_000)
     assert again.size == size, f"everything below {clean} is clean"

@@ -13,10 +13,10 @@ from blumfeld.env.faulty_disk import FaultyDisk, FaultyFile
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.results import ReadResult
-from tests.storage.builders import NOW, LogBench, batch, ranges, sized_batch
+from tests.storage.builders import NOW, LogHarness, batch, ranges, sized_batch
 
 
-def test_read_from_the_middle_of_a_batch_returns_the_whole_batch(bench: LogBench) -> None:
+def test_read_from_the_middle_of_a_batch_returns_the_whole_batch(bench: LogHarness) -> None:
     bench.append(batch(count=10))
     bench.append(batch(count=10))
     result = bench.read(5)
@@ -25,13 +25,13 @@ def test_read_from_the_middle_of_a_batch_returns_the_whole_batch(bench: LogBench
     assert ranges(bench.read(10).records) == [(10, 19)]
 
 
-def test_read_at_the_log_end_is_empty(bench: LogBench) -> None:
+def test_read_at_the_log_end_is_empty(bench: LogHarness) -> None:
     bench.append(batch(count=3))
     result = bench.read(3)
     assert (len(result.records), result.next_offset, result.error) == (0, 3, ErrorCode.NONE)
 
 
-def test_offsets_outside_the_log(bench: LogBench) -> None:
+def test_offsets_outside_the_log(bench: LogHarness) -> None:
     bench.fill(5)
     bench.commit()
     bench.log.advance_log_start_offset(2)
@@ -41,7 +41,7 @@ def test_offsets_outside_the_log(bench: LogBench) -> None:
     assert bench.read(5).error is ErrorCode.NONE
 
 
-def test_no_more_than_max_bytes_of_whole_batches(bench: LogBench) -> None:
+def test_no_more_than_max_bytes_of_whole_batches(bench: LogHarness) -> None:
     bench.fill(20, size=1000)
     for wanted, count in ((1000, 1), (1999, 1), (2000, 2), (7500, 7), (1 << 20, 20)):
         result = bench.read(0, wanted)
@@ -49,7 +49,7 @@ def test_no_more_than_max_bytes_of_whole_batches(bench: LogBench) -> None:
         assert result.next_offset == count
 
 
-def test_first_batch_may_exceed_max_bytes_unless_disabled(bench: LogBench) -> None:
+def test_first_batch_may_exceed_max_bytes_unless_disabled(bench: LogHarness) -> None:
     bench.append(sized_batch(50_000))
     bench.append(sized_batch(100))
     assert ranges(bench.read(0, 1000).records) == [(0, 0)]
@@ -59,15 +59,15 @@ def test_first_batch_may_exceed_max_bytes_unless_disabled(bench: LogBench) -> No
     assert ranges(bench.read(0, 50_000, at_least_one=False).records) == [(0, 0)]
 
 
-def test_read_of_zero_bytes_does_not_touch_the_disk(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_read_of_zero_bytes_does_not_touch_the_disk(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     bench.fill(5)
     monkeypatch.setattr(type(bench.log.active.data.use()), "read_cached", lambda self, position, size: None)
-    assert bench.log.read(2, 100, at_least_one=False).cold is not None
+    assert bench.log.read(2, 100, at_least_one=False).blocking_read is not None
     nothing = bench.log.read(2, 0, at_least_one=False)
-    assert (len(nothing.records), nothing.next_offset, nothing.cold) == (0, 2, None)
+    assert (len(nothing.records), nothing.next_offset, nothing.blocking_read) == (0, 2, None)
 
 
-def test_batch_that_reaches_the_upper_bound_is_excluded(bench: LogBench) -> None:
+def test_batch_that_reaches_the_upper_bound_is_excluded(bench: LogHarness) -> None:
     for _ in range(10):
         bench.append(batch(*[b"x" * 200] * 5))
     for upper in range(51):
@@ -78,14 +78,14 @@ def test_batch_that_reaches_the_upper_bound_is_excluded(bench: LogBench) -> None
     assert bench.read(25, upper=20).error is ErrorCode.NONE, "an offset above the bound but within the log is valid"
 
 
-def test_a_log_is_read_through_by_next_offset(bench: LogBench) -> None:
+def test_a_log_is_read_through_by_next_offset(bench: LogHarness) -> None:
     bench.configure(segment_bytes=20_000)
     bench.fill(100, size=700)
     for max_bytes in (1, 700, 1500, 5000, 1 << 20):
         assert bench.read_all(max_bytes=max_bytes) == list(range(100))
 
 
-def test_readers_that_follow_the_appends(bench: LogBench) -> None:
+def test_readers_that_follow_the_appends(bench: LogHarness) -> None:
     bench.configure(segment_bytes=5000)
     offset = 0
     for number in range(40):
@@ -95,7 +95,7 @@ def test_readers_that_follow_the_appends(bench: LogBench) -> None:
         offset = result.next_offset
 
 
-def test_compaction_gaps_are_skipped(bench: LogBench) -> None:
+def test_compaction_gaps_are_skipped(bench: LogHarness) -> None:
     bench.configure(segment_bytes=2000)
     for offset in (0, 5, 6, 20, 21, 50):
         bench.follow(sized_batch(900, base_offset=offset))
@@ -107,7 +107,7 @@ def test_compaction_gaps_are_skipped(bench: LogBench) -> None:
     assert bench.read_all() == [0, 5, 6, 20, 21, 50]
 
 
-def test_a_gap_at_the_end_of_a_segment(bench: LogBench) -> None:
+def test_a_gap_at_the_end_of_a_segment(bench: LogHarness) -> None:
     bench.configure(segment_bytes=2000)
     bench.follow(sized_batch(900, base_offset=0))
     bench.follow(sized_batch(900, base_offset=30))
@@ -120,7 +120,7 @@ def test_a_gap_at_the_end_of_a_segment(bench: LogBench) -> None:
     assert bench.read(10, upper=60).next_offset == 10
 
 
-def test_random_reads_match_a_linear_scan(bench: LogBench) -> None:
+def test_random_reads_match_a_linear_scan(bench: LogHarness) -> None:
     rng = random.Random(7)
     bench.configure(segment_bytes=30_000, index_interval_bytes=1000)
     for _ in range(200):
@@ -141,7 +141,7 @@ def test_random_reads_match_a_linear_scan(bench: LogBench) -> None:
 
 
 def expected(
-    everything: list[tuple[int, int, bytes]], bench: LogBench, offset: int, max_bytes: int, upper: int | None
+    everything: list[tuple[int, int, bytes]], bench: LogHarness, offset: int, max_bytes: int, upper: int | None
 ) -> bytes:
     """Return the bytes that a read of one segment should produce."""
     bases = [segment.base_offset for segment in bench.log.segments]
@@ -161,43 +161,43 @@ def expected(
 
 # Cold reads.
 @pytest.fixture
-def cold() -> Iterator[LogBench]:
+def cold() -> Iterator[LogHarness]:
     """A log whose reads always miss the page cache."""
     clock = ManualClock(time_ms=NOW)
     disk = FaultyDisk(1, cold=1.0, clock=clock)
     disk.make_directories("/data")
-    bench = LogBench(disk, clock, "/data")
+    bench = LogHarness(disk, clock, "/data")
     yield bench
     bench.stop()
 
 
-def through(result: ReadResult) -> Buffer:
-    assert result.cold is not None
-    return result.cold().records
+def finish_cold_read(result: ReadResult) -> Buffer:
+    assert result.blocking_read is not None
+    return result.blocking_read().records
 
 
-def test_cold_read_is_deferred_to_a_thread(cold: LogBench) -> None:
+def test_cold_read_is_deferred_to_a_thread(cold: LogHarness) -> None:
     cold.fill(10)
     result = cold.log.read(3, 2500)
     assert len(result.records) == 0
-    assert result.cold is not None
-    done = result.cold()
-    assert done.cold is None
+    assert result.blocking_read is not None
+    done = result.blocking_read()
+    assert done.blocking_read is None
     assert ranges(done.records) == [(3, 3), (4, 4)]
     assert done.next_offset == 5
 
 
-def test_a_cold_read_survives_eviction_of_its_file(cold: LogBench) -> None:
+def test_a_cold_read_survives_eviction_of_its_file(cold: LogHarness) -> None:
     cold.configure(segment_bytes=3000)
     cold.open(max_open_files=2)
     cold.fill(12)
     result = cold.log.read(1, 1000)
     cold.read_all()  # opens the other files
-    assert ranges(through(result)) == [(1, 1)]
+    assert ranges(finish_cold_read(result)) == [(1, 1)]
 
 
 @pytest.mark.parametrize("is_damaged", [False, True])
-def test_index_is_loaded_in_the_thread_too(cold: LogBench, monkeypatch: pytest.MonkeyPatch, is_damaged: bool) -> None:
+def test_index_is_loaded_in_the_thread_too(cold: LogHarness, monkeypatch: pytest.MonkeyPatch, is_damaged: bool) -> None:
     cold.configure(index_interval_bytes=100, segment_bytes=6000)
     cold.fill(12)
     cold.commit()
@@ -215,53 +215,53 @@ def test_index_is_loaded_in_the_thread_too(cold: LogBench, monkeypatch: pytest.M
     monkeypatch.setattr(FaultyFile, "read_at", watched)
     result = cold.log.read(4, 1500)
     where = "a thread"
-    assert ranges(through(result)) == [(4, 4)]
+    assert ranges(finish_cold_read(result)) == [(4, 4)]
     assert not cold.log.offline
 
 
-def test_cold_read_returns_nothing_after_a_truncation(cold: LogBench) -> None:
+def test_cold_read_returns_nothing_after_a_truncation(cold: LogHarness) -> None:
     cold.fill(10)
     result = cold.log.read(3, 2500)
     cold.log.truncate_to(2)
-    assert result.cold is not None
-    done = result.cold()
+    assert result.blocking_read is not None
+    done = result.blocking_read()
     assert (len(done.records), done.next_offset, done.error) == (0, 3, ErrorCode.NONE)
 
 
-def test_cold_read_after_a_truncation_caches_no_wrong_position(cold: LogBench) -> None:
+def test_cold_read_after_a_truncation_caches_no_wrong_position(cold: LogHarness) -> None:
     cold.fill(4)
     result = cold.log.read(3, 2500)
     cold.log.truncate_to(2)
     for offset, size in ((2, 900), (3, 900), (4, 900)):
         cold.follow(sized_batch(size, base_offset=offset))
-    assert result.cold is not None
-    result.cold()  # the old log end is now in the middle of a batch
+    assert result.blocking_read is not None
+    result.blocking_read()  # the old log end is now in the middle of a batch
     assert cold.read_all(4) == [4]
 
 
-def test_cold_read_of_a_dropped_segment_caches_no_wrong_position(cold: LogBench) -> None:
+def test_cold_read_of_a_dropped_segment_caches_no_wrong_position(cold: LogHarness) -> None:
     cold.configure(segment_bytes=2000)
     cold.fill(6)
     result = cold.log.read(2, 1000)
     cold.log.truncate_to(1)
     cold.fill(5)
-    assert result.cold is not None
-    result.cold()
+    assert result.blocking_read is not None
+    result.blocking_read()
     assert cold.read_all(3) == [3, 4, 5]
 
 
-def test_a_cold_read_into_a_gap_is_found_by_the_next_attempt(cold: LogBench) -> None:
+def test_a_cold_read_into_a_gap_is_found_by_the_next_attempt(cold: LogHarness) -> None:
     cold.configure(segment_bytes=2000)
     for offset in (0, 1, 30, 60):
         cold.follow(sized_batch(900, base_offset=offset))
     cold.log.segments[1].truncate_to(60)
     cold.log.segments[0].truncate_to(1)
     first = cold.log.read(1, 1000)
-    assert len(through(first)) == 0
+    assert len(finish_cold_read(first)) == 0
     assert cold.read_all(1) == [30]
 
 
-def test_a_damaged_length_is_an_error_not_a_loop(bench: LogBench) -> None:
+def test_a_damaged_length_is_an_error_not_a_loop(bench: LogHarness) -> None:
     bench.fill(10)
     bench.reopen()
     bench.overwrite("00000000000000000000.log", 3008, b"\xff\xff\xff\xf4")

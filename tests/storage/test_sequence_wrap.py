@@ -6,16 +6,16 @@ import pytest
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.producer_state.state_manager import MAX_SEQUENCE
-from tests.storage.builders import LogBench, batch
+from tests.storage.builders import LogHarness, batch
 
 
 def sent(sequence: int, count: int) -> bytearray:
     return batch(count=count, producer_id=1, producer_epoch=0, base_sequence=sequence)
 
 
-@pytest.mark.parametrize("restart", [None, LogBench.restart, LogBench.reopen], ids=["running", "stopped", "killed"])
+@pytest.mark.parametrize("restart", [None, LogHarness.restart, LogHarness.reopen], ids=["running", "stopped", "killed"])
 @pytest.mark.parametrize(("count", "last_sequence"), [(2, MAX_SEQUENCE), (3, 0), (6, 3)])
-def test_the_next_batch_of_a_known_producer_wraps(bench: LogBench, count: int, last_sequence: int, restart) -> None:
+def test_the_next_batch_of_a_known_producer_wraps(bench: LogHarness, count: int, last_sequence: int, restart) -> None:
     bench.append(sent(MAX_SEQUENCE - 2, 1))
     bench.append(sent(MAX_SEQUENCE - 1, count))
     if restart is not None:

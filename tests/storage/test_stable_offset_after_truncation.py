@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.storage.builders import LogBench
+from tests.storage.builders import LogHarness
 from tests.storage.test_transactions import end, write
 
 
-def test_truncation_keeps_the_last_stable_offset(bench: LogBench) -> None:
+def test_truncation_keeps_the_last_stable_offset(bench: LogHarness) -> None:
     write(bench, 1, 0)
     end(bench, 1, commit=True)
     bench.commit()

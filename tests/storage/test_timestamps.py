@@ -8,7 +8,7 @@ import pytest
 
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Record, build_batch
-from tests.storage.builders import NOW, LogBench, batch, far_future
+from tests.storage.builders import NOW, LogHarness, batch, far_future
 
 
 def timed(*timestamps: int, **options: object) -> bytearray:
@@ -17,7 +17,7 @@ def timed(*timestamps: int, **options: object) -> bytearray:
 
 
 @pytest.fixture
-def filled(bench: LogBench) -> LogBench:
+def filled(bench: LogHarness) -> LogHarness:
     """Offsets 0…8, two batches to a segment, times out of order."""
     bench.configure(segment_bytes=1800)
     for times in ((10, 20), (30, 5), (25, 40, 35), (60, 50)):
@@ -28,7 +28,7 @@ def filled(bench: LogBench) -> LogBench:
 @pytest.mark.parametrize(
     ("wanted", "offset"), [(-100, 0), (10, 0), (11, 1), (20, 1), (21, 2), (30, 2), (31, 5), (41, 7), (60, 7)]
 )
-def test_the_first_record_at_or_after_a_time(filled: LogBench, wanted: int, offset: int) -> None:
+def test_the_first_record_at_or_after_a_time(filled: LogHarness, wanted: int, offset: int) -> None:
     found = filled.look_up(NOW + wanted)
     assert found is not None
     assert found.offset == offset
@@ -36,11 +36,11 @@ def test_the_first_record_at_or_after_a_time(filled: LogBench, wanted: int, offs
     assert found.leader_epoch == 3
 
 
-def test_after_all_records_there_is_none(filled: LogBench) -> None:
+def test_after_all_records_there_is_none(filled: LogHarness) -> None:
     assert filled.look_up(NOW + 61) is None
 
 
-def test_records_below_the_logs_start_do_not_count(filled: LogBench) -> None:
+def test_records_below_the_logs_start_do_not_count(filled: LogHarness) -> None:
     filled.commit()
     filled.log.advance_log_start_offset(5)
     found = filled.look_up(NOW)
@@ -48,31 +48,31 @@ def test_records_below_the_logs_start_do_not_count(filled: LogBench) -> None:
     assert found.offset == 5
 
 
-def test_the_largest_timestamp(filled: LogBench) -> None:
+def test_the_largest_timestamp(filled: LogHarness) -> None:
     found = filled.look_up(None)
     assert found is not None
     assert (found.offset, found.timestamp) == (7, NOW + 60)
 
 
-def test_an_empty_log_has_no_timestamps(bench: LogBench) -> None:
+def test_an_empty_log_has_no_timestamps(bench: LogHarness) -> None:
     assert bench.look_up(None) is None
     assert bench.look_up(0) is None
 
 
-def test_records_without_timestamps(bench: LogBench) -> None:
+def test_records_without_timestamps(bench: LogHarness) -> None:
     bench.append(batch(b"a", timestamp=-1))
     assert bench.look_up(None) is None
     assert bench.look_up(0) is None
 
 
-def test_earliest_and_latest_have_their_epochs(filled: LogBench) -> None:
+def test_earliest_and_latest_have_their_epochs(filled: LogHarness) -> None:
     filled.log.assign_epoch(9, 9)
     assert (filled.log.earliest().offset, filled.log.earliest().leader_epoch) == (0, 3)
     assert (filled.log.latest().offset, filled.log.latest().leader_epoch) == (9, 9)
 
 
 @pytest.mark.parametrize("stop", ["running", "restart", "reopen"])
-def test_many_times_are_found_however_the_log_was_stopped(bench: LogBench, stop: str) -> None:
+def test_many_times_are_found_however_the_log_was_stopped(bench: LogHarness, stop: str) -> None:
     rng = random.Random(3)
     bench.configure(segment_bytes=20_000, index_interval_bytes=500, message_timestamp_after_max_ms=10**9)
     times: list[int] = []
@@ -92,7 +92,7 @@ def test_many_times_are_found_however_the_log_was_stopped(bench: LogBench, stop:
     assert largest.offset == times.index(max(times))
 
 
-def test_after_a_truncation_the_dropped_times_are_gone(filled: LogBench) -> None:
+def test_after_a_truncation_the_dropped_times_are_gone(filled: LogHarness) -> None:
     filled.log.truncate_to(4)
     found = filled.look_up(None)
     assert found is not None
@@ -100,7 +100,7 @@ def test_after_a_truncation_the_dropped_times_are_gone(filled: LogBench) -> None
     assert filled.look_up(NOW + 31) is None
 
 
-def test_record_with_an_overflowing_timestamp_is_skipped(bench: LogBench) -> None:
+def test_record_with_an_overflowing_timestamp_is_skipped(bench: LogHarness) -> None:
     bench.append(far_future())
     bench.append(timed(5))
     found = bench.look_up(NOW)

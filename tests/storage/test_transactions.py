@@ -7,17 +7,17 @@ from typing import Any
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from tests.storage.builders import LogBench, batch, marker
+from tests.storage.builders import LogHarness, batch, marker
 
 
-def write(bench: LogBench, producer_id: int, sequence: int, *, epoch: int = 0, count: int = 1, **options: Any) -> int:
+def write(bench: LogHarness, producer_id: int, sequence: int, *, epoch: int = 0, count: int = 1, **options: Any) -> int:
     """Append a transactional batch and return its base offset."""
     data = batch(count=count, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence, transactional=True)
     return bench.append(data, **options).base_offset
 
 
 def end(
-    bench: LogBench,
+    bench: LogHarness,
     producer_id: int,
     *,
     commit: bool,
@@ -29,7 +29,7 @@ def end(
     return bench.append(data, origin="coordinator", transaction_version=transaction_version).base_offset
 
 
-def test_the_last_stable_offset_waits_for_the_oldest_transaction(bench: LogBench) -> None:
+def test_the_last_stable_offset_waits_for_the_oldest_transaction(bench: LogHarness) -> None:
     bench.append()
     write(bench, 1, 0)
     bench.append()
@@ -44,7 +44,7 @@ def test_the_last_stable_offset_waits_for_the_oldest_transaction(bench: LogBench
     assert bench.log.last_stable_offset == 6
 
 
-def test_a_decided_transaction_counts_once_its_marker_is_replicated(bench: LogBench) -> None:
+def test_a_decided_transaction_counts_once_its_marker_is_replicated(bench: LogHarness) -> None:
     write(bench, 1, 0)
     end(bench, 1, commit=True)
     bench.log.update_high_watermark(1)
@@ -53,7 +53,7 @@ def test_a_decided_transaction_counts_once_its_marker_is_replicated(bench: LogBe
     assert bench.log.last_stable_offset == 2
 
 
-def test_last_stable_offset_is_between_log_start_and_high_watermark(bench: LogBench) -> None:
+def test_last_stable_offset_is_between_log_start_and_high_watermark(bench: LogHarness) -> None:
     bench.append()
     write(bench, 1, 0)
     assert bench.log.last_stable_offset == 0
@@ -63,7 +63,7 @@ def test_last_stable_offset_is_between_log_start_and_high_watermark(bench: LogBe
     assert bench.log.last_stable_offset == 2
 
 
-def test_aborted_ranges_are_found_by_reads_of_committed_records(bench: LogBench) -> None:
+def test_aborted_ranges_are_found_by_reads_of_committed_records(bench: LogHarness) -> None:
     write(bench, 1, 0)  # 0
     write(bench, 2, 0)  # 1
     write(bench, 1, 1)  # 2
@@ -84,7 +84,7 @@ def test_aborted_ranges_are_found_by_reads_of_committed_records(bench: LogBench)
     assert [(a.first_offset, a.last_offset, a.last_stable_offset) for a in entries] == [(0, 3, 1), (4, 6, 7)]
 
 
-def test_an_aborted_range_is_found_from_a_later_segments_index(bench: LogBench) -> None:
+def test_an_aborted_range_is_found_from_a_later_segments_index(bench: LogHarness) -> None:
     bench.configure(segment_bytes=200)
     for sequence in range(6):
         write(bench, 1, sequence)
@@ -94,7 +94,7 @@ def test_an_aborted_range_is_found_from_a_later_segments_index(bench: LogBench) 
     assert [a.first_offset for a in bench.log.aborted_transactions(0, 1)] == [0]
 
 
-def test_markers_without_data_change_nothing(bench: LogBench) -> None:
+def test_markers_without_data_change_nothing(bench: LogHarness) -> None:
     end(bench, 1, commit=False, epoch=3)
     bench.commit()
     assert bench.log.last_stable_offset == 1
@@ -103,7 +103,7 @@ def test_markers_without_data_change_nothing(bench: LogBench) -> None:
     assert bench.log.producers.by_id[1].last_sequence == -1
 
 
-def test_a_marker_of_an_old_epoch_or_coordinator_is_fenced(bench: LogBench) -> None:
+def test_a_marker_of_an_old_epoch_or_coordinator_is_fenced(bench: LogHarness) -> None:
     write(bench, 1, 0, epoch=3)
     old_epoch = bench.try_append(marker(commit=True, producer_id=1, producer_epoch=2), origin="coordinator")
     assert old_epoch.error is ErrorCode.INVALID_PRODUCER_EPOCH
@@ -114,7 +114,7 @@ def test_a_marker_of_an_old_epoch_or_coordinator_is_fenced(bench: LogBench) -> N
     assert old_coordinator.error is ErrorCode.TRANSACTION_COORDINATOR_FENCED
 
 
-def test_a_marker_that_does_not_raise_the_epoch_is_late_under_transaction_version_2(bench: LogBench) -> None:
+def test_a_marker_that_does_not_raise_the_epoch_is_late_under_transaction_version_2(bench: LogHarness) -> None:
     write(bench, 1, 0, epoch=3)
 
     def end_with(epoch: int) -> ErrorCode:
@@ -129,7 +129,7 @@ def test_a_marker_that_does_not_raise_the_epoch_is_late_under_transaction_versio
 
 
 @pytest.mark.parametrize("commit", [True, False])
-def test_batch_of_a_finished_transaction_is_not_a_duplicate_in_the_next(bench: LogBench, commit: bool) -> None:
+def test_batch_of_a_finished_transaction_is_not_a_duplicate_in_the_next(bench: LogHarness, commit: bool) -> None:
     """librdkafka reuses the sequence of a record that it aborted without knowing that it was written."""
 
     def sent(sequence: int) -> bytearray:
@@ -144,25 +144,25 @@ def test_batch_of_a_finished_transaction_is_not_a_duplicate_in_the_next(bench: L
     assert bench.append(sent(1)).duplicate
 
 
-def test_non_transactional_batch_in_a_transaction_is_rejected(bench: LogBench) -> None:
+def test_non_transactional_batch_in_a_transaction_is_rejected(bench: LogHarness) -> None:
     write(bench, 1, 0)
     result = bench.try_append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=1))
     assert result.error is ErrorCode.INVALID_TXN_STATE
     write(bench, 1, 1)
 
 
-def test_sequence_continues_after_a_marker_and_resets_on_an_epoch_bump(bench: LogBench) -> None:
+def test_sequence_continues_after_a_marker_and_resets_on_an_epoch_bump(bench: LogHarness) -> None:
     write(bench, 1, 0)
     end(bench, 1, commit=True)
     write(bench, 1, 1)
     end(bench, 1, commit=False, epoch=1)
     write(bench, 1, 0, epoch=1)
-    refused = bench.try_append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=2, transactional=True))
-    assert refused.error is ErrorCode.INVALID_PRODUCER_EPOCH
+    rejected = bench.try_append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=2, transactional=True))
+    assert rejected.error is ErrorCode.INVALID_PRODUCER_EPOCH
 
 
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
-def test_open_and_aborted_transactions_survive(bench: LogBench, stop: str) -> None:
+def test_open_and_aborted_transactions_survive(bench: LogHarness, stop: str) -> None:
     bench.configure(segment_bytes=200)
     write(bench, 1, 0)  # 0
     write(bench, 2, 0)  # 1
@@ -183,7 +183,7 @@ def test_open_and_aborted_transactions_survive(bench: LogBench, stop: str) -> No
     assert bench.log.last_stable_offset == 5
 
 
-def test_truncating_a_marker_reopens_its_transaction(bench: LogBench) -> None:
+def test_truncating_a_marker_reopens_its_transaction(bench: LogHarness) -> None:
     write(bench, 1, 0)
     write(bench, 2, 0)
     end(bench, 1, commit=False)
@@ -198,7 +198,7 @@ def test_truncating_a_marker_reopens_its_transaction(bench: LogBench) -> None:
     assert [a.producer_id for a in bench.log.aborted_transactions(0, 4)] == [1]
 
 
-def test_unverified_transaction_is_rejected_when_verification_is_enabled(bench: LogBench) -> None:
+def test_unverified_transaction_is_rejected_when_verification_is_enabled(bench: LogHarness) -> None:
     bench.configure(verify_transactions=True)
     data = bytes(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=3, transactional=True))
     assert bench.try_append(bytearray(data)).error is ErrorCode.INVALID_TXN_STATE
@@ -213,7 +213,7 @@ def test_unverified_transaction_is_rejected_when_verification_is_enabled(bench: 
     assert bench.try_append(stale, verification=guard).error is ErrorCode.INVALID_TXN_STATE
 
 
-def test_a_later_batch_may_not_overtake_one_that_waits_for_verification(bench: LogBench) -> None:
+def test_a_later_batch_may_not_overtake_one_that_waits_for_verification(bench: LogHarness) -> None:
     bench.configure(verify_transactions=True)
     guard = bench.log.producers.start_verification(1, 0, 3, 0)
     bench.log.producers.start_verification(1, 0, 4, 0)
@@ -221,7 +221,7 @@ def test_a_later_batch_may_not_overtake_one_that_waits_for_verification(bench: L
     assert bench.try_append(later, verification=guard).error is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
-def test_transaction_version_2_requires_sequence_0_in_each_transaction(bench: LogBench) -> None:
+def test_transaction_version_2_requires_sequence_0_in_each_transaction(bench: LogHarness) -> None:
     bench.configure(verify_transactions=True)
     states = bench.log.producers
     guard = states.start_verification(1, 0, 2, 0, bumped=True)
@@ -234,7 +234,7 @@ def test_transaction_version_2_requires_sequence_0_in_each_transaction(bench: Lo
     assert states.start_verification(1, 1, 0, 0, bumped=True) is not None, "each transaction needs its own verification"
 
 
-def test_late_marker_keeps_the_verification_of_the_next_transaction(bench: LogBench) -> None:
+def test_late_marker_keeps_the_verification_of_the_next_transaction(bench: LogHarness) -> None:
     bench.configure(verify_transactions=True)
     states = bench.log.producers
     write(bench, 1, 0, verification=states.start_verification(1, 0, 0, 0, bumped=True))
@@ -245,12 +245,12 @@ def test_late_marker_keeps_the_verification_of_the_next_transaction(bench: LogBe
     assert [a.first_offset for a in bench.log.aborted_transactions(0, 4)] == [2]
 
 
-def test_a_marker_may_be_written_again_until_the_next_transaction_has_begun(bench: LogBench) -> None:
+def test_a_marker_may_be_written_again_until_the_next_transaction_has_begun(bench: LogHarness) -> None:
     write(bench, 1, 0)
     for _ in range(2):
         end(bench, 1, epoch=1, commit=True, transaction_version=2)
     write(bench, 1, 0, epoch=1)
     again = marker(commit=True, producer_id=1, producer_epoch=1)
-    refused = bench.try_append(again, origin="coordinator", transaction_version=2)
-    assert refused.error is ErrorCode.INVALID_PRODUCER_EPOCH
+    rejected = bench.try_append(again, origin="coordinator", transaction_version=2)
+    assert rejected.error is ErrorCode.INVALID_PRODUCER_EPOCH
     assert bench.log.producers.ongoing == {3: 1}

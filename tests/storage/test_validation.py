@@ -11,7 +11,7 @@ from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.log.log_config import FOREVER
-from tests.storage.builders import NOW, LogBench, batch, far_future, marker, sized_batch
+from tests.storage.builders import NOW, LogHarness, batch, far_future, marker, sized_batch
 
 
 def with_crc(data: bytearray) -> bytearray:
@@ -28,7 +28,7 @@ def patched(at: int, layout: str, value: int, data: bytearray | None = None) -> 
     return with_crc(data)
 
 
-REFUSALS: dict[str, tuple[Callable[[], bytearray], ErrorCode]] = {
+INVALID_BATCHES: dict[str, tuple[Callable[[], bytearray], ErrorCode]] = {
     "nothing at all": (bytearray, ErrorCode.INVALID_RECORD),
     "a cut header": (lambda: batch()[:40], ErrorCode.CORRUPT_MESSAGE),
     "a cut batch": (lambda: batch(b"x" * 100)[:-1], ErrorCode.CORRUPT_MESSAGE),
@@ -57,13 +57,13 @@ REFUSALS: dict[str, tuple[Callable[[], bytearray], ErrorCode]] = {
 }
 
 
-@pytest.mark.parametrize("what", REFUSALS)
-def test_invalid_batches_are_rejected(bench: LogBench, what: str) -> None:
+@pytest.mark.parametrize("what", INVALID_BATCHES)
+def test_invalid_batches_are_rejected(bench: LogHarness, what: str) -> None:
     bench.configure(
         max_message_bytes=2000, message_timestamp_after_max_ms=10_000, message_timestamp_before_max_ms=20_000
     )
     bench.append()
-    make, error = REFUSALS[what]
+    make, error = INVALID_BATCHES[what]
     result = bench.try_append(make())
     assert result.error is error, result
     assert result.message
@@ -72,7 +72,7 @@ def test_invalid_batches_are_rejected(bench: LogBench, what: str) -> None:
     assert bench.read_all() == [0, 1]
 
 
-def test_limits_are_inclusive(bench: LogBench) -> None:
+def test_limits_are_inclusive(bench: LogHarness) -> None:
     bench.configure(
         max_message_bytes=2000, message_timestamp_after_max_ms=10_000, message_timestamp_before_max_ms=20_000
     )
@@ -82,7 +82,7 @@ def test_limits_are_inclusive(bench: LogBench) -> None:
     bench.append(batch(b"a", timestamp=-1))
 
 
-def test_invalid_records_are_listed_in_record_errors(bench: LogBench) -> None:
+def test_invalid_records_are_listed_in_record_errors(bench: LogHarness) -> None:
     bench.configure(message_timestamp_after_max_ms=1000)
     records = [Record(i, NOW + 600 * i, None, b"") for i in range(4)]
     result = bench.try_append(bytearray(build_batch(records)))
@@ -90,14 +90,14 @@ def test_invalid_records_are_listed_in_record_errors(bench: LogBench) -> None:
     assert [index for index, _ in result.record_errors] == [2, 3]
 
 
-def test_a_set_of_batches_larger_than_a_segment(bench: LogBench) -> None:
+def test_a_set_of_batches_larger_than_a_segment(bench: LogHarness) -> None:
     bench.configure(segment_bytes=2000)
     result = bench.try_append(sized_batch(1500) + sized_batch(1500))
     assert result.error is ErrorCode.RECORD_LIST_TOO_LARGE
     assert bench.try_append(sized_batch(2001)).error is ErrorCode.RECORD_LIST_TOO_LARGE
 
 
-def test_compacted_topics_need_keys(bench: LogBench) -> None:
+def test_compacted_topics_need_keys(bench: LogHarness) -> None:
     bench.configure(cleanup_policy=("compact",))
     bench.append(batch(b"a", key=b"k"))
     for codec in (Codec.NONE, Codec.ZSTD):
@@ -109,14 +109,14 @@ def test_compacted_topics_need_keys(bench: LogBench) -> None:
 
 
 @pytest.mark.parametrize("settings", [{}, {"message_timestamp_after_max_ms": FOREVER}], ids=["bounded", "unbounded"])
-def test_record_timestamps_are_validated_when_batches_are_decoded(bench: LogBench, settings: dict[str, int]) -> None:
+def test_record_timestamps_are_validated_when_batches_are_decoded(bench: LogHarness, settings: dict[str, int]) -> None:
     bench.configure(cleanup_policy=("compact",), **settings)
     assert bench.try_append(far_future()).error is ErrorCode.INVALID_TIMESTAMP
     bench.configure(message_timestamp_type="LogAppendTime")
     bench.append(far_future())
 
 
-def test_undecodable_records_are_rejected_when_batches_are_decoded(bench: LogBench) -> None:
+def test_undecodable_records_are_rejected_when_batches_are_decoded(bench: LogHarness) -> None:
     bench.configure(cleanup_policy=("compact",))
     broken = batch(b"x" * 400, codec=Codec.ZSTD)
     broken[70:90] = bytes(20)
@@ -125,18 +125,18 @@ def test_undecodable_records_are_rejected_when_batches_are_decoded(bench: LogBen
     assert bench.try_append(broken).error is ErrorCode.CORRUPT_MESSAGE
 
 
-def test_batch_too_large_after_recompression_is_rejected(bench: LogBench) -> None:
+def test_batch_too_large_after_recompression_is_rejected(bench: LogHarness) -> None:
     bench.configure(compression_type="uncompressed", max_message_bytes=1000)
     result = bench.try_append(batch(bytes(5000), codec=Codec.GZIP))
     assert result.error is ErrorCode.MESSAGE_TOO_LARGE
 
 
-def test_producer_cannot_set_log_append_time(bench: LogBench) -> None:
+def test_producer_cannot_set_log_append_time(bench: LogHarness) -> None:
     bench.configure(message_timestamp_type="LogAppendTime")
     result = bench.try_append(batch(b"a", timestamp_type=1, max_timestamp=NOW))
     assert result.error is ErrorCode.INVALID_TIMESTAMP
 
 
-def test_log_append_time_ignores_producer_timestamps(bench: LogBench) -> None:
+def test_log_append_time_ignores_producer_timestamps(bench: LogHarness) -> None:
     bench.configure(message_timestamp_type="LogAppendTime", message_timestamp_after_max_ms=1)
     bench.append(batch(b"a", timestamp=NOW + 10**9))

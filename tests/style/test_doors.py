@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 _PACKAGE = Path(__file__).parents[2] / "blumfeld"
-_FREE = {"env", "console", "launch", "testing", "cli", "__main__.py"}
+_EXEMPT = {"env", "console", "launch", "testing", "cli", "__main__.py"}
 """The exempt packages: `env` itself, and those that run above the broker or in another process."""
 
 _PURE = {
@@ -71,10 +71,10 @@ _SHARED = {
 }
 """The allowed names of modules that can also open connections or start threads and processes."""
 
-_NAMES = {"__builtins__", "__import__", "eval", "input", "open"}
+_FORBIDDEN_NAMES = {"__builtins__", "__import__", "eval", "input", "open"}
 """The forbidden built-in names."""
 
-_METHODS = {
+_FORBIDDEN_ATTRIBUTES = {
     *("add_reader", "add_writer", "connect_read_pipe", "connect_write_pipe", "sendfile", "subprocess_exec"),
     *("create_connection", "create_datagram_endpoint", "create_server", "create_unix_connection", "create_unix_server"),
     *("getaddrinfo", "getnameinfo", "sock_accept", "sock_connect", "sock_recv", "sock_sendall", "subprocess_shell"),
@@ -87,7 +87,7 @@ _COMPUTED_IMPORTS = {"blumfeld.protocol.keys", "blumfeld.protocol.checksum"}
 
 
 def _files() -> list[Path]:
-    return sorted(path for path in _PACKAGE.rglob("*.py") if path.relative_to(_PACKAGE).parts[0] not in _FREE)
+    return sorted(path for path in _PACKAGE.rglob("*.py") if path.relative_to(_PACKAGE).parts[0] not in _EXEMPT)
 
 
 def _module(path: Path) -> str:
@@ -110,16 +110,16 @@ def _may_import(name: str) -> bool:
     return name in _SHARED or name.split(".")[0] in _PURE | _LIBRARIES
 
 
-def trespasses(source: str, module: str = "") -> list[str]:
+def find_violations(source: str, module: str = "") -> list[str]:
     """Return each use of I/O in `source` that only `env/` may have, as `line: description`."""
     return [
         f"{getattr(node, 'lineno', 0)}: {what}"
         for node in _nodes(ast.parse(source))
-        for what in _trespasses_of(node, module)
+        for what in _violations_of(node, module)
     ]
 
 
-def _trespasses_of(node: ast.AST, module: str) -> Iterator[str]:
+def _violations_of(node: ast.AST, module: str) -> Iterator[str]:
     match node:
         case ast.Import(names):
             yield from (f"imports {alias.name}" for alias in names if not _may_import(alias.name))
@@ -133,9 +133,9 @@ def _trespasses_of(node: ast.AST, module: str) -> Iterator[str]:
             )
         case ast.Attribute(ast.Name(owner), attribute) if owner in _SHARED and attribute not in _SHARED[owner]:
             yield f"uses {owner}.{attribute}"
-        case ast.Attribute(_, attribute) if attribute in _METHODS:
+        case ast.Attribute(_, attribute) if attribute in _FORBIDDEN_ATTRIBUTES:
             yield f"uses .{attribute}"
-        case ast.Name(name) if name in _NAMES:
+        case ast.Name(name) if name in _FORBIDDEN_NAMES:
             yield f"uses {name}"
         case ast.Call(ast.Name("import_module") | ast.Attribute(_, "import_module"), [argument, *_]):
             if module not in _COMPUTED_IMPORTS and not _is_of_our_package(argument):
@@ -150,9 +150,9 @@ def _is_of_our_package(argument: ast.expr) -> bool:
 
 def test_only_env_uses_time_randomness_files_and_sockets() -> None:
     assert [
-        f"{path.relative_to(_PACKAGE)}:{trespass}"
+        f"{path.relative_to(_PACKAGE)}:{violation}"
         for path in _files()
-        for trespass in trespasses(path.read_text(), _module(path))
+        for violation in find_violations(path.read_text(), _module(path))
     ] == []
 
 
@@ -194,10 +194,13 @@ def test_only_env_uses_time_randomness_files_and_sockets() -> None:
     ],
 )
 def test_checker_detects_direct_io(source: str) -> None:
-    assert len(trespasses(source)) == 1
+    assert len(find_violations(source)) == 1
 
 
 def test_checker_allows_env_calls_and_type_checking_imports() -> None:
-    assert trespasses("if TYPE_CHECKING:\n    from random import Random\nimport asyncio\n") == []
-    assert trespasses("self.disk.open('f')\nself.clock.now()\nasyncio.sleep(1)\n") == []
-    assert trespasses("importlib.import_module(f'blumfeld.broker.api.{name}')\nfrom blumfeld.env import clock\n") == []
+    assert find_violations("if TYPE_CHECKING:\n    from random import Random\nimport asyncio\n") == []
+    assert find_violations("self.disk.open('f')\nself.clock.now()\nasyncio.sleep(1)\n") == []
+    assert (
+        find_violations("importlib.import_module(f'blumfeld.broker.api.{name}')\nfrom blumfeld.env import clock\n")
+        == []
+    )

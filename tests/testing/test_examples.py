@@ -8,18 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.own_network import in_own_network, is_possible
+from tests.own_network import has_network_namespaces, in_network_namespace
 from tests.testing.examples import PATIENCE_S, examples
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "docs" / "guides" / "testing.md"]
 
 
-@pytest.mark.skipif(not is_possible(), reason="the examples want port 9092: needs a network namespace")
+@pytest.mark.skipif(not has_network_namespaces(), reason="the examples want port 9092: needs a network namespace")
 @pytest.mark.parametrize("page", PAGES, ids=lambda path: path.name)
 def test_python_examples_run_as_printed(page: Path) -> None:
     assert examples(page)
-    command = in_own_network(sys.executable, "-m", "tests.testing.examples", str(page))
+    command = in_network_namespace(sys.executable, "-m", "tests.testing.examples", str(page))
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=PATIENCE_S * 2)
     assert done.returncode == 0, done.stdout + done.stderr
 

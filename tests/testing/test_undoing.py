@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.testing.undoing import Undoing, undo_all
+from blumfeld.testing.undoing import UndoHandle, undo_all
 
 
 def test_what_no_block_takes_back_ends_with_the_test() -> None:
     done: list[str] = []
-    with Undoing("of a block", lambda: done.append("block")) as block:
-        Undoing("first", lambda: done.append("first"))
-        second = Undoing("second", lambda: done.append("second"))
+    with UndoHandle("of a block", lambda: done.append("block")) as block:
+        UndoHandle("first", lambda: done.append("first"))
+        second = UndoHandle("second", lambda: done.append("second"))
         undo_all()
         assert done == ["second", "first"]
         second.undo()
@@ -22,8 +22,8 @@ def test_what_no_block_takes_back_ends_with_the_test() -> None:
 
 def test_one_that_fails_keeps_no_other_from_being_undone() -> None:
     done: list[str] = []
-    Undoing("first", lambda: done.append("first"))
-    Undoing("second", lambda: done.index("second"))
+    UndoHandle("first", lambda: done.append("first"))
+    UndoHandle("second", lambda: done.index("second"))
     with pytest.raises(ValueError, match="second"):
         undo_all()
     assert done == ["first"]

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.txn.markers import TopicPartition
     from blumfeld.protocol.errors import ErrorCode
 
-FIRST_FENCED = 2
-_LIKE_VERSION = 3
+FIRST_VERSION_WITH_PRODUCER_FENCED = 2
+_ADD_PARTITIONS_VERSION = 3
 """The AddPartitionsToTxn version whose semantics this request uses."""
 
 
@@ -33,17 +33,19 @@ def add_offsets_to_txn(
         request.producer_epoch,
         [(OFFSETS_TOPIC, broker.groups.partition_for(request.group_id))],
         verify_only=False,
-        version=_LIKE_VERSION,
+        version=_ADD_PARTITIONS_VERSION,
     )
     if isinstance(reply, Mapping):
         return _response(reply, context.api_version)
-    return _later(reply, context.api_version)
+    return _await_reply(reply, context.api_version)
 
 
-async def _later(reply: Awaitable[Mapping[TopicPartition, ErrorCode]], version: int) -> AddOffsetsToTxnResponse:
+async def _await_reply(reply: Awaitable[Mapping[TopicPartition, ErrorCode]], version: int) -> AddOffsetsToTxnResponse:
     return _response(await reply, version)
 
 
 def _response(errors: Mapping[TopicPartition, ErrorCode], version: int) -> AddOffsetsToTxnResponse:
     (error,) = errors.values()
-    return AddOffsetsToTxnResponse(error_code=error if version >= FIRST_FENCED else for_older_clients(error))
+    return AddOffsetsToTxnResponse(
+        error_code=error if version >= FIRST_VERSION_WITH_PRODUCER_FENCED else for_older_clients(error)
+    )

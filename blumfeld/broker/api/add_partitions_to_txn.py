@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 METADATA_WAIT_MS = 200
 FIRST_BATCHED = 4
-FIRST_FENCED = 2
+FIRST_VERSION_WITH_PRODUCER_FENCED = 2
 
 Transaction = AddPartitionsToTxnRequest.Transaction
 
@@ -74,7 +74,7 @@ async def _add_when_known(
             p: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if p in missing else ErrorCode.OPERATION_NOT_ATTEMPTED
             for p in partitions
         }
-    return await _later(_add_known(broker, transaction, partitions, version))
+    return await _await_reply(_add_known(broker, transaction, partitions, version))
 
 
 def _missing(image: MetadataImage, partitions: Iterable[TopicPartition]) -> set[TopicPartition]:
@@ -99,17 +99,17 @@ async def _single_later(reply: Awaitable[Errors], version: int) -> AddPartitions
 
 
 def _single(errors: Errors, version: int) -> AddPartitionsToTxnResponse:
-    if version < FIRST_FENCED:
+    if version < FIRST_VERSION_WITH_PRODUCER_FENCED:
         errors = {partition: for_older_clients(error) for partition, error in errors.items()}
     return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=_by_topic(errors))
 
 
 async def _all_batched(request: AddPartitionsToTxnRequest, replies: list[Reply[Errors]]) -> AddPartitionsToTxnResponse:
-    waiting = [_later(reply) for reply in replies]
+    waiting = [_await_reply(reply) for reply in replies]
     return _batched(request, await asyncio.gather(*waiting))
 
 
-async def _later(reply: Reply[Errors]) -> Errors:
+async def _await_reply(reply: Reply[Errors]) -> Errors:
     return reply if isinstance(reply, Mapping) else await reply
 
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _Result = AlterReplicaLogDirsResponse.Result
 
-LONGEST_TOPIC: Final = 255 - len("-future") - 33
+MAX_TOPIC_PARTITION_LENGTH: Final = 255 - len("-future") - 33
 """The maximum length of `topic-partition` that still fits in the name of a future log's directory."""
 
 
@@ -32,22 +32,22 @@ def alter_replica_log_dirs(
 def _move_all(
     broker: Broker, request: AlterReplicaLogDirsRequest
 ) -> Generator[None, None, AlterReplicaLogDirsResponse]:
-    wanted: dict[tuple[str, int], str] = {}
-    for asked in request.dirs:
-        for topic in asked.topics:
-            wanted.update(dict.fromkeys(((topic.name, index) for index in topic.partitions), asked.path))
+    targets: dict[tuple[str, int], str] = {}
+    for log_dir in request.dirs:
+        for topic in log_dir.topics:
+            targets.update(dict.fromkeys(((topic.name, index) for index in topic.partitions), log_dir.path))
     results: dict[str, AlterReplicaLogDirsResponse.Result] = {}
-    for (name, index), path in wanted.items():
+    for (name, index), path in targets.items():
         error = _move(broker, name, index, path)
-        answers = results.setdefault(name, _Result(topic_name=name, partitions=[])).partitions
-        answers.append(_Result.Partition(partition_index=index, error_code=error))
+        partition_results = results.setdefault(name, _Result(topic_name=name, partitions=[])).partitions
+        partition_results.append(_Result.Partition(partition_index=index, error_code=error))
         yield
     return AlterReplicaLogDirsResponse(results=list(results.values()))
 
 
 def _move(broker: Broker, topic: str, index: int, path: str) -> ErrorCode:
     replicas = broker.replicas
-    if len(f"{topic}-{index}") > LONGEST_TOPIC:
+    if len(f"{topic}-{index}") > MAX_TOPIC_PARTITION_LENGTH:
         return ErrorCode.INVALID_TOPIC_EXCEPTION
     directories = replicas.logs.directories
     directory = next((directory for directory in directories if directory.path == path), None)
@@ -59,17 +59,17 @@ def _move(broker: Broker, topic: str, index: int, path: str) -> ErrorCode:
         return ErrorCode.INVALID_REPLICA_ASSIGNMENT
     partition = replicas.find_by_name(topic, index)
     if partition is None:
-        error = replicas.why_missing(topic, index)
+        error = replicas.missing_partition_error(topic, index)
         if error is ErrorCode.NOT_LEADER_OR_FOLLOWER:
             replicas.logs.prefer(topic, index, directory)
             return ErrorCode.REPLICA_NOT_AVAILABLE
         return error
-    if partition.log.home.error is not None:
+    if partition.log.log_dir.error is not None:
         return ErrorCode.KAFKA_STORAGE_ERROR
-    if partition.log.home is not directory and any(other.offline for other in directories):
+    if partition.log.log_dir is not directory and any(other.offline for other in directories):
         return ErrorCode.KAFKA_STORAGE_ERROR  # an offline directory may hold another copy of the replica
     try:
-        replicas.moves.begin(partition, directory)
+        replicas.log_dir_mover.start_move(partition, directory)
     except OSError:  # the directory has just gone offline
         return ErrorCode.KAFKA_STORAGE_ERROR
     return ErrorCode.NONE

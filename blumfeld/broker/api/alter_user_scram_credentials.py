@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.cluster.metadata.image import MetadataImage
 
-LONGEST_WAIT_MS: Final = 5_000
+MAX_METADATA_WAIT_MS: Final = 5_000
 
 
 async def alter_user_scram_credentials(
@@ -29,15 +29,15 @@ async def alter_user_scram_credentials(
     """Forward the request to the controller and wait until this broker's metadata has the changes."""
     response: AlterUserScramCredentialsResponse = await forward(broker, context, request)
     done = {result.user for result in response.results if result.error_code == ErrorCode.NONE}
-    gone = {(d.name, d.mechanism) for d in request.deletions if d.name in done}
+    deleted = {(d.name, d.mechanism) for d in request.deletions if d.name in done}
     salts = {(u.name, u.mechanism): bytes(u.salt) for u in request.upsertions if u.name in done}
 
     def has_arrived(image: MetadataImage) -> bool:
         scram = image.security.scram
-        return not (gone & scram.keys()) and all(
+        return not (deleted & scram.keys()) and all(
             key in scram and scram[key].salt == salt for key, salt in salts.items()
         )
 
     if done:
-        await wait_for_metadata(broker, has_arrived, LONGEST_WAIT_MS)
+        await wait_for_metadata(broker, has_arrived, MAX_METADATA_WAIT_MS)
     return response

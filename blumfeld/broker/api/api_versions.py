@@ -18,10 +18,10 @@ from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersi
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from blumfeld.broker.context import Broker, Context, Member
+    from blumfeld.broker.context import Broker, Context, NodeContext
     from blumfeld.broker.dispatch import Api
 
-LONGEST_NAME = 249
+MAX_NAME_LENGTH = 249
 """The maximum stored length of a client's ID, software name and software version."""
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
@@ -30,23 +30,25 @@ def api_versions(broker: Broker, context: Context, request: ApiVersionsRequest) 
     """Return the supported API versions and features, and record the client's software name and version."""
     from blumfeld.broker.api_table import SERVED
 
-    response = announce(SERVED.values(), context, request)
+    response = build_api_versions_response(SERVED.values(), context, request)
     if response.error_code == ErrorCode.NONE:
-        client = context.peer.introduction
-        client.client_id = context.client_id[:LONGEST_NAME]
-        client.software = request.client_software_name[:LONGEST_NAME]
-        client.version = request.client_software_version[:LONGEST_NAME]
+        client = context.peer.client_information
+        client.client_id = context.client_id[:MAX_NAME_LENGTH]
+        client.software = request.client_software_name[:MAX_NAME_LENGTH]
+        client.version = request.client_software_version[:MAX_NAME_LENGTH]
         add_features(response, broker, context.api_version)
     return response
 
 
-def announce(served: Iterable[Api], context: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
+def build_api_versions_response(
+    served: Iterable[Api], context: Context, request: ApiVersionsRequest
+) -> ApiVersionsResponse:
     """Return a response with the version ranges of `served`, or an error response if the request is invalid."""
     version = context.api_version
     rows = {api.key: api for api in served}
-    own = rows[ApiKey.API_VERSIONS]
-    if not own.first_version <= version <= own.last_version:
-        return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[_row(own)])
+    api_versions_api = rows[ApiKey.API_VERSIONS]
+    if not api_versions_api.first_version <= version <= api_versions_api.last_version:
+        return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[_row(api_versions_api)])
     if version >= 3 and not (
         _SOFTWARE.fullmatch(request.client_software_name) and _SOFTWARE.fullmatch(request.client_software_version)
     ):
@@ -58,16 +60,16 @@ def _row(api: Api) -> ApiVersionsResponse.ApiVersion:
     return ApiVersionsResponse.ApiVersion(api_key=api.key, min_version=api.first_version, max_version=api.last_version)
 
 
-def add_features(response: ApiVersionsResponse, member: Member, version: int) -> None:
+def add_features(response: ApiVersionsResponse, node: NodeContext, version: int) -> None:
     """Add the supported and finalized feature levels to the response (KIP-584)."""
     response.supported_features = [
         ApiVersionsResponse.SupportedFeature(name=name, min_version=lowest, max_version=highest)
         for name, (lowest, highest) in SUPPORTED_FEATURES.items()
         if lowest > 0 or version >= 4  # a minimum version of 0 breaks older clients (KAFKA-17011)
     ]
-    response.finalized_features_epoch = member.image.offset
-    kraft_version = member.controller.kraft_version  # kept by Raft, not in a metadata record
-    levels = {**({KRAFT_VERSION: kraft_version} if kraft_version else {}), **member.image.features.levels}
+    response.finalized_features_epoch = node.image.offset
+    kraft_version = node.controller.kraft_version  # kept by Raft, not in a metadata record
+    levels = {**({KRAFT_VERSION: kraft_version} if kraft_version else {}), **node.image.features.levels}
     response.finalized_features = [
         ApiVersionsResponse.FinalizedFeature(name=name, max_version_level=level, min_version_level=level)
         for name, level in levels.items()

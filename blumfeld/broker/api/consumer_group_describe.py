@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.api.describe_groups import operations_on
-from blumfeld.coordinator.group.consumer.groups import undescribed
+from blumfeld.broker.api.describe_groups import group_authorized_operations
+from blumfeld.coordinator.group.consumer.groups import describe_error
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_describe import (
     ConsumerGroupDescribeRequest,
@@ -22,21 +22,21 @@ def consumer_group_describe(
 ) -> ConsumerGroupDescribeResponse:
     """Return the current state of each requested group."""
     if not broker.groups.serves("consumer"):
-        refused = [undescribed(group_id, ErrorCode.UNSUPPORTED_VERSION) for group_id in request.group_ids]
-        return ConsumerGroupDescribeResponse(groups=refused)
-    groups = [_described(broker.groups, group_id) for group_id in dict.fromkeys(request.group_ids)]
+        rejected = [describe_error(group_id, ErrorCode.UNSUPPORTED_VERSION) for group_id in request.group_ids]
+        return ConsumerGroupDescribeResponse(groups=rejected)
+    groups = [_describe_one(broker.groups, group_id) for group_id in dict.fromkeys(request.group_ids)]
     if request.include_authorized_operations:
         for group in groups:
             if group.error_code == ErrorCode.NONE:
-                group.authorized_operations = operations_on(context, group.group_id)
+                group.authorized_operations = group_authorized_operations(context, group.group_id)
     return ConsumerGroupDescribeResponse(groups=groups)
 
 
-def _described(groups: GroupCoordinator, group_id: str) -> ConsumerGroupDescribeResponse.Group:
+def _describe_one(groups: GroupCoordinator, group_id: str) -> ConsumerGroupDescribeResponse.Group:
     if not group_id:
-        return undescribed("", ErrorCode.INVALID_GROUP_ID)
-    return groups.look(
+        return describe_error("", ErrorCode.INVALID_GROUP_ID)
+    return groups.read(
         group_id,
         lambda machine: machine.consumer.describe(group_id),
-        lambda error: undescribed(group_id, error),
+        lambda error: describe_error(group_id, error),
     )

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.consumer.groups import refused_heartbeat
+from blumfeld.coordinator.group.consumer.groups import heartbeat_error
 from blumfeld.coordinator.group.consumer.requests import check
 from blumfeld.coordinator.group.member import Client
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -26,19 +26,21 @@ def consumer_group_heartbeat(
 ) -> Reply[ConsumerGroupHeartbeatResponse]:
     """Process a heartbeat and respond once its changes are replicated. Hosts use Java's `/address` format."""
     if not broker.groups.serves("consumer"):
-        return refused_heartbeat(ErrorCode.UNSUPPORTED_VERSION)
+        return heartbeat_error(ErrorCode.UNSUPPORTED_VERSION)
     client_id, host = context.client_id, f"/{context.client_host}"
-    settled = broker.groups.glance(request.group_id, lambda machine: machine.consumer.settled(request, client_id, host))
-    if settled is not None:
-        return settled
+    unchanged_response = broker.groups.try_read(
+        request.group_id, lambda machine: machine.consumer.fast_heartbeat(request, client_id, host)
+    )
+    if unchanged_response is not None:
+        return unchanged_response
     try:
         check(request, context.api_version, broker.groups.config.consumer_assignors)
-    except Refused as refused:
-        return refused_heartbeat(refused.error, refused.message)
-    sees_topic = None if context.access is None else context.access.sees_topic
+    except RequestRejected as error:
+        return heartbeat_error(error.error, error.message)
+    sees_topic = None if context.access is None else context.access.is_topic_visible
     client = Client(client_id, host, context.connection_id, sees_topic)
-    return broker.groups.ask(
+    return broker.groups.submit(
         request.group_id,
         lambda machine, ticket, now_ms: machine.consumer.heartbeat(request, client, ticket, now_ms),
-        refused_heartbeat,
+        heartbeat_error,
     )

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.broker.forwarding import forward
 from blumfeld.broker.metadata.published_image import wait_for_acls
-from blumfeld.cluster.controller.api.acls import are_new
+from blumfeld.cluster.controller.api.acls import any_missing
 from blumfeld.protocol.messages.create_acls import CreateAclsRequest, CreateAclsResponse
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 async def create_acls(broker: Broker, context: Context, request: CreateAclsRequest) -> CreateAclsResponse:
     """Forward the request to the controller and wait until this broker's metadata has the new ACLs."""
     response: CreateAclsResponse = await forward(broker, context, request)
-    made = [acl for acl, result in zip(request.creations, response.results, strict=False) if not result.error_code]
-    if made:
-        await wait_for_acls(broker, lambda acls: not are_new(acls, made))
+    created = [acl for acl, result in zip(request.creations, response.results, strict=False) if not result.error_code]
+    if created:
+        await wait_for_acls(broker, lambda acls: not any_missing(acls, created))
     return response

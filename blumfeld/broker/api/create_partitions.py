@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.forwarding import allowed_ms, forward
+from blumfeld.broker.forwarding import forward, forward_timeout_ms
 from blumfeld.broker.metadata.auto_topic_creation import have_leaders
 from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.protocol.errors import ErrorCode
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.cluster.metadata.image import MetadataImage
 
-LONGEST_WAIT_MS: Final = 5_000
+MAX_METADATA_WAIT_MS: Final = 5_000
 
 
 async def create_partitions(
@@ -34,5 +34,7 @@ async def create_partitions(
         )
 
     if counts and not request.validate_only:
-        await wait_for_metadata(broker, have_arrived, min(allowed_ms(broker, request.timeout_ms), LONGEST_WAIT_MS))
+        await wait_for_metadata(
+            broker, have_arrived, min(forward_timeout_ms(broker, request.timeout_ms), MAX_METADATA_WAIT_MS)
+        )
     return response

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.forwarding import allowed_ms, forward
+from blumfeld.broker.forwarding import forward, forward_timeout_ms
 from blumfeld.broker.metadata.auto_topic_creation import have_leaders
 from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.concurrency import budgets
@@ -20,8 +20,8 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, Create
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
 
-LONGEST_WAIT_MS: Final = 5_000
-FEW: Final = 50
+MAX_METADATA_WAIT_MS: Final = 5_000
+MAX_INLINE_TOPICS: Final = 50
 
 
 async def create_topics(
@@ -29,34 +29,34 @@ async def create_topics(
 ) -> CreateTopicsResponse | EncodedResponse:
     """Forward the request to the controller and wait until this broker's metadata has the new topics."""
     monotonic = broker.env.clock.monotonic
-    ends = monotonic() + request.timeout_ms / 1000
+    deadline = monotonic() + request.timeout_ms / 1000
     response = CreateTopicsResponse(topics=[])
-    for part in _parts(request, broker.config.int("num.partitions")):
-        left_ms = request.timeout_ms if not response.topics else max(int((ends - monotonic()) * 1000), 0)
-        answer: CreateTopicsResponse = await forward(broker, context, part, left_ms)
-        response.topics += answer.topics
-        response.throttle_time_ms = max(response.throttle_time_ms, answer.throttle_time_ms)
-    made = [topic.name for topic in response.topics if topic.error_code == ErrorCode.NONE]
-    if made and not request.validate_only:
-        wait_ms = min(allowed_ms(broker, request.timeout_ms), LONGEST_WAIT_MS)
-        await wait_for_metadata(broker, lambda image: have_leaders(image, made), wait_ms)
-    if len(made) > FEW:  # each result has about thirty configs, so encode in a thread
+    for part in _split_request(request, broker.config.int("num.partitions")):
+        left_ms = request.timeout_ms if not response.topics else max(int((deadline - monotonic()) * 1000), 0)
+        part_response: CreateTopicsResponse = await forward(broker, context, part, left_ms)
+        response.topics += part_response.topics
+        response.throttle_time_ms = max(response.throttle_time_ms, part_response.throttle_time_ms)
+    created = [topic.name for topic in response.topics if topic.error_code == ErrorCode.NONE]
+    if created and not request.validate_only:
+        wait_ms = min(forward_timeout_ms(broker, request.timeout_ms), MAX_METADATA_WAIT_MS)
+        await wait_for_metadata(broker, lambda image: have_leaders(image, created), wait_ms)
+    if len(created) > MAX_INLINE_TOPICS:  # each result has about thirty configs, so encode in a thread
         return await broker.computing.do(lambda: EncodedResponse(response, context.api_version))
     return response
 
 
-def _parts(request: CreateTopicsRequest, default_partitions: int) -> Iterator[CreateTopicsRequest]:
+def _split_request(request: CreateTopicsRequest, default_partitions: int) -> Iterator[CreateTopicsRequest]:
     """Split a large request into smaller ones. A request that names a topic twice is not split."""
     topics, first, partitions = request.topics, 0, 0
     if len({topic.name for topic in topics}) == len(topics):
         for position, topic in enumerate(topics):
-            wanted = len(topic.assignments) or (
+            partition_count = len(topic.assignments) or (
                 topic.num_partitions if topic.num_partitions > 0 else default_partitions
             )
-            if partitions and partitions + wanted > budgets.CREATE_TOPICS_PARTITIONS:
+            if partitions and partitions + partition_count > budgets.CREATE_TOPICS_PARTITIONS:
                 yield _part(request, topics[first:position])
                 first, partitions = position, 0
-            partitions += wanted
+            partitions += partition_count
     yield _part(request, topics[first:])
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.broker.forwarding import forward
 from blumfeld.broker.metadata.published_image import wait_for_acls
-from blumfeld.cluster.controller.api.acls import are_gone
+from blumfeld.cluster.controller.api.acls import all_deleted
 from blumfeld.protocol.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
 
 if TYPE_CHECKING:
@@ -18,5 +18,5 @@ async def delete_acls(broker: Broker, context: Context, request: DeleteAclsReque
     response: DeleteAclsResponse = await forward(broker, context, request)
     deleted = [acl for result in response.filter_results for acl in result.matching_acls or ()]
     if deleted:
-        await wait_for_acls(broker, lambda acls: are_gone(acls, deleted))
+        await wait_for_acls(broker, lambda acls: all_deleted(acls, deleted))
     return response

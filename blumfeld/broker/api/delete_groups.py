@@ -15,35 +15,39 @@ if TYPE_CHECKING:
 
 def delete_groups(broker: Broker, context: Context, request: DeleteGroupsRequest) -> Reply[DeleteGroupsResponse]:
     """Delete the groups and respond once their tombstones are replicated."""
-    shared = broker.groups.share_groups_of(request.groups_names)
-    if shared:
-        return _with_states(broker, request.groups_names, shared)
+    share_groups = broker.groups.share_groups_of(request.groups_names)
+    if share_groups:
+        return _delete_with_share_state(broker, request.groups_names, share_groups)
     replies = broker.groups.delete_groups(request.groups_names)
-    answers = [reply for reply in replies if isinstance(reply, DeleteGroupsResponse)]
-    return _joined(answers) if len(answers) == len(replies) else _joined_later(replies)
+    responses = [reply for reply in replies if isinstance(reply, DeleteGroupsResponse)]
+    return _merge(responses) if len(responses) == len(replies) else _merge_async(replies)
 
 
-async def _with_states(broker: Broker, group_ids: list[str], shared: list[str]) -> DeleteGroupsResponse:
+async def _delete_with_share_state(
+    broker: Broker, group_ids: list[str], share_groups: list[str]
+) -> DeleteGroupsResponse:
     """Delete share groups' state before the groups, so that a new group with the same ID does not inherit it."""
     assert broker.shares is not None
     groups = broker.shares.groups
-    errors = zip(shared, await asyncio.gather(*(groups.forget(group_id) for group_id in shared)), strict=True)
+    errors = zip(
+        share_groups, await asyncio.gather(*(groups.delete_state(group_id) for group_id in share_groups)), strict=True
+    )
     failed = {group_id: error for group_id, error in errors if error is not ErrorCode.NONE}
     replies = broker.groups.delete_groups([group_id for group_id in group_ids if group_id not in failed])
-    response = await _joined_later(replies)
+    response = await _merge_async(replies)
     response.results += [
         DeleteGroupsResponse.Result(group_id=group_id, error_code=error) for group_id, error in failed.items()
     ]
     return response
 
 
-async def _joined_later(replies: list[Reply[DeleteGroupsResponse]]) -> DeleteGroupsResponse:
-    return _joined(list(await asyncio.gather(*(_settle(reply) for reply in replies))))
+async def _merge_async(replies: list[Reply[DeleteGroupsResponse]]) -> DeleteGroupsResponse:
+    return _merge(list(await asyncio.gather(*(_await_reply(reply) for reply in replies))))
 
 
-async def _settle(reply: Reply[DeleteGroupsResponse]) -> DeleteGroupsResponse:
+async def _await_reply(reply: Reply[DeleteGroupsResponse]) -> DeleteGroupsResponse:
     return await reply if isinstance(reply, Awaitable) else reply
 
 
-def _joined(answers: list[DeleteGroupsResponse]) -> DeleteGroupsResponse:
-    return DeleteGroupsResponse(results=[result for answer in answers for result in answer.results])
+def _merge(responses: list[DeleteGroupsResponse]) -> DeleteGroupsResponse:
+    return DeleteGroupsResponse(results=[result for response in responses for result in response.results])

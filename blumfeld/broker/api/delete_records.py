@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.cluster.replica.partition import Partition
 
-_Answer = DeleteRecordsResponse.Topic.Partition
+_PartitionResponse = DeleteRecordsResponse.Topic.Partition
 _Response = DeleteRecordsResponse
 
 UNKNOWN: Final = -1
@@ -29,7 +29,7 @@ def delete_records(
     broker: Broker, context: Context, request: DeleteRecordsRequest
 ) -> DeleteRecordsResponse | Awaitable[DeleteRecordsResponse]:
     """Advance the log start offsets, then wait for any followers to do the same."""
-    waiting: list[tuple[Partition, int, _Answer]] = []
+    waiting: list[tuple[Partition, int, _PartitionResponse]] = []
     response = broker.pace.result_of(_delete_all(broker, request, waiting))
     if isinstance(response, DeleteRecordsResponse):
         return _wait(broker, request.timeout_ms, response, waiting) if waiting else response
@@ -37,59 +37,68 @@ def delete_records(
 
 
 def _delete_all(
-    broker: Broker, request: DeleteRecordsRequest, waiting: list[tuple[Partition, int, _Answer]]
+    broker: Broker, request: DeleteRecordsRequest, waiting: list[tuple[Partition, int, _PartitionResponse]]
 ) -> Generator[None, None, DeleteRecordsResponse]:
     response = DeleteRecordsResponse(topics=[])
     for topic in request.topics:
-        answers = []
+        results = []
         for data in topic.partitions:
-            answer = _Answer(partition_index=data.partition_index, low_watermark=UNKNOWN, error_code=ErrorCode.NONE)
-            answers.append(answer)
+            result = _PartitionResponse(
+                partition_index=data.partition_index, low_watermark=UNKNOWN, error_code=ErrorCode.NONE
+            )
+            results.append(result)
             partition = broker.replicas.find_by_name(topic.name, data.partition_index)
             if topic.name in INTERNAL_TOPICS:
-                answer.error_code = ErrorCode.INVALID_TOPIC_EXCEPTION
+                result.error_code = ErrorCode.INVALID_TOPIC_EXCEPTION
             elif partition is None:
-                answer.error_code = broker.replicas.why_missing(topic.name, data.partition_index)
+                result.error_code = broker.replicas.missing_partition_error(topic.name, data.partition_index)
             else:
-                _delete(broker, partition, data.offset, answer, waiting)
+                _delete(broker, partition, data.offset, result, waiting)
             yield
-        response.topics.append(DeleteRecordsResponse.Topic(name=topic.name, partitions=answers))
+        response.topics.append(DeleteRecordsResponse.Topic(name=topic.name, partitions=results))
     return response
 
 
 def _delete(
-    broker: Broker, partition: Partition, offset: int, answer: _Answer, waiting: list[tuple[Partition, int, _Answer]]
+    broker: Broker,
+    partition: Partition,
+    offset: int,
+    result: _PartitionResponse,
+    waiting: list[tuple[Partition, int, _PartitionResponse]],
 ) -> None:
-    answer.error_code, wanted = partition.delete_records(offset)
-    if answer.error_code != ErrorCode.NONE:
+    result.error_code, target_offset = partition.delete_records(offset)
+    if result.error_code != ErrorCode.NONE:
         return
-    broker.replicas.settle(partition)
-    answer.low_watermark = partition.leadership.low_watermark
-    if answer.low_watermark < wanted:
-        waiting.append((partition, wanted, answer))
+    broker.replicas.notify_waiters(partition)
+    result.low_watermark = partition.leader_state.low_watermark
+    if result.low_watermark < target_offset:
+        waiting.append((partition, target_offset, result))
 
 
 async def _wait_later(
-    broker: Broker, timeout_ms: int, deleting: Awaitable[_Response], waiting: list[tuple[Partition, int, _Answer]]
+    broker: Broker,
+    timeout_ms: int,
+    deleting: Awaitable[_Response],
+    waiting: list[tuple[Partition, int, _PartitionResponse]],
 ) -> _Response:
     response = await asyncio.shield(deleting)  # finish the deletion even if the client disconnects
     return await _wait(broker, timeout_ms, response, waiting) if waiting else response
 
 
 def _wait(
-    broker: Broker, timeout_ms: int, response: _Response, waiting: list[tuple[Partition, int, _Answer]]
+    broker: Broker, timeout_ms: int, response: _Response, waiting: list[tuple[Partition, int, _PartitionResponse]]
 ) -> Awaitable[_Response]:
-    def attempt(key: Hashable) -> _Response | None:
+    def try_complete(key: Hashable) -> _Response | None:
         for entry in waiting[:]:
-            partition, wanted, answer = entry
-            answer.low_watermark = partition.leadership.low_watermark
+            partition, target_offset, result = entry
+            result.low_watermark = partition.leader_state.low_watermark
             if not partition.is_leader:
-                answer.error_code, answer.low_watermark = ErrorCode.NOT_LEADER_OR_FOLLOWER, UNKNOWN
-            elif answer.low_watermark < wanted:
+                result.error_code, result.low_watermark = ErrorCode.NOT_LEADER_OR_FOLLOWER, UNKNOWN
+            elif result.low_watermark < target_offset:
                 if key is not EXPIRED:
                     continue
-                answer.error_code = ErrorCode.REQUEST_TIMED_OUT
+                result.error_code = ErrorCode.REQUEST_TIMED_OUT
             waiting.remove(entry)
         return None if waiting else response
 
-    return broker.purgatory.wait([partition.committed for partition, _, _ in waiting], timeout_ms, attempt)
+    return broker.purgatory.wait([partition.committed for partition, _, _ in waiting], timeout_ms, try_complete)

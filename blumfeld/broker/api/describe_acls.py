@@ -5,39 +5,39 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller.api.acls import filter_of
+from blumfeld.cluster.controller.api.acls import to_acl_filter
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context, Member, Reply
+    from blumfeld.broker.context import Context, NodeContext, Reply
     from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord
-    from blumfeld.security.acls import Filter
+    from blumfeld.security.acls import AclFilter
 
 _Resource = DescribeAclsResponse.Resource
 
 
-FEW: Final = 200
+MAX_INLINE_ACLS: Final = 200
 
 
 def describe_acls(
-    member: Member, context: Context, request: DescribeAclsRequest
+    node: NodeContext, context: Context, request: DescribeAclsRequest
 ) -> Reply[DescribeAclsResponse | EncodedResponse]:
     """Return the matching ACLs grouped by resource. A large set of ACLs is searched in a worker thread."""
-    if not member.config.str("authorizer.class.name"):
+    if not node.config.str("authorizer.class.name"):
         message = "No Authorizer is configured on the broker"
         return DescribeAclsResponse(error_code=ErrorCode.SECURITY_DISABLED, error_message=message, resources=[])
-    wanted = filter_of(request)
-    acls, version = member.image.security.acls, context.api_version
-    if len(acls) > FEW:
-        return member.computing.do(lambda: EncodedResponse(_described(acls.values(), wanted), version))
-    return _described(acls.values(), wanted)
+    acl_filter = to_acl_filter(request)
+    acls, version = node.image.security.acls, context.api_version
+    if len(acls) > MAX_INLINE_ACLS:
+        return node.computing.do(lambda: EncodedResponse(_matching_acls(acls.values(), acl_filter), version))
+    return _matching_acls(acls.values(), acl_filter)
 
 
-def _described(acls: Iterable[AccessControlEntryRecord], wanted: Filter) -> DescribeAclsResponse:
+def _matching_acls(acls: Iterable[AccessControlEntryRecord], acl_filter: AclFilter) -> DescribeAclsResponse:
     resources: dict[tuple[int, str, int], _Resource] = {}
-    for acl in filter(wanted.matches, acls):
+    for acl in filter(acl_filter.matches, acls):
         key = (acl.resource_type, acl.resource_name, acl.pattern_type)
         resource = resources.get(key)
         if resource is None:

@@ -8,13 +8,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.api.metadata import controller_id
-from blumfeld.broker.metadata.advertised_addresses import Addresses
-from blumfeld.broker.metadata.partitions_view import CLUSTER_OPERATIONS, NO_OPERATIONS_ASKED
+from blumfeld.broker.metadata.advertised_addresses import AdvertisedAddresses
+from blumfeld.broker.metadata.partitions_view import AUTHORIZED_OPERATIONS_OMITTED, CLUSTER_OPERATIONS
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context, Member
+    from blumfeld.broker.context import Context, NodeContext
 
 BROKERS: Final = 1
 CONTROLLERS: Final = 2
@@ -23,55 +23,57 @@ _TYPE_NAMES: Final = {BROKERS: "BROKER", CONTROLLERS: "CONTROLLER"}
 _Node = DescribeClusterResponse.Broker
 
 
-def describe_cluster(member: Member, context: Context, request: DescribeClusterRequest) -> DescribeClusterResponse:
+def describe_cluster(node: NodeContext, context: Context, request: DescribeClusterRequest) -> DescribeClusterResponse:
     """List the brokers or controllers, depending on the listener that received the request."""
-    controller_listeners = {name.upper() for name in member.config.list("controller.listener.names")}
+    controller_listeners = {name.upper() for name in node.config.list("controller.listener.names")}
     own_type = CONTROLLERS if context.listener in controller_listeners else BROKERS
-    refused = _why_not(member, context, request.endpoint_type, own_type)
-    if refused is not None:
-        return refused
+    error_response = _validate(node, context, request.endpoint_type, own_type)
+    if error_response is not None:
+        return error_response
     if own_type == CONTROLLERS:
-        nodes = _controllers(member, context)
-        leader = member.controller.leader_id
+        nodes = _controllers(node, context)
+        leader = node.controller.leader_id
         controller = -1 if leader is None or leader not in {node.broker_id for node in nodes} else leader
     else:
-        nodes = _brokers(member, context, request.include_fenced_brokers)
-        controller = controller_id(member, Addresses(member, context).alive())
-    operations = CLUSTER_OPERATIONS if context.access is None else context.access.on_cluster()
+        nodes = _brokers(node, context, request.include_fenced_brokers)
+        controller = controller_id(node, AdvertisedAddresses(node, context).alive())
+    operations = CLUSTER_OPERATIONS if context.access is None else context.access.cluster_operations()
     return DescribeClusterResponse(
         error_code=ErrorCode.NONE,
         endpoint_type=own_type,
-        cluster_id=member.cluster_id,
+        cluster_id=node.cluster_id,
         controller_id=controller,
         brokers=nodes,
         cluster_authorized_operations=(
-            operations if request.include_cluster_authorized_operations else NO_OPERATIONS_ASKED
+            operations if request.include_cluster_authorized_operations else AUTHORIZED_OPERATIONS_OMITTED
         ),
     )
 
 
-def _why_not(member: Member, context: Context, wanted: int, own_type: int) -> DescribeClusterResponse | None:
-    if wanted == own_type:
+def _validate(
+    node: NodeContext, context: Context, requested_type: int, own_type: int
+) -> DescribeClusterResponse | None:
+    if requested_type == own_type:
         return None
-    if wanted not in _TYPE_NAMES:
-        code, message = ErrorCode.UNSUPPORTED_ENDPOINT_TYPE, f"Unsupported endpoint type {wanted}"
+    if requested_type not in _TYPE_NAMES:
+        code, message = ErrorCode.UNSUPPORTED_ENDPOINT_TYPE, f"Unsupported endpoint type {requested_type}"
     else:
         code = ErrorCode.MISMATCHED_ENDPOINT_TYPE
         message = (
             f"The request was sent to an endpoint of type {_TYPE_NAMES[own_type]}, but we wanted an endpoint of type"
-            f" {_TYPE_NAMES[wanted]}"
+            f" {_TYPE_NAMES[requested_type]}"
         )
     if context.api_version == 0:
         code = ErrorCode.INVALID_REQUEST
-    return DescribeClusterResponse(error_code=code, error_message=message, cluster_id=member.cluster_id, brokers=[])
+    return DescribeClusterResponse(error_code=code, error_message=message, cluster_id=node.cluster_id, brokers=[])
 
 
-def _brokers(member: Member, context: Context, fenced_too: bool) -> list[_Node]:
-    addresses = Addresses(member, context)
+def _brokers(node: NodeContext, context: Context, include_fenced: bool) -> list[_Node]:
+    addresses = AdvertisedAddresses(node, context)
     nodes = []
-    for _, registration in sorted(member.image.cluster.brokers.items()):
-        address = addresses.of(registration)
-        if address is not None and (fenced_too or not registration.fenced):
+    for _, registration in sorted(node.image.cluster.brokers.items()):
+        address = addresses.for_broker(registration)
+        if address is not None and (include_fenced or not registration.fenced):
             nodes.append(
                 _Node(
                     broker_id=address.node_id,
@@ -84,9 +86,9 @@ def _brokers(member: Member, context: Context, fenced_too: bool) -> list[_Node]:
     return nodes
 
 
-def _controllers(member: Member, context: Context) -> list[_Node]:
+def _controllers(node: NodeContext, context: Context) -> list[_Node]:
     nodes = []
-    for controller_id_, registration in sorted(member.image.cluster.controllers.items()):
+    for controller_id_, registration in sorted(node.image.cluster.controllers.items()):
         endpoint = registration.listeners.get(context.listener)
         if endpoint is not None:
             nodes.append(_Node(broker_id=controller_id_, host=endpoint.host, port=endpoint.port))

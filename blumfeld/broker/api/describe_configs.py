@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.dynamic_config.config_descriptions import describe_client_metrics, describe_group
 from blumfeld.broker.dynamic_config.loggers import levels
-from blumfeld.broker.metadata.response_cache import one_by_one
+from blumfeld.broker.metadata.response_cache import lazy_list
 from blumfeld.cluster.controller.config_rules import type_name
 from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
@@ -26,53 +26,57 @@ from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context, Member, Reply
+    from blumfeld.broker.context import Context, NodeContext, Reply
 
 _Result = DescribeConfigsResponse.Result
 _Config = DescribeConfigsResponse.Result.Config
 
-FEW: Final = 10
+MAX_INLINE_RESOURCES: Final = 10
 
 
 def describe_configs(
-    member: Member, context: Context, request: DescribeConfigsRequest
+    node: NodeContext, context: Context, request: DescribeConfigsRequest
 ) -> Reply[DescribeConfigsResponse | EncodedResponse]:
     """Describe each requested resource. Requests for many topics are handled in a worker thread."""
-    config = current_config(member)
-    if len(request.resources) > FEW and all(r.resource_type == ConfigResourceType.TOPIC for r in request.resources):
-        results = one_by_one(request.resources, partial(_result, member, config, request))
+    config = current_config(node)
+    if len(request.resources) > MAX_INLINE_RESOURCES and all(
+        r.resource_type == ConfigResourceType.TOPIC for r in request.resources
+    ):
+        results = lazy_list(request.resources, partial(_result, node, config, request))
         version = context.api_version
-        return member.computing.do(lambda: EncodedResponse(DescribeConfigsResponse(results=results), version))
-    return DescribeConfigsResponse(results=[_result(member, config, request, wanted) for wanted in request.resources])
+        return node.computing.do(lambda: EncodedResponse(DescribeConfigsResponse(results=results), version))
+    return DescribeConfigsResponse(
+        results=[_result(node, config, request, requested) for requested in request.resources]
+    )
 
 
-def current_config(member: Member) -> Config:
+def current_config(node: NodeContext) -> Config:
     """Return this node's static configuration with the dynamic configs applied."""
-    configs = member.image.configs
-    cluster, own = configs.cluster_defaults, configs.of_broker(member.node_id)
-    return member.config.with_dynamic(cluster, own) if cluster or own else member.config
+    configs = node.image.configs
+    cluster, per_broker = configs.cluster_defaults, configs.of_broker(node.node_id)
+    return node.config.with_dynamic(cluster, per_broker) if cluster or per_broker else node.config
 
 
 def _result(
-    member: Member, config: Config, request: DescribeConfigsRequest, wanted: DescribeConfigsRequest.Resource
+    node: NodeContext, config: Config, request: DescribeConfigsRequest, requested: DescribeConfigsRequest.Resource
 ) -> _Result:
-    resource = ConfigResource(wanted.resource_type, wanted.resource_name)
-    found = _entries(member, config, resource)
-    if isinstance(found, ApiError):
+    resource = ConfigResource(requested.resource_type, requested.resource_name)
+    entries = _entries(node, config, resource)
+    if isinstance(entries, ApiError):
         return _Result(
-            error_code=found.code,
-            error_message=found.message,
+            error_code=entries.code,
+            error_message=entries.message,
             resource_type=resource.type,
             resource_name=resource.name,
             configs=[],
         )
-    names = set(wanted.configuration_keys or ())
+    names = set(requested.configuration_keys or ())
     return _Result(
         error_code=ErrorCode.NONE,
         error_message="",
         resource_type=resource.type,
         resource_name=resource.name,
-        configs=[_config(entry, request) for entry in found if not names or entry.name in names],
+        configs=[_config(entry, request) for entry in entries if not names or entry.name in names],
     )
 
 
@@ -90,22 +94,22 @@ def _config(entry: ConfigEntry, request: DescribeConfigsRequest) -> _Config:
     )
 
 
-def _entries(member: Member, config: Config, resource: ConfigResource) -> Iterable[ConfigEntry] | ApiError:
+def _entries(node: NodeContext, config: Config, resource: ConfigResource) -> Iterable[ConfigEntry] | ApiError:
     match resource.type:
         case ConfigResourceType.TOPIC:
-            return _topic(member, config, resource.name)
+            return _topic(node, config, resource.name)
         case ConfigResourceType.BROKER:
-            return _broker(member, config, resource.name)
+            return _broker(node, config, resource.name)
         case ConfigResourceType.BROKER_LOGGER:
-            return _why_not_this_broker(member, resource.name, "") or _loggers()
+            return _validate_broker_id(node, resource.name, "") or _loggers()
         case ConfigResourceType.CLIENT_METRICS:
             if not resource.name:
                 return ApiError(ErrorCode.INVALID_REQUEST, "Client metrics subscription name must not be empty")
-            return describe_client_metrics(member.image.configs.of(resource))
+            return describe_client_metrics(node.image.configs.of(resource))
         case ConfigResourceType.GROUP:
             if not resource.name:
                 return ApiError(ErrorCode.INVALID_REQUEST, "Group name must not be empty")
-            return describe_group(config, member.image.configs.of(resource))
+            return describe_group(config, node.image.configs.of(resource))
         case other:
             return ApiError(ErrorCode.INVALID_REQUEST, f"Unexpected resource type {type_name(other)}")
 
@@ -117,20 +121,20 @@ def _loggers() -> Iterable[ConfigEntry]:
     ]
 
 
-def _topic(member: Member, config: Config, name: str) -> Iterable[ConfigEntry] | ApiError:
+def _topic(node: NodeContext, config: Config, name: str) -> Iterable[ConfigEntry] | ApiError:
     invalid = invalid_topic_name(name)
     if invalid is not None:
         return ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, invalid)
-    if member.image.topics.get(name) is None:
+    if node.image.topics.get(name) is None:
         return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "")
-    return describe_topic(config, member.image.configs.of_topic(name))
+    return describe_topic(config, node.image.configs.of_topic(name))
 
 
-def _broker(member: Member, config: Config, name: str) -> Iterable[ConfigEntry] | ApiError:
+def _broker(node: NodeContext, config: Config, name: str) -> Iterable[ConfigEntry] | ApiError:
     if name:
         entries = chain(describe_broker(config), describe_others(config))
-        return _why_not_this_broker(member, name, " or empty string,") or entries
-    defaults = member.image.configs.cluster_defaults
+        return _validate_broker_id(node, name, " or empty string,") or entries
+    defaults = node.image.configs.cluster_defaults
     return [_as_cluster_default(entry) for entry in describe_broker(config) if entry.name in defaults]
 
 
@@ -141,14 +145,14 @@ def _as_cluster_default(entry: ConfigEntry) -> ConfigEntry:
     return entry._replace(value=value, source=Source.DYNAMIC_DEFAULT_BROKER, synonyms=synonyms)
 
 
-def _why_not_this_broker(member: Member, name: str, or_empty: str) -> ApiError | None:
+def _validate_broker_id(node: NodeContext, name: str, or_empty: str) -> ApiError | None:
     if not name:
         return ApiError(ErrorCode.INVALID_REQUEST, "Broker id must not be empty")
     try:
         node_id = int(name, 10)
     except ValueError:
         return ApiError(ErrorCode.INVALID_REQUEST, f"Broker id must be an integer, but it is: {name}")
-    if node_id == member.node_id:
+    if node_id == node.node_id:
         return None
-    message = f"Unexpected broker id, expected {member.node_id}{or_empty} but received {name}"
+    message = f"Unexpected broker id, expected {node.node_id}{or_empty} but received {name}"
     return ApiError(ErrorCode.INVALID_REQUEST, message)

@@ -7,53 +7,53 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.controller.api.delegation_tokens import NAMES_REQUESTER
+from blumfeld.cluster.controller.api.delegation_tokens import FIRST_VERSION_WITH_REQUESTER
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_delegation_token import (
     DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse,
 )
-from blumfeld.security.delegation_tokens import hmac_of, parse_principal
+from blumfeld.security.delegation_tokens import parse_principal, token_hmac
 from blumfeld.security.principal import ANONYMOUS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from blumfeld.broker.context import Context, Member
+    from blumfeld.broker.context import Context, NodeContext
     from blumfeld.protocol.messages.metadata_log import DelegationTokenRecord
 
-MANY = 100
+MAX_INLINE_TOKENS = 100
 """The largest number of tokens whose HMACs are computed on the event loop."""
 
 _Token = DescribeDelegationTokenResponse.Token
 
 
 def describe_delegation_token(
-    member: Member, context: Context, request: DescribeDelegationTokenRequest
+    node: NodeContext, context: Context, request: DescribeDelegationTokenRequest
 ) -> DescribeDelegationTokenResponse | Awaitable[DescribeDelegationTokenResponse]:
     """Return the tokens that the requested principals own or may renew, or all tokens if `owners` is null."""
-    secret = member.config.optional_str("delegation.token.secret.key")
+    secret = node.config.optional_str("delegation.token.secret.key")
     if context.principal.by_token or context.principal == ANONYMOUS:
-        return _refusal(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
+        return _error_response(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
     if not secret:
-        return _refusal(ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED)
-    tokens = list(member.image.security.tokens.values())
+        return _error_response(ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED)
+    tokens = list(node.image.security.tokens.values())
     if request.owners is not None:
         owners = {f"{owner.principal_type}:{owner.principal_name}" for owner in request.owners}
         tokens = [token for token in tokens if token.owner in owners or owners.intersection(token.renewers)]
 
     def describe() -> DescribeDelegationTokenResponse:
-        described = [_described(token, secret, context.api_version) for token in tokens]
+        described = [_describe_one(token, secret, context.api_version) for token in tokens]
         return DescribeDelegationTokenResponse(error_code=ErrorCode.NONE, tokens=described)
 
-    return member.computing.do(describe) if len(tokens) > MANY else describe()
+    return node.computing.do(describe) if len(tokens) > MAX_INLINE_TOKENS else describe()
 
 
-def _refusal(error: ErrorCode) -> DescribeDelegationTokenResponse:
+def _error_response(error: ErrorCode) -> DescribeDelegationTokenResponse:
     return DescribeDelegationTokenResponse(error_code=error, tokens=[])
 
 
-def _described(token: DelegationTokenRecord, secret: str, version: int) -> _Token:
+def _describe_one(token: DelegationTokenRecord, secret: str, version: int) -> _Token:
     owner, requester = parse_principal(token.owner), parse_principal(token.requester)
     described = _Token(
         principal_type=owner.kind,
@@ -62,12 +62,12 @@ def _described(token: DelegationTokenRecord, secret: str, version: int) -> _Toke
         expiry_timestamp=token.expiration_timestamp,
         max_timestamp=token.max_timestamp,
         token_id=token.token_id,
-        hmac=hmac_of(secret, token.token_id),
+        hmac=token_hmac(secret, token.token_id),
         renewers=[
             _Token.Renewer(principal_type=renewer.kind, principal_name=renewer.name)
             for renewer in map(parse_principal, token.renewers)
         ],
     )
-    if version >= NAMES_REQUESTER:
+    if version >= FIRST_VERSION_WITH_REQUESTER:
         described.token_requester_principal_type, described.token_requester_principal_name = requester[:2]
     return described

@@ -23,12 +23,14 @@ def describe_groups(
 ) -> Reply[Response | EncodedResponse]:
     """Describe each requested group, including any rebalance in progress."""
     version = context.api_version
-    return broker.answers.encoded(broker.pace.result_of(_describe_all(broker, context, request)), version)
+    return broker.response_cache.encode_if_deferred(
+        broker.pace.result_of(_describe_all(broker, context, request)), version
+    )
 
 
-def operations_on(context: Context, group_id: str) -> int:
+def group_authorized_operations(context: Context, group_id: str) -> int:
     """Return the bit mask of the operations that the client may perform on a group."""
-    return ALL_OPERATIONS if context.access is None else context.access.on_group(group_id)
+    return ALL_OPERATIONS if context.access is None else context.access.group_operations(group_id)
 
 
 def _describe_all(
@@ -38,7 +40,7 @@ def _describe_all(
     for group_id in request.groups:
         group = broker.groups.describe_group(group_id, context.api_version)
         if request.include_authorized_operations and group.error_code == ErrorCode.NONE:
-            group.authorized_operations = operations_on(context, group.group_id)
+            group.authorized_operations = group_authorized_operations(context, group.group_id)
         groups.append(group)
         yield
     return DescribeGroupsResponse(groups=groups)

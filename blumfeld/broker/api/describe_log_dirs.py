@@ -34,15 +34,15 @@ def _describe_all(broker: Broker, request: DescribeLogDirsRequest) -> Generator[
     if manager.has_futures:
         logs += [(log, True) for log in manager.futures]
     if request.topics is not None:
-        wanted = {(topic.topic, partition) for topic in request.topics for partition in topic.partitions}
-        logs = [(log, is_future) for log, is_future in logs if (log.topic, log.partition) in wanted]
+        requested = {(topic.topic, partition) for topic in request.topics for partition in topic.partitions}
+        logs = [(log, is_future) for log, is_future in logs if (log.topic, log.partition) in requested]
     results = []
     for directory in manager.directories:
         if directory.offline:
             results.append(_Result(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=directory.path, topics=[]))
         else:
             results.append(
-                (yield from _describe(broker, directory, [each for each in logs if each[0].home is directory]))
+                (yield from _describe(broker, directory, [item for item in logs if item[0].log_dir is directory]))
             )
     return DescribeLogDirsResponse(results=results)
 

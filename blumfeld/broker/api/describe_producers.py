@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.cluster.replica.partition import Partition
 
-_Answer = DescribeProducersResponse.Topic.Partition
+_PartitionResponse = DescribeProducersResponse.Topic.Partition
 
 
 def describe_producers(
@@ -21,26 +21,26 @@ def describe_producers(
     """Return the producer state of the local replicas. Followers respond too, so their state can be inspected."""
     topics = []
     for topic in request.topics:
-        refusal = _why_not(broker, topic.name)
-        answers = []
+        rejection = _validate(broker, topic.name)
+        results = []
         for index in topic.partition_indexes:
             partition = broker.replicas.find_by_name(topic.name, index)
-            if refusal is not None:
-                answer = _Answer(
-                    partition_index=index, error_code=refusal[0], error_message=refusal[1], active_producers=[]
+            if rejection is not None:
+                result = _PartitionResponse(
+                    partition_index=index, error_code=rejection[0], error_message=rejection[1], active_producers=[]
                 )
-            elif partition is None or partition.log.home.error is not None:
-                missing = broker.replicas.why_missing(topic.name, index) if partition is None else None
+            elif partition is None or partition.log.log_dir.error is not None:
+                missing = broker.replicas.missing_partition_error(topic.name, index) if partition is None else None
                 error = missing or ErrorCode.KAFKA_STORAGE_ERROR
-                answer = _Answer(partition_index=index, error_code=error, active_producers=[])
+                result = _PartitionResponse(partition_index=index, error_code=error, active_producers=[])
             else:
-                answer = _describe(index, partition)
-            answers.append(answer)
-        topics.append(DescribeProducersResponse.Topic(name=topic.name, partitions=answers))
+                result = _describe(index, partition)
+            results.append(result)
+        topics.append(DescribeProducersResponse.Topic(name=topic.name, partitions=results))
     return DescribeProducersResponse(topics=topics)
 
 
-def _why_not(broker: Broker, name: str) -> tuple[ErrorCode, str] | None:
+def _validate(broker: Broker, name: str) -> tuple[ErrorCode, str] | None:
     if broker.replicas.image.topics.get(name) is not None:
         return None
     invalid = invalid_topic_name(name)
@@ -49,12 +49,12 @@ def _why_not(broker: Broker, name: str) -> tuple[ErrorCode, str] | None:
     return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.text
 
 
-def _describe(index: int, partition: Partition) -> _Answer:
-    return _Answer(
+def _describe(index: int, partition: Partition) -> _PartitionResponse:
+    return _PartitionResponse(
         partition_index=index,
         error_code=ErrorCode.NONE,
         active_producers=[
-            _Answer.ActiveProducer(
+            _PartitionResponse.ActiveProducer(
                 producer_id=producer.producer_id,
                 producer_epoch=producer.epoch,
                 last_sequence=producer.last_sequence,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.cluster.metadata.features import SHARE_VERSION
 from blumfeld.concurrency import budgets
-from blumfeld.concurrency.time_slicing import unhurried
+from blumfeld.concurrency.time_slicing import yield_every
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_share_group_offsets import (
@@ -23,13 +23,13 @@ from blumfeld.protocol.offsets import consumer_lag
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.coordinator.share.machine import Summary
+    from blumfeld.coordinator.share.machine import SummaryResult
     from blumfeld.protocol.frame import EncodedResponse
 
 _Group: TypeAlias = DescribeShareGroupOffsetsResponse.Group
 _Partition: TypeAlias = DescribeShareGroupOffsetsResponse.Group.Topic.Partition
 
-NOWHERE: Final = -1
+NO_START_OFFSET: Final = -1
 UNKNOWN: Final = -1
 LAG_VERSION: Final = 1
 
@@ -41,57 +41,67 @@ async def describe_share_group_offsets(
     groups = [await _describe(broker, group, with_lag=context.api_version >= LAG_VERSION) for group in request.groups]
     response = DescribeShareGroupOffsetsResponse(groups=groups)
     if sum(len(topic.partitions) for group in groups for topic in group.topics) > budgets.SHARE_DESCRIBE_PARTITIONS:
-        return await broker.answers.encode(response, context.api_version)
+        return await broker.response_cache.encode(response, context.api_version)
     return response
 
 
-async def _describe(broker: Broker, asked: DescribeShareGroupOffsetsRequest.Group, *, with_lag: bool) -> _Group:
-    answer = _Group(group_id=asked.group_id, topics=[], error_code=ErrorCode.NONE)
+async def _describe(broker: Broker, group: DescribeShareGroupOffsetsRequest.Group, *, with_lag: bool) -> _Group:
+    result = _Group(group_id=group.group_id, topics=[], error_code=ErrorCode.NONE)
     if not broker.image.features.level(SHARE_VERSION):
-        answer.error_code = ErrorCode.UNSUPPORTED_VERSION
-        return answer
+        result.error_code = ErrorCode.UNSUPPORTED_VERSION
+        return result
     assert broker.shares is not None
     topics = broker.image.topics
-    wanted: list[tuple[str, bytes, Iterable[int]]] = []
-    if asked.topics is None:
-        known = broker.shares.groups.partitions(asked.group_id)
+    selected: list[tuple[str, bytes, Iterable[int]]] = []
+    if group.topics is None:
+        known = broker.shares.groups.partitions(group.group_id)
         if isinstance(known, ErrorCode):
-            answer.error_code, answer.error_message = known, known.text
-            return answer
+            result.error_code, result.error_message = known, known.text
+            return result
         found = ((topics.get_by_id(topic_id), topic.partitions) for topic_id, topic in known.items())
-        wanted = [(topic.name, topic.id, sorted(indexes)) for topic, indexes in found if topic is not None]
+        selected = [(topic.name, topic.id, sorted(indexes)) for topic, indexes in found if topic is not None]
     else:
-        for named in asked.topics:
+        for named in group.topics:
             topic = topics.get(named.topic_name)
             if topic is None:
-                nowhere = [_nowhere(index) for index in named.partitions]
-                answer.topics.append(_Group.Topic(topic_name=named.topic_name, topic_id=bytes(16), partitions=nowhere))
+                unknown_partitions = [_without_start_offset(index) for index in named.partitions]
+                result.topics.append(
+                    _Group.Topic(topic_name=named.topic_name, topic_id=bytes(16), partitions=unknown_partitions)
+                )
             else:
-                wanted.append((topic.name, topic.id, named.partitions))
-    keys = [ShareKey(asked.group_id, topic_id, index) for _, topic_id, indexes in wanted for index in indexes]
+                selected.append((topic.name, topic.id, named.partitions))
+    keys = [ShareKey(group.group_id, topic_id, index) for _, topic_id, indexes in selected for index in indexes]
     summaries = await broker.shares.groups.summarize(keys)
-    begun = [key for key, summary in summaries.items() if _has_lag(summary)]
-    ends = await broker.shares.ends.of([(key.topic_id, key.partition) for key in begun]) if with_lag and begun else {}
-    for name, topic_id, indexes in wanted:
+    started = [key for key, summary in summaries.items() if _has_lag(summary)]
+    ends = (
+        await broker.shares.ends.high_watermarks([(key.topic_id, key.partition) for key in started])
+        if with_lag and started
+        else {}
+    )
+    for name, topic_id, indexes in selected:
         parts: list[_Partition] = []
-        async for index in unhurried(indexes, budgets.SHARE_DESCRIBE_PARTITIONS):
-            key = ShareKey(asked.group_id, topic_id, index)
-            part = _described(summaries[key], ends.get((topic_id, index)))
-            delivering = broker.shares.delivering(key)
+        async for index in yield_every(indexes, budgets.SHARE_DESCRIBE_PARTITIONS):
+            key = ShareKey(group.group_id, topic_id, index)
+            part = _describe_one(summaries[key], ends.get((topic_id, index)))
+            delivering = broker.shares.acquired_count(key)
             if delivering is not None:
                 part.unknown_tagged_fields = {IN_DELIVERY_TAG: delivering.to_bytes(4, "big")}
             parts.append(part)
-        answer.topics.append(_Group.Topic(topic_name=name, topic_id=topic_id, partitions=parts))
-    return answer
+        result.topics.append(_Group.Topic(topic_name=name, topic_id=topic_id, partitions=parts))
+    return result
 
 
-def _has_lag(summary: Summary) -> bool:
-    return not summary.error_code and summary.start_offset != NOWHERE and summary.delivery_complete_count != UNKNOWN
+def _has_lag(summary: SummaryResult) -> bool:
+    return (
+        not summary.error_code
+        and summary.start_offset != NO_START_OFFSET
+        and summary.delivery_complete_count != UNKNOWN
+    )
 
 
-def _described(summary: Summary, end: int | None) -> _Partition:
+def _describe_one(summary: SummaryResult, end: int | None) -> _Partition:
     if summary.error_code:
-        return _nowhere(summary.partition)
+        return _without_start_offset(summary.partition)
     lag = consumer_lag(summary.start_offset, end, summary.delivery_complete_count)
     return _Partition(
         partition_index=summary.partition,
@@ -102,5 +112,5 @@ def _described(summary: Summary, end: int | None) -> _Partition:
     )
 
 
-def _nowhere(index: int) -> _Partition:
-    return _Partition(partition_index=index, start_offset=NOWHERE, leader_epoch=0, error_code=ErrorCode.NONE)
+def _without_start_offset(index: int) -> _Partition:
+    return _Partition(partition_index=index, start_offset=NO_START_OFFSET, leader_epoch=0, error_code=ErrorCode.NONE)

@@ -8,8 +8,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.broker.metadata.partitions_view import NO_OPERATIONS_ASKED, TOPIC_OPERATIONS, PartitionsView
-from blumfeld.broker.metadata.response_cache import are_few
+from blumfeld.broker.metadata.partitions_view import AUTHORIZED_OPERATIONS_OMITTED, TOPIC_OPERATIONS, PartitionsView
+from blumfeld.broker.metadata.response_cache import have_few_partitions
 from blumfeld.cluster.controller.topic_names import invalid_topic_name, is_internal_topic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
@@ -23,22 +23,22 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.metadata.topics import PartitionRegistration, TopicImage
-    from blumfeld.security.authorizer import Access
+    from blumfeld.security.authorizer import Permissions
 
 _Topic = DescribeTopicPartitionsResponse.Topic
 _Partition = DescribeTopicPartitionsResponse.Topic.Partition
 _Cursor = DescribeTopicPartitionsResponse.Cursor
 
 
-class _Question(NamedTuple):
+class _CacheKey(NamedTuple):
     """The inputs, other than the metadata image, that determine a response. Used as the response cache key."""
 
     listener: str
     names: tuple[str, ...]
     """The requested topic names, or empty for all topics."""
     cursor: tuple[str, int] | None
-    most: int
-    access: Access | None
+    limit: int
+    access: Permissions | None
     """The client's permissions, or None if it is unrestricted."""
 
 
@@ -47,57 +47,59 @@ def describe_topic_partitions(
 ) -> Reply[DescribeTopicPartitionsResponse | EncodedResponse]:
     """Describe partitions from the cursor up to the page limit."""
     image, cursor = broker.image, request.cursor
-    question = _Question(
+    cache_key = _CacheKey(
         context.listener,
         tuple(topic.name for topic in request.topics),
         None if cursor is None else (cursor.topic_name, cursor.partition_index),
         max(min(broker.config.int("max.request.partition.size.limit"), request.response_partition_limit), 1),
         context.access,
     )
-    if are_few(map(image.topics.get, question.names) if question.names else image.topics.by_id.values()):
-        return _answer(image, question)
-    return broker.answers.give(image, question, context.api_version, partial(_answer, image, question))
+    if have_few_partitions(map(image.topics.get, cache_key.names) if cache_key.names else image.topics.by_id.values()):
+        return _build_response(image, cache_key)
+    return broker.response_cache.get_or_build(
+        image, cache_key, context.api_version, partial(_build_response, image, cache_key)
+    )
 
 
-def _answer(image: MetadataImage, question: _Question) -> DescribeTopicPartitionsResponse:
-    topics, everything, cursor = image.topics, not question.names, question.cursor
+def _build_response(image: MetadataImage, cache_key: _CacheKey) -> DescribeTopicPartitionsResponse:
+    topics, all_topics, cursor = image.topics, not cache_key.names, cache_key.cursor
     start, first_index = ("", 0) if cursor is None else cursor
-    names = sorted(name for name in (topics.ids if everything else {*question.names}) if name >= start)
-    if cursor is not None and (first_index < 0 or (not everything and start not in names)):
+    names = sorted(name for name in (topics.ids if all_topics else {*cache_key.names}) if name >= start)
+    if cursor is not None and (first_index < 0 or (not all_topics and start not in names)):
         return DescribeTopicPartitionsResponse(
-            topics=[_error_topic(ErrorCode.INVALID_REQUEST, name) for name in question.names]
+            topics=[_error_topic(ErrorCode.INVALID_REQUEST, name) for name in cache_key.names]
         )
-    view, left, access = PartitionsView(image, question.listener), question.most, question.access
+    view, remaining, access = PartitionsView(image, cache_key.listener), cache_key.limit, cache_key.access
     response = DescribeTopicPartitionsResponse(topics=[])
     hidden = []
     if access is not None:
-        may_see = access.sees_topic if everything else access.may_describe
+        may_see = access.is_topic_visible if all_topics else access.may_describe
         hidden = [name for name in names if not may_see(name)]
     if hidden:
         names = sorted({*names}.difference(hidden))
     for name in names:
-        if left == 0:
+        if remaining == 0:
             response.next_cursor = _Cursor(topic_name=name, partition_index=0)
             break
         topic = topics.get(name)
         if topic is None:
-            if not everything:
+            if not all_topics:
                 response.topics.append(_unknown(name, _operations(access, name)))
             continue
         first = first_index if name == start else 0
-        described = _describe(topic, view, first, left, _operations(access, name))
+        described = _describe(topic, view, first, remaining, _operations(access, name))
         response.topics.append(described)
-        left -= len(described.partitions)
+        remaining -= len(described.partitions)
         if first + len(described.partitions) < len(topic.partitions):
             response.next_cursor = _Cursor(topic_name=name, partition_index=first + len(described.partitions))
             break
-    if not everything:
+    if not all_topics:
         response.topics += [_error_topic(ErrorCode.TOPIC_AUTHORIZATION_FAILED, name) for name in hidden]
     return response
 
 
-def _operations(access: Access | None, name: str) -> int:
-    return TOPIC_OPERATIONS if access is None else access.on_topic(name)
+def _operations(access: Permissions | None, name: str) -> int:
+    return TOPIC_OPERATIONS if access is None else access.topic_operations(name)
 
 
 def _unknown(name: str, operations: int) -> _Topic:
@@ -106,7 +108,7 @@ def _unknown(name: str, operations: int) -> _Topic:
     return _error_topic(code, name, operations)
 
 
-def _error_topic(code: ErrorCode, name: str, operations: int = NO_OPERATIONS_ASKED) -> _Topic:
+def _error_topic(code: ErrorCode, name: str, operations: int = AUTHORIZED_OPERATIONS_OMITTED) -> _Topic:
     return _Topic(
         error_code=code,
         name=name,
@@ -117,8 +119,8 @@ def _error_topic(code: ErrorCode, name: str, operations: int = NO_OPERATIONS_ASK
     )
 
 
-def _describe(topic: TopicImage, view: PartitionsView, first: int, most: int, operations: int) -> _Topic:
-    last = min(len(topic.partitions), first + most)
+def _describe(topic: TopicImage, view: PartitionsView, first: int, limit: int, operations: int) -> _Topic:
+    last = min(len(topic.partitions), first + limit)
     return _Topic(
         error_code=ErrorCode.NONE,
         name=topic.name,

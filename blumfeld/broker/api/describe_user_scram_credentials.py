@@ -12,21 +12,21 @@ from blumfeld.protocol.messages.describe_user_scram_credentials import (
 )
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context, Member
+    from blumfeld.broker.context import Context, NodeContext
 
 _Result = DescribeUserScramCredentialsResponse.Result
 
 
 def describe_user_scram_credentials(
-    member: Member, context: Context, request: DescribeUserScramCredentialsRequest
+    node: NodeContext, context: Context, request: DescribeUserScramCredentialsRequest
 ) -> DescribeUserScramCredentialsResponse:
     """Describe the requested users, or all users if none are named."""
     known: dict[str, list[_Result.CredentialInfo]] = {}
-    for (name, mechanism), credential in sorted(member.image.security.scram.items()):
+    for (name, mechanism), credential in sorted(node.image.security.scram.items()):
         info = _Result.CredentialInfo(mechanism=mechanism, iterations=credential.iterations)
         known.setdefault(name, []).append(info)
-    asked = Counter(user.name for user in request.users or ()) or Counter(list(known))
-    results = [_result(name, times, known.get(name, [])) for name, times in asked.items()]
+    requested = Counter(user.name for user in request.users or ()) or Counter(list(known))
+    results = [_result(name, times, known.get(name, [])) for name, times in requested.items()]
     return DescribeUserScramCredentialsResponse(error_code=ErrorCode.NONE, error_message="", results=results)
 
 

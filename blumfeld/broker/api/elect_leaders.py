@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.forwarding import forward
-from blumfeld.cluster.controller.error_responses import fitted
+from blumfeld.cluster.controller.error_responses import adapt_to_version
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 
 if TYPE_CHECKING:
@@ -15,5 +15,5 @@ if TYPE_CHECKING:
 async def elect_leaders(broker: Broker, context: Context, request: ElectLeadersRequest) -> ElectLeadersResponse:
     """Forward the request to the controller."""
     response: ElectLeadersResponse = await forward(broker, context, request, request.timeout_ms)
-    fitted(response, context.api_version)
+    adapt_to_version(response, context.api_version)
     return response

@@ -16,13 +16,13 @@ from blumfeld.protocol.messages.end_txn import EndTxnRequest, EndTxnResponse
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
 
-FIRST_FENCED = 2
+FIRST_VERSION_WITH_PRODUCER_FENCED = 2
 
 
 def end_txn(broker: Broker, context: Context, request: EndTxnRequest) -> Reply[EndTxnResponse]:
     """Ask the transaction coordinator to commit or abort the transaction."""
     reply = broker.transactions.end(request, context.api_version)
-    if context.api_version >= FIRST_FENCED:
+    if context.api_version >= FIRST_VERSION_WITH_PRODUCER_FENCED:
         return reply
     return _for_older_client(reply) if isinstance(reply, EndTxnResponse) else _later_for_older_client(reply)
 

@@ -25,9 +25,9 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
-from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.cluster.replica.purgatory import EXPIRED
-from blumfeld.cluster.replica.read_result import refused
+from blumfeld.cluster.replica.read_result import error_result
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.errors import ErrorCode
@@ -35,15 +35,15 @@ from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.fetch.fetch_session_cache import Entry, FetchSession, Plan
+    from blumfeld.broker.fetch.fetch_session_cache import FetchEntry, FetchPlan, FetchSession
     from blumfeld.cluster.replica.partition import Partition
-    from blumfeld.cluster.replica.read_result import Reading
+    from blumfeld.cluster.replica.read_result import PartitionReadResult
     from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
     from blumfeld.protocol.frame import EncodedResponse
-    from blumfeld.security.authorizer import Access
+    from blumfeld.security.authorizer import Permissions
     from blumfeld.storage.log.unified_log import Log
 
-_Answer = FetchResponse.Topic.Partition
+_PartitionResponse = FetchResponse.Topic.Partition
 
 FOLLOWER_READS_VERSION: Final = 11
 TOPIC_ID_VERSION: Final = 13
@@ -51,7 +51,7 @@ REPLICA_STATE_VERSION: Final = 15
 HINTS_VERSION: Final = 16
 READ_COMMITTED: Final = 1
 LARGE_BYTES: Final = 1 << 20
-LITTLE_SHIFT: Final = 6
+NEARLY_FULL_SHIFT: Final = 6
 """A large response counts as full when the space left is below 1/64 of its size (a shift by 6 bits).
 
 Otherwise every remaining partition would be read in search of a batch that fits.
@@ -59,108 +59,113 @@ Otherwise every remaining partition would be read in search of a batch that fits
 INLINE_ENCODE_PARTITIONS: Final = 2000
 INLINE_ENCODE_BYTES: Final = 256 << 10
 """Within both limits, encoding takes 1 to 2 ms on the event loop, which is less than waiting for a thread."""
-SENT_ELSEWHERE: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
+LEADER_HINT_ERRORS: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
 
 
 def fetch(
     broker: Broker, context: Context, request: FetchRequest
 ) -> FetchResponse | Awaitable[FetchResponse | EncodedResponse]:
     """Respond immediately if there is enough data, an error or no wait time. Otherwise wait for data."""
-    work = Fetching(broker, context, request)
-    if work.plan.error is not ErrorCode.NONE:
-        return FetchResponse(error_code=work.plan.error, responses=[])
-    is_wide = len(work.plan.entries) > budgets.REQUEST_PARTITIONS
+    operation = FetchOperation(broker, context, request)
+    if operation.plan.error is not ErrorCode.NONE:
+        return FetchResponse(error_code=operation.plan.error, responses=[])
+    is_wide = len(operation.plan.entries) > budgets.REQUEST_PARTITIONS
     # The first slice runs here, so that the scheduler charges it to this connection.
-    pending = broker.pace.result_of(_read_steps(work, broker.env.clock.monotonic()))
+    pending = broker.pace.result_of(_read_steps(operation, broker.env.clock.monotonic()))
     if pending is not None or is_wide:
-        return _fetch_in_slices(broker, request, context.api_version, work, pending)
-    if not work.bytes and work.has_moved:
-        work.read_again()
-    if work.cold:
-        return _answer_cold(work)
-    if work.is_due or request.max_wait_ms <= 0 or work.has_nothing_to_wait_for:
-        return work.respond()
-    return broker.purgatory.wait(work.keys(), request.max_wait_ms, work.attempt)
+        return _fetch_in_slices(broker, request, context.api_version, operation, pending)
+    if not operation.bytes and operation.has_changed:
+        operation.read_again()
+    if operation.cold:
+        return _respond_after_disk_reads(operation)
+    if operation.is_ready or request.max_wait_ms <= 0 or operation.has_nothing_to_wait_for:
+        return operation.respond()
+    return broker.purgatory.wait(operation.keys(), request.max_wait_ms, operation.try_complete)
 
 
 async def _fetch_in_slices(
-    broker: Broker, request: FetchRequest, version: int, work: Fetching, pending: Awaitable[None] | None
+    broker: Broker, request: FetchRequest, version: int, operation: FetchOperation, pending: Awaitable[None] | None
 ) -> FetchResponse | EncodedResponse:
     """Finish a fetch in time slices. `pending` is the rest of its first read, if there is any."""
     monotonic = broker.env.clock.monotonic
     deadline = monotonic() + request.max_wait_ms / 1000
-    await awaited(pending)
-    if not work.bytes and not work.cold and work.has_moved:
-        await awaited(broker.pace.result_of(_read_steps(work, None)))
-    while not (work.cold or work.is_due or work.is_overtaken or work.has_nothing_to_wait_for):
-        left_ms = (deadline - monotonic()) * 1000
-        if left_ms <= 0:
+    await maybe_await(pending)
+    if not operation.bytes and not operation.cold and operation.has_changed:
+        await maybe_await(broker.pace.result_of(_read_steps(operation, None)))
+    while not (operation.cold or operation.is_ready or operation.is_superseded or operation.has_nothing_to_wait_for):
+        remaining_ms = (deadline - monotonic()) * 1000
+        if remaining_ms <= 0:
             break
         # An append between two slices wakes no waiter, so read again instead of waiting.
-        if not work.has_moved and await broker.purgatory.wait(work.keys(), left_ms, work.wake) is EXPIRED:
+        if (
+            not operation.has_changed
+            and await broker.purgatory.wait(operation.keys(), remaining_ms, operation.wake) is EXPIRED
+        ):
             deadline = monotonic()  # the control port can expire a fetch early
-        await awaited(broker.pace.result_of(_read_steps(work, None)))
-    await read_cold(work)
-    response = await awaited(broker.pace.result_of(_response_steps(work)))
-    partitions = len(work.readings)
-    is_small = partitions <= INLINE_ENCODE_PARTITIONS and work.bytes <= INLINE_ENCODE_BYTES
+        await maybe_await(broker.pace.result_of(_read_steps(operation, None)))
+    await read_cold(operation)
+    response = await maybe_await(broker.pace.result_of(_response_steps(operation)))
+    partitions = len(operation.readings)
+    is_small = partitions <= INLINE_ENCODE_PARTITIONS and operation.bytes <= INLINE_ENCODE_BYTES
     return (
         response
         if is_small or partitions <= budgets.REQUEST_PARTITIONS
-        else await broker.answers.encode(response, version)
+        else await broker.response_cache.encode(response, version)
     )
 
 
-def _read_steps(work: Fetching, now: float | None) -> Generator[None, None, None]:
+def _read_steps(operation: FetchOperation, now: float | None) -> Generator[None, None, None]:
     """Read the partitions of a fetch, and yield between groups. `now` is None if the fetch has been read before."""
-    work.begin_reading(now)
-    entries = list(work.plan.entries)
+    operation.begin_reading(now)
+    entries = list(operation.plan.entries)
     for first in range(0, len(entries), budgets.FETCH_PARTITIONS):
         if first:
             yield
-        if work.is_overtaken:
+        if operation.is_superseded:
             break
-        work.read_some(entries[first : first + budgets.FETCH_PARTITIONS], now)
-    work.end_reading()
+        operation.read_partitions(entries[first : first + budgets.FETCH_PARTITIONS], now)
+    operation.end_reading()
 
 
-def _response_steps(work: Fetching) -> Generator[None, None, FetchResponse]:
-    answers, readings = Answers(), iter(work.readings.items())
+def _response_steps(operation: FetchOperation) -> Generator[None, None, FetchResponse]:
+    results, readings = FetchResults(), iter(operation.readings.items())
     while group := list(islice(readings, budgets.REQUEST_PARTITIONS)):
-        work.answer_some(group, answers)
+        operation.add_results(group, results)
         yield
-    return work.put_together(answers)
+    return operation.build_response(results)
 
 
-async def _answer_cold(work: Fetching) -> FetchResponse:
-    await read_cold(work)
-    return work.respond()
+async def _respond_after_disk_reads(operation: FetchOperation) -> FetchResponse:
+    await read_cold(operation)
+    return operation.respond()
 
 
-async def read_cold(work: Fetching) -> None:
+async def read_cold(operation: FetchOperation) -> None:
     """Read uncached records in worker threads until the response is full. The rest is left for the next fetch."""
-    all_cold, room = iter(work.cold), work.room
-    while room > 0 and (some := list(islice(all_cold, budgets.FETCH_DISK_READS))):
-        results = await asyncio.gather(*(run_in_thread(r.cold) for _, r in some if r.cold is not None))
-        for (entry, reading), result in zip(some, results, strict=True):
-            reading.cold = None
+    all_cold, available_bytes = iter(operation.cold), operation.available_bytes
+    while available_bytes > 0 and (batch := list(islice(all_cold, budgets.FETCH_DISK_READS))):
+        results = await asyncio.gather(
+            *(run_in_thread(r.blocking_read) for _, r in batch if r.blocking_read is not None)
+        )
+        for (entry, reading), result in zip(batch, results, strict=True):
+            reading.blocking_read = None
             reading.records, reading.next_offset = result.records, result.next_offset
-            room -= len(result.records)
+            available_bytes -= len(result.records)
             if result.error is not ErrorCode.NONE:
-                work.readings[entry] = refused(result.error)
+                operation.readings[entry] = error_result(result.error)
 
 
-class Answers:
+class FetchResults:
     """The partition results of a fetch by topic, and the results that need a leader hint."""
 
-    __slots__ = ("sent_elsewhere", "topics")
+    __slots__ = ("needs_leader_hint", "topics")
 
     def __init__(self) -> None:
         self.topics: dict[str | bytes, FetchResponse.Topic] = {}
-        self.sent_elsewhere: list[tuple[Entry, _Answer]] = []
+        self.needs_leader_hint: list[tuple[FetchEntry, _PartitionResponse]] = []
 
 
-class Fetching:
+class FetchOperation:
     """The state of one in-progress Fetch request: its plan and its latest read results."""
 
     __slots__ = (
@@ -175,13 +180,13 @@ class Fetching:
         "_request",
         "_throttle",
         "_throttled",
+        "available_bytes",
         "bytes",
         "cold",
-        "has_refused",
-        "is_due",
+        "has_error",
+        "is_ready",
         "plan",
         "readings",
-        "room",
     )
 
     def __init__(self, broker: Broker, context: Context, request: FetchRequest) -> None:
@@ -195,7 +200,7 @@ class Fetching:
             self._broker_epoch = request.replica_state.replica_epoch
         else:
             self._replica_id, self._broker_epoch = request.replica_id, -1
-        self.plan: Plan = broker.fetch_sessions.begin(
+        self.plan: FetchPlan = broker.fetch_sessions.begin(
             request,
             version,
             replica_id=self._replica_id,
@@ -207,16 +212,16 @@ class Fetching:
         session, access = self.plan.session, context.access
         rules = None if access is None else access.rules
         if session is not None and session.rules is not rules:
-            session.go_by(rules)
+            session.set_acl_index(rules)
         self._throttle = broker.replicas.throttle if self._replica_id >= 0 else None
-        self._throttled: dict[Entry, None] = {}
-        self.readings: dict[Entry, Reading] = {}
-        self.cold: list[tuple[Entry, Reading]] = []
+        self._throttled: dict[FetchEntry, None] = {}
+        self.readings: dict[FetchEntry, PartitionReadResult] = {}
+        self.cold: list[tuple[FetchEntry, PartitionReadResult]] = []
         self.bytes = 0
-        self.is_due = False
-        self.has_refused = False
+        self.is_ready = False
+        self.has_error = False
         """True if a partition has an error, a diverging epoch or a preferred read replica to report."""
-        self.room = 0
+        self.available_bytes = 0
         """The response bytes left for uncached records after the cached ones."""
         self._min_bytes = self._missing_bytes = self._remaining_bytes = 0
 
@@ -235,65 +240,69 @@ class Fetching:
             replicas.membership.last_fetch[self._replica_id] = now
         self._remaining_bytes = max(min(self._request.max_bytes, self._broker.config.int("fetch.max.bytes")), 0)
         self._min_bytes = min(self._request.min_bytes, self._remaining_bytes)
-        self.room = max(self._remaining_bytes, 1)
+        self.available_bytes = max(self._remaining_bytes, 1)
         self.readings = {}
         self._throttled = {}
         self.cold = []
         self.bytes = 0
-        self.is_due = self.has_refused = False
-        if self.plan.session is not None and not self.is_overtaken:  # otherwise the flag belongs to the newer fetch
-            self.plan.session.has_moved = False
+        self.is_ready = self.has_error = False
+        if self.plan.session is not None and not self.is_superseded:  # otherwise the flag belongs to the newer fetch
+            self.plan.session.has_changed = False
 
-    def read_some(self, entries: Iterable[Entry], now: float | None) -> None:
+    def read_partitions(self, entries: Iterable[FetchEntry], now: float | None) -> None:
         """Read the given partitions and add their results to the current pass."""
         replicas, session, remaining = self._broker.replicas, self.plan.session, self._remaining_bytes
         access, is_follower = self._context.access, self._replica_id >= 0
         for entry in entries:
             partition = entry.locate(replicas, by_id=self._by_id)
             if access is not None and not self._may_read(access, entry):
-                reading = refused(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+                reading = error_result(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
             elif partition is None:
-                reading = refused(self._why_missing(entry))
+                reading = error_result(self._missing_partition_error(entry))
             else:
                 if session is None and is_follower:
                     entry.seen_bytes = partition.log.size
                 reading = self._read_one(entry, partition, min(entry.max_bytes, remaining), now)
                 if now is not None and is_follower:
-                    replicas.settle(partition)
+                    replicas.notify_waiters(partition)
             self.readings[entry] = reading
-            if session is not None and not _is_news(entry, reading) and not self._has_more(entry):
+            if session is not None and not _must_include(entry, reading) and not self._has_more(entry):
                 session.ready.pop(entry, None)
             size = len(reading.records)
-            if reading.cold is not None:
+            if reading.blocking_read is not None:
                 self.cold.append((entry, reading))
                 size = min(entry.max_bytes, remaining)
                 if is_follower and partition is not None:
                     size = min(size, _expected_bytes(partition.log, entry.offset))
             else:
-                self.room -= size
+                self.available_bytes -= size
             self.bytes += size
             remaining = max(remaining - size, 0)
-            if remaining < self.bytes >> LITTLE_SHIFT and self.bytes >= LARGE_BYTES:
+            if remaining < self.bytes >> NEARLY_FULL_SHIFT and self.bytes >= LARGE_BYTES:
                 remaining = 0
-            if reading.error is not ErrorCode.NONE or reading.diverging is not None or reading.elsewhere >= 0:
-                self.has_refused = True
+            if (
+                reading.error is not ErrorCode.NONE
+                or reading.diverging is not None
+                or reading.preferred_read_replica >= 0
+            ):
+                self.has_error = True
         self._remaining_bytes = remaining
 
     def end_reading(self) -> None:
         """Finish a pass and decide whether the response is ready to send."""
         session = self.plan.session
-        if session is not None and session.has_newcomers:
-            self.is_due = True  # otherwise each superseding fetch would read them all again
+        if session is not None and session.has_new_partitions:
+            self.is_ready = True  # otherwise each superseding fetch would read them all again
         self._missing_bytes = self._min_bytes - self.bytes
-        self.is_due = (
-            self.is_due or self.has_refused or self._missing_bytes <= 0 or self._is_enough() or self._has_more_committed
+        self.is_ready = (
+            self.is_ready or self.has_error or self._missing_bytes <= 0 or self._is_enough() or self._has_more_committed
         )
 
     @property
     def _has_more_committed(self) -> bool:
         """True if a follower that needs prompt updates has not seen the latest high watermark or log start offset."""
         session = self.plan.session
-        return session is not None and session.wants_high_watermarks and any(map(_has_moved_on, self.readings))
+        return session is not None and session.wants_high_watermarks and any(map(_has_unsent_offsets, self.readings))
 
     def _is_enough(self) -> bool:
         """Return whether `min_bytes` are available, counted as Apache Kafka does.
@@ -301,39 +310,43 @@ class Fetching:
         Available data counts up to each partition's limit, even though only whole batches are sent. A client that reads
         from an older segment has a backlog and never waits.
         """
-        there = 0
+        available = 0
         for entry, reading in self.readings.items():
             if entry in self._throttled:
                 continue
             partition = entry.partition
             if partition is None or reading.next_offset >= (end := self._end(partition)):
-                there += len(reading.records)
+                available += len(reading.records)
             elif partition.log.has_segment_between(entry.offset, end):
                 return True
             else:
-                there += entry.max_bytes
-        self._missing_bytes = self._min_bytes - there
+                available += entry.max_bytes
+        self._missing_bytes = self._min_bytes - available
         return self._missing_bytes <= 0
 
-    def _read_one(self, entry: Entry, partition: Partition, max_bytes: int, now: float | None) -> Reading:
+    def _read_one(
+        self, entry: FetchEntry, partition: Partition, max_bytes: int, now: float | None
+    ) -> PartitionReadResult:
         if self._replica_id >= 0:
-            is_held = self._throttle is not None and self._is_held(self._throttle, entry, partition)
+            is_throttled = self._throttle is not None and self._is_throttled(self._throttle, entry, partition)
             return partition.read_as_follower(
                 self._replica_id,
                 self._broker_epoch,
                 entry.offset,
-                0 if is_held else max_bytes,
+                0 if is_throttled else max_bytes,
                 current_leader_epoch=entry.current_leader_epoch,
                 last_fetched_epoch=entry.last_fetched_epoch,
                 log_start_offset=entry.log_start_offset,
-                at_least_one=not self.bytes and not is_held,
+                at_least_one=not self.bytes and not is_throttled,
                 now=now,
             )
-        if self._broker.nearest is not None and self._context.api_version >= FOLLOWER_READS_VERSION:
-            elsewhere = self._broker.nearest(partition, entry.offset, self._request.rack_id, self._context.listener)
-            if elsewhere >= 0:
-                reading = partition.look(entry.current_leader_epoch)
-                reading.elsewhere = elsewhere if reading.error is ErrorCode.NONE else -1
+        if self._broker.replica_selector is not None and self._context.api_version >= FOLLOWER_READS_VERSION:
+            preferred_replica = self._broker.replica_selector(
+                partition, entry.offset, self._request.rack_id, self._context.listener
+            )
+            if preferred_replica >= 0:
+                reading = partition.read_offsets(entry.current_leader_epoch)
+                reading.preferred_read_replica = preferred_replica if reading.error is ErrorCode.NONE else -1
                 return reading
         return partition.read_as_consumer(
             entry.offset,
@@ -345,7 +358,7 @@ class Fetching:
             at_least_one=not self.bytes,
         )
 
-    def _may_read(self, access: Access, entry: Entry) -> bool:
+    def _may_read(self, access: Permissions, entry: FetchEntry) -> bool:
         name = entry.topic
         if self._by_id:
             known = self._broker.replicas.image.topics.get_by_id(entry.topic_id)
@@ -354,10 +367,10 @@ class Fetching:
             name = known.name
         return access.may_read(name)
 
-    def _is_held(self, throttle: ReplicationThrottle, entry: Entry, partition: Partition) -> bool:
+    def _is_throttled(self, throttle: ReplicationThrottle, entry: FetchEntry, partition: Partition) -> bool:
         """Return whether the replication quota currently withholds records from this out-of-sync follower."""
         if (
-            self._replica_id in partition.leadership.isr.committed
+            self._replica_id in partition.leader_state.isr.committed
             or not throttle.covers(partition)
             or not throttle.wait_s(self._broker.env.clock.monotonic())
         ):
@@ -365,16 +378,18 @@ class Fetching:
         self._throttled[entry] = None
         return True
 
-    def _count_sent(self, throttle: ReplicationThrottle, entry: Entry, reading: Reading) -> None:
+    def _count_sent(self, throttle: ReplicationThrottle, entry: FetchEntry, reading: PartitionReadResult) -> None:
         if len(reading.records) and entry.partition is not None and throttle.covers(entry.partition):
             throttle.record(len(reading.records), self._broker.env.clock.monotonic())
 
-    def _why_missing(self, entry: Entry) -> ErrorCode:
+    def _missing_partition_error(self, entry: FetchEntry) -> ErrorCode:
         replicas = self._broker.replicas
         if not self._by_id:
-            return replicas.why_missing(entry.topic, entry.index)
+            return replicas.missing_partition_error(entry.topic, entry.index)
         known = replicas.image.topics.get_by_id(entry.topic_id)
-        return ErrorCode.UNKNOWN_TOPIC_ID if known is None else replicas.why_missing(known.name, entry.index)
+        return (
+            ErrorCode.UNKNOWN_TOPIC_ID if known is None else replicas.missing_partition_error(known.name, entry.index)
+        )
 
     # Waiting.
 
@@ -388,7 +403,7 @@ class Fetching:
         """Return the purgatory keys whose changes can complete this fetch."""
         session = self.plan.session
         if session is not None:
-            session.has_moved = False
+            session.has_changed = False
             return [session.signal]
         keys: list[Hashable] = []
         for entry in self.readings:
@@ -398,13 +413,13 @@ class Fetching:
                 keys.append(partition.appended if self._replica_id >= 0 else partition.committed)
         return keys
 
-    def attempt(self, key: Hashable) -> FetchResponse | None:
+    def try_complete(self, key: Hashable) -> FetchResponse | None:
         """Read again and return the response if it is ready, otherwise None. Called by the purgatory."""
         if not self.is_worth_reading(key):
             return None
-        if not self.is_overtaken:
+        if not self.is_superseded:
             self.read_again()
-            if key is not EXPIRED and not self.is_due:
+            if key is not EXPIRED and not self.is_ready:
                 return None
         return self.respond()
 
@@ -413,17 +428,17 @@ class Fetching:
         return key if self.is_worth_reading(key) else None
 
     @property
-    def has_moved(self) -> bool:
+    def has_changed(self) -> bool:
         """True if the partitions may have changed since they were read.
 
         Other requests may have run in between, and a high watermark advanced by this follower may have triggered
         appends.
         """
-        if self.has_refused:
+        if self.has_error:
             return False  # a second read could lose the error, and the client would not retry
         session = self.plan.session
         if session is not None:
-            return session.has_moved or self._has_more_committed
+            return session.has_changed or self._has_more_committed
         if self._replica_id >= 0:
             return any(entry.partition and entry.partition.log.size != entry.seen_bytes for entry in self.readings)
         return any(
@@ -439,7 +454,7 @@ class Fetching:
         return key is EXPIRED or self._request.min_bytes <= 1 or in_session or self._may_be_enough(key)
 
     @property
-    def is_overtaken(self) -> bool:
+    def is_superseded(self) -> bool:
         """True if the session advanced or closed while this fetch was waiting."""
         session = self.plan.session
         return session is not None and session.epoch != self.plan.epoch
@@ -459,70 +474,70 @@ class Fetching:
 
     def respond(self) -> FetchResponse:
         """Build the response from the read results. An incremental fetch includes only changed partitions."""
-        answers = Answers()
-        self.answer_some(self.readings.items(), answers)
-        return self.put_together(answers)
+        results = FetchResults()
+        self.add_results(self.readings.items(), results)
+        return self.build_response(results)
 
-    def answer_some(self, readings: Iterable[tuple[Entry, Reading]], answers: Answers) -> None:
+    def add_results(self, readings: Iterable[tuple[FetchEntry, PartitionReadResult]], results: FetchResults) -> None:
         """Add the results of the given partitions to the response being built."""
-        if self.is_overtaken:
+        if self.is_superseded:
             return
-        session, topics = self.plan.session, answers.topics
+        session, topics = self.plan.session, results.topics
         meter = self._broker.meter if self._replica_id < 0 else None
         for entry, reading in readings:
-            if self.plan.incremental and not _is_news(entry, reading):
+            if self.plan.incremental and not _must_include(entry, reading):
                 continue
-            answer = self._answer(entry, reading)
+            partition_response = self._partition_response(entry, reading)
             key = entry.topic_id if self._by_id else entry.topic
             topic = topics.get(key)
             if topic is None:
                 topic = topics[key] = FetchResponse.Topic(topic=entry.topic, topic_id=entry.topic_id, partitions=[])
-            topic.partitions.append(answer)
-            if reading.error in SENT_ELSEWHERE:
-                answers.sent_elsewhere.append((entry, answer))
+            topic.partitions.append(partition_response)
+            if reading.error in LEADER_HINT_ERRORS:
+                results.needs_leader_hint.append((entry, partition_response))
             if session is not None:
-                self._note_told(session, entry, reading)
+                self._record_sent(session, entry, reading)
             if self._throttle is not None:
                 self._count_sent(self._throttle, entry, reading)
             if meter is not None:
-                meter.fetched(key, len(answer.records or b""), reading.error)
+                meter.fetched(key, len(partition_response.records or b""), reading.error)
 
-    def put_together(self, answers: Answers) -> FetchResponse:
+    def build_response(self, results: FetchResults) -> FetchResponse:
         """Assemble the response, or return INVALID_FETCH_SESSION_EPOCH if this fetch was superseded."""
-        if self.is_overtaken:
+        if self.is_superseded:
             return FetchResponse(error_code=ErrorCode.INVALID_FETCH_SESSION_EPOCH, responses=[])
         session_id = 0
         if self.plan.session is not None:
-            session_id, self.plan.session.has_newcomers = self.plan.session.id, False
-        response = FetchResponse(session_id=session_id, responses=list(answers.topics.values()))
-        if answers.sent_elsewhere and self._context.api_version >= HINTS_VERSION:
-            self._add_hints(response, answers.sent_elsewhere)
+            session_id, self.plan.session.has_new_partitions = self.plan.session.id, False
+        response = FetchResponse(session_id=session_id, responses=list(results.topics.values()))
+        if results.needs_leader_hint and self._context.api_version >= HINTS_VERSION:
+            self._add_hints(response, results.needs_leader_hint)
         return response
 
-    def _note_told(self, session: FetchSession, entry: Entry, reading: Reading) -> None:
+    def _record_sent(self, session: FetchSession, entry: FetchEntry, reading: PartitionReadResult) -> None:
         """Record in the session the offsets that were sent for a partition.
 
         A partition with more to send stays in the ready queue, and moves to its end if records were sent.
         """
-        entry.told_high_watermark = told = reading.high_watermark
-        entry.told_log_start = reading.log_start_offset
-        if told > entry.sent_high_watermark:
-            entry.sent_high_watermark = told
+        entry.reported_high_watermark = high_watermark = reading.high_watermark
+        entry.reported_log_start = reading.log_start_offset
+        if high_watermark > entry.sent_high_watermark:
+            entry.sent_high_watermark = high_watermark
         more = reading.error is not ErrorCode.NONE or reading.diverging is not None or self._has_more(entry)
         if not more or len(reading.records):
             session.ready.pop(entry, None)
         if more:
             session.ready[entry] = None
 
-    def _has_more(self, entry: Entry) -> bool:
+    def _has_more(self, entry: FetchEntry) -> bool:
         """Return whether a partition has unread records, or an unsent high watermark or log start offset."""
         partition = entry.partition
         if partition is None:
             return False
         log = partition.log
         return (
-            log.high_watermark != entry.told_high_watermark
-            or log.log_start_offset != entry.told_log_start
+            log.high_watermark != entry.reported_high_watermark
+            or log.log_start_offset != entry.reported_log_start
             or self._end(partition) > entry.offset
         )
 
@@ -533,43 +548,47 @@ class Fetching:
             return log.log_end_offset
         return log.last_stable_offset if self._request.isolation_level == READ_COMMITTED else log.high_watermark
 
-    def _answer(self, entry: Entry, reading: Reading) -> _Answer:
-        answer = _Answer(
+    def _partition_response(self, entry: FetchEntry, reading: PartitionReadResult) -> _PartitionResponse:
+        partition_response = _PartitionResponse(
             partition_index=entry.index,
             error_code=reading.error,
             high_watermark=reading.high_watermark,
             last_stable_offset=reading.last_stable_offset,
             log_start_offset=reading.log_start_offset,
             aborted_transactions=[] if entry.partition is None else None,
-            preferred_read_replica=reading.elsewhere,
-            records=reading.records if reading.cold is None else b"",
+            preferred_read_replica=reading.preferred_read_replica,
+            records=reading.records if reading.blocking_read is None else b"",
         )
         if reading.diverging is not None:
             epoch, end = reading.diverging
-            answer.diverging_epoch = _Answer.EpochEndOffset(epoch=epoch, end_offset=end)
+            partition_response.diverging_epoch = _PartitionResponse.EpochEndOffset(epoch=epoch, end_offset=end)
         if self._request.isolation_level == READ_COMMITTED and self._replica_id < 0 and not reading.error:
             try:
-                answer.aborted_transactions = self._aborted(entry, reading)
+                partition_response.aborted_transactions = self._aborted(entry, reading)
             except OSError as error:
                 assert entry.partition is not None
                 log = entry.partition.log
-                log.home.fail(error, f"reading the aborted transactions of {log.topic_partition}")
-                return self._answer(entry, refused(ErrorCode.KAFKA_STORAGE_ERROR))
-        return answer
+                log.log_dir.fail(error, f"reading the aborted transactions of {log.topic_partition}")
+                return self._partition_response(entry, error_result(ErrorCode.KAFKA_STORAGE_ERROR))
+        return partition_response
 
-    def _aborted(self, entry: Entry, reading: Reading) -> list[_Answer.AbortedTransaction]:
+    def _aborted(self, entry: FetchEntry, reading: PartitionReadResult) -> list[_PartitionResponse.AbortedTransaction]:
         if not len(reading.records) or entry.partition is None:
             return []
         return [
-            _Answer.AbortedTransaction(producer_id=aborted.producer_id, first_offset=aborted.first_offset)
+            _PartitionResponse.AbortedTransaction(producer_id=aborted.producer_id, first_offset=aborted.first_offset)
             for aborted in entry.partition.log.aborted_transactions(entry.offset, reading.next_offset)
         ]
 
-    def _add_hints(self, response: FetchResponse, sent_elsewhere: list[tuple[Entry, _Answer]]) -> None:
+    def _add_hints(
+        self, response: FetchResponse, needs_leader_hint: list[tuple[FetchEntry, _PartitionResponse]]
+    ) -> None:
         leaders = set()
-        for entry, answer in sent_elsewhere:
+        for entry, partition_response in needs_leader_hint:
             leader, epoch = leader_of(self._broker, entry.topic, entry.topic_id, entry.index)
-            answer.current_leader = _Answer.LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
+            partition_response.current_leader = _PartitionResponse.LeaderIdAndEpoch(
+                leader_id=leader, leader_epoch=epoch
+            )
             leaders.add(leader)
         response.node_endpoints = [
             FetchResponse.NodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
@@ -585,23 +604,23 @@ def _expected_bytes(log: Log, offset: int) -> int:
     return log.size * (log.log_end_offset - offset) // max(log.log_end_offset - log.log_start_offset, 1) + 1
 
 
-def _has_moved_on(entry: Entry) -> bool:
+def _has_unsent_offsets(entry: FetchEntry) -> bool:
     """Return whether the high watermark or log start offset has advanced beyond what the follower knows."""
     partition = entry.partition
     return partition is not None and (
         partition.high_watermark > entry.sent_high_watermark
-        or partition.log_start_offset > max(entry.log_start_offset, entry.told_log_start)
+        or partition.log_start_offset > max(entry.log_start_offset, entry.reported_log_start)
     )
 
 
-def _is_news(entry: Entry, reading: Reading) -> bool:
+def _must_include(entry: FetchEntry, reading: PartitionReadResult) -> bool:
     """Return whether a partition must be included in an incremental fetch response."""
     return (
-        reading.high_watermark != entry.told_high_watermark
-        or reading.log_start_offset != entry.told_log_start
+        reading.high_watermark != entry.reported_high_watermark
+        or reading.log_start_offset != entry.reported_log_start
         or len(reading.records) > 0
-        or reading.cold is not None
+        or reading.blocking_read is not None
         or reading.error is not ErrorCode.NONE
         or reading.diverging is not None
-        or reading.elsewhere >= 0
+        or reading.preferred_read_replica >= 0
     )

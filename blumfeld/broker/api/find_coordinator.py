@@ -41,7 +41,7 @@ def find_coordinator(
     topic = _topic(broker, context, request.key_type)
     if topic is not None and not topic.exists:
         return _after_creation(broker, context, request, topic)
-    return _answer(broker, context, request)
+    return _build_response(broker, context, request)
 
 
 def _topic(broker: Broker, context: Context, key_type: int) -> InternalTopic | None:
@@ -69,10 +69,10 @@ async def _after_creation(
     broker: Broker, context: Context, request: FindCoordinatorRequest, topic: InternalTopic
 ) -> FindCoordinatorResponse:
     await topic.ensure(CREATION_WAIT_MS)
-    return _answer(broker, context, request)
+    return _build_response(broker, context, request)
 
 
-def _answer(broker: Broker, context: Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse:
+def _build_response(broker: Broker, context: Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse:
     if context.api_version < FIRST_VERSION_WITH_SEVERAL_KEYS:
         error, node = _find(broker, context, request.key_type, request.key)
         return FindCoordinatorResponse(
@@ -83,11 +83,13 @@ def _answer(broker: Broker, context: Context, request: FindCoordinatorRequest) -
             port=node.port,
         )
     return FindCoordinatorResponse(
-        coordinators=[_one(broker, context, request.key_type, key) for key in request.coordinator_keys]
+        coordinators=[_coordinator_entry(broker, context, request.key_type, key) for key in request.coordinator_keys]
     )
 
 
-def _one(broker: Broker, context: Context, key_type: int, key: str) -> FindCoordinatorResponse.Coordinator:
+def _coordinator_entry(
+    broker: Broker, context: Context, key_type: int, key: str
+) -> FindCoordinatorResponse.Coordinator:
     error, node = _find(broker, context, key_type, key)
     return FindCoordinatorResponse.Coordinator(
         key=key,

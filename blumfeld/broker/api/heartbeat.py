@@ -16,10 +16,10 @@ if TYPE_CHECKING:
 
 def heartbeat(broker: Broker, context: Context, request: HeartbeatRequest) -> EncodedResponse:
     """Process a heartbeat and respond immediately. Apache Kafka first waits for the partition's pending writes."""
-    return _answer(broker.groups.heartbeat(request), context.header.request_api_version)
+    return _encoded_response(broker.groups.heartbeat(request), context.header.request_api_version)
 
 
 @cache
-def _answer(error: ErrorCode, version: int) -> EncodedResponse:
+def _encoded_response(error: ErrorCode, version: int) -> EncodedResponse:
     """Return the cached, encoded response for an error code and version."""
     return EncodedResponse(HeartbeatResponse(error_code=error), version)

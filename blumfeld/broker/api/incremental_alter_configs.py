@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.dynamic_config.certificate_changes import bring_certificates, why_not_certificates
-from blumfeld.broker.dynamic_config.config_changes import Changes, why_not_broker_configs, why_not_resource
-from blumfeld.broker.dynamic_config.listener_changes import why_not_listeners
+from blumfeld.broker.dynamic_config.certificate_changes import changes_certificates, validate_certificates
+from blumfeld.broker.dynamic_config.config_changes import ConfigChanges, validate_broker_configs, validate_resource
+from blumfeld.broker.dynamic_config.listener_changes import validate_listeners
 from blumfeld.broker.dynamic_config.loggers import change_levels
 from blumfeld.broker.forwarding import forward
 from blumfeld.cluster.controller.api.alter_configs import Operation, incremental_changes
@@ -37,16 +37,21 @@ async def incremental_alter_configs(
     broker: Broker, context: Context, request: IncrementalAlterConfigsRequest
 ) -> IncrementalAlterConfigsResponse:
     """Validate the changes, apply logger levels locally, forward the rest, and return results in request order."""
-    dry = request.validate_only
-    changes = Changes(request.resources, lambda resource, wanted: _answer_here(broker, resource, wanted, dry=dry))
-    await changes.look_closer(lambda resource, wanted: _why_not_usable(broker, context, resource, wanted))
-    if changes.passed_on:
-        inner = IncrementalAlterConfigsRequest(resources=changes.passed_on, validate_only=request.validate_only)
+    validate_only = request.validate_only
+    changes = ConfigChanges(
+        request.resources,
+        lambda resource, requested: _handle_locally(broker, resource, requested, validate_only=validate_only),
+    )
+    await changes.validate_async(
+        lambda resource, requested: _validate_listener_changes(broker, context, resource, requested)
+    )
+    if changes.to_forward:
+        inner = IncrementalAlterConfigsRequest(resources=changes.to_forward, validate_only=request.validate_only)
         before = broker.image
         response: IncrementalAlterConfigsResponse = await forward(broker, context, inner)
-        changes.take(response.responses)
+        changes.add_results(response.responses)
         if not request.validate_only:
-            await changes.arrive(broker, before, _altered)
+            await changes.wait_until_applied(broker, before, _changed_names)
     return IncrementalAlterConfigsResponse(
         responses=[
             IncrementalAlterConfigsResponse.Resource(
@@ -55,66 +60,66 @@ async def incremental_alter_configs(
                 resource_type=resource.type,
                 resource_name=resource.name,
             )
-            for resource, error in changes.answers()
+            for resource, error in changes.results()
         ]
     )
 
 
-def _altered(present: Mapping[str, str], wanted: IncrementalAlterConfigsRequest.Resource) -> list[str]:
-    resource = ConfigResource(wanted.resource_type, wanted.resource_name)
-    changes = incremental_changes(resource, present, wanted.configs, _default)
+def _changed_names(present: Mapping[str, str], requested: IncrementalAlterConfigsRequest.Resource) -> list[str]:
+    resource = ConfigResource(requested.resource_type, requested.resource_name)
+    changes = incremental_changes(resource, present, requested.configs, _default)
     return [] if isinstance(changes, ApiError) else [n for n, value in changes.items() if present.get(n) != value]
 
 
-def _answer_here(
-    broker: Broker, resource: ConfigResource, wanted: IncrementalAlterConfigsRequest.Resource, *, dry: bool
+def _handle_locally(
+    broker: Broker, resource: ConfigResource, requested: IncrementalAlterConfigsRequest.Resource, *, validate_only: bool
 ) -> ApiError | None:
     """Handle a resource locally if possible. Return its result, or None if it must go to the controller."""
-    nulls = [c.name for c in wanted.configs if c.value is None and c.config_operation != Operation.DELETE]
-    error = why_not_resource(broker, resource, [config.name for config in wanted.configs], nulls)
+    nulls = [c.name for c in requested.configs if c.value is None and c.config_operation != Operation.DELETE]
+    error = validate_resource(broker, resource, [config.name for config in requested.configs], nulls)
     if error is None and resource.type == ConfigResourceType.BROKER_LOGGER:
-        return change_levels(wanted.configs, dry=dry)
+        return change_levels(requested.configs, validate_only=validate_only)
     if error is not None or resource.type != ConfigResourceType.BROKER:
         return error
-    for config in wanted.configs:
+    for config in requested.configs:
         if config.config_operation in _ON_LISTS and not is_list(resource, config.name):
-            return _no_list(config.name, Operation(config.config_operation))
-    merged = _merged(broker, resource, wanted)
+            return _not_a_list_error(config.name, Operation(config.config_operation))
+    merged = _merged(broker, resource, requested)
     if isinstance(merged, ApiError):
         return merged
-    return why_not_broker_configs(broker.config, merged, per_broker=bool(resource.name))
+    return validate_broker_configs(broker.config, merged, per_broker=bool(resource.name))
 
 
 def _merged(
-    broker: Broker, resource: ConfigResource, wanted: IncrementalAlterConfigsRequest.Resource
+    broker: Broker, resource: ConfigResource, requested: IncrementalAlterConfigsRequest.Resource
 ) -> dict[str, str] | ApiError:
     """Return the resource's configs with the changes applied."""
     present = broker.image.configs.of(resource)
-    changes = incremental_changes(resource, present, wanted.configs, _default)
+    changes = incremental_changes(resource, present, requested.configs, _default)
     if isinstance(changes, ApiError):
         return changes
     return {name: value for name, value in {**present, **changes}.items() if value is not None}
 
 
-async def _why_not_usable(
-    broker: Broker, context: Context, resource: ConfigResource, wanted: IncrementalAlterConfigsRequest.Resource
+async def _validate_listener_changes(
+    broker: Broker, context: Context, resource: ConfigResource, requested: IncrementalAlterConfigsRequest.Resource
 ) -> ApiError | None:
     if resource.type != ConfigResourceType.BROKER:
         return None
-    merged = _merged(broker, resource, wanted)
+    merged = _merged(broker, resource, requested)
     if isinstance(merged, ApiError):
         return merged
-    error = await why_not_listeners(broker, context, resource, merged)
-    if error is None and bring_certificates(context, resource, (config.name for config in wanted.configs)):
-        return await why_not_certificates(broker, merged)
+    error = await validate_listeners(broker, context, resource, merged)
+    if error is None and changes_certificates(context, resource, (config.name for config in requested.configs)):
+        return await validate_certificates(broker, merged)
     return error
 
 
-def _no_list(name: str, operation: Operation) -> ApiError:
+def _not_a_list_error(name: str, operation: Operation) -> ApiError:
     if name not in BROKER_OPTIONS:
         return ApiError(ErrorCode.INVALID_CONFIG, f"Unknown config name: {name}")
-    what = operation.name.lower()
-    return ApiError(ErrorCode.INVALID_CONFIG, f"Config value {what} is not allowed for config key: {name}")
+    operation_name = operation.name.lower()
+    return ApiError(ErrorCode.INVALID_CONFIG, f"Config value {operation_name} is not allowed for config key: {name}")
 
 
 def _default(name: str) -> str | None:

@@ -18,16 +18,16 @@ from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest, I
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
 
-FIRST_FENCED = 4
+FIRST_VERSION_WITH_PRODUCER_FENCED = 4
 
 
 def init_producer_id(broker: Broker, context: Context, request: InitProducerIdRequest) -> Reply[InitProducerIdResponse]:
     """Allocate a producer ID, or pass the request to the transaction coordinator if it has a transactional ID."""
     if (request.producer_id == -1) != (request.producer_epoch == -1):
-        return _refused(ErrorCode.INVALID_REQUEST)
+        return _error_response(ErrorCode.INVALID_REQUEST)
     if request.transactional_id is None:
         return _allocate(broker)
-    if context.api_version < FIRST_FENCED:
+    if context.api_version < FIRST_VERSION_WITH_PRODUCER_FENCED:
         return _initialize_older_client(broker, request)
     return broker.transactions.init_producer_id(request)
 
@@ -43,11 +43,11 @@ async def _allocate(broker: Broker) -> InitProducerIdResponse:
     try:
         producer_id = await broker.controller.next_producer_id()
     except ControllerUnavailable:
-        return _refused(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)  # retriable, as in Apache Kafka
+        return _error_response(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)  # retriable, as in Apache Kafka
     if isinstance(producer_id, ErrorCode):
-        return _refused(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+        return _error_response(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     return InitProducerIdResponse(error_code=ErrorCode.NONE, producer_id=producer_id, producer_epoch=0)
 
 
-def _refused(error: ErrorCode) -> InitProducerIdResponse:
+def _error_response(error: ErrorCode) -> InitProducerIdResponse:
     return InitProducerIdResponse(error_code=error, producer_epoch=-1)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.share.state_requests import answer_each
+from blumfeld.broker.share.state_requests import handle_each_partition
 from blumfeld.coordinator.share.share_coordinator import ShareCoordinator
 from blumfeld.protocol.messages.initialize_share_group_state import (
     InitializeShareGroupStateRequest,
@@ -19,4 +19,4 @@ def initialize_share_group_state(
     broker: Broker, context: Context, request: InitializeShareGroupStateRequest
 ) -> Reply[InitializeShareGroupStateResponse]:
     """Initialize the state of each partition through the share coordinator."""
-    return answer_each(broker, request, InitializeShareGroupStateResponse, ShareCoordinator.initialize)
+    return handle_each_partition(broker, request, InitializeShareGroupStateResponse, ShareCoordinator.initialize)

@@ -19,15 +19,15 @@ def join_group(broker: Broker, context: Context, request: JoinGroupRequest) -> R
     client = Client(context.client_id, f"/{context.client_host}", context.connection_id)
     reply = broker.groups.join_group(request, context.api_version, client)
     if isinstance(reply, JoinGroupResponse):
-        return _shaped(reply, context.api_version)
-    return reply if context.api_version >= FIRST_VERSION_WITH_NULL_PROTOCOL else _shaped_later(reply, context)
+        return _for_version(reply, context.api_version)
+    return reply if context.api_version >= FIRST_VERSION_WITH_NULL_PROTOCOL else _for_version_async(reply, context)
 
 
-async def _shaped_later(reply: Awaitable[JoinGroupResponse], context: Context) -> JoinGroupResponse:
-    return _shaped(await reply, context.api_version)
+async def _for_version_async(reply: Awaitable[JoinGroupResponse], context: Context) -> JoinGroupResponse:
+    return _for_version(await reply, context.api_version)
 
 
-def _shaped(response: JoinGroupResponse, version: int) -> JoinGroupResponse:
+def _for_version(response: JoinGroupResponse, version: int) -> JoinGroupResponse:
     """Replace a null protocol name with an empty string for versions before 7."""
     if version < FIRST_VERSION_WITH_NULL_PROTOCOL and response.protocol_name is None:
         response.protocol_name = ""

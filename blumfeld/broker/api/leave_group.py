@@ -20,14 +20,18 @@ def leave_group(broker: Broker, context: Context, request: LeaveGroupRequest) ->
         return broker.groups.leave_group(request)
     request.members = [LeaveGroupRequest.Member(member_id=request.member_id)]
     reply = broker.groups.leave_group(request)
-    return _of_one(reply) if isinstance(reply, LeaveGroupResponse) else _of_one_later(reply)
+    return (
+        _single_member_response(reply)
+        if isinstance(reply, LeaveGroupResponse)
+        else _single_member_response_async(reply)
+    )
 
 
-async def _of_one_later(reply: Awaitable[LeaveGroupResponse]) -> LeaveGroupResponse:
-    return _of_one(await reply)
+async def _single_member_response_async(reply: Awaitable[LeaveGroupResponse]) -> LeaveGroupResponse:
+    return _single_member_response(await reply)
 
 
-def _of_one(response: LeaveGroupResponse) -> LeaveGroupResponse:
+def _single_member_response(response: LeaveGroupResponse) -> LeaveGroupResponse:
     error = response.error_code
     if error == ErrorCode.NONE and response.members:
         error = response.members[0].error_code

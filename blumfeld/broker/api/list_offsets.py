@@ -16,18 +16,18 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from blumfeld.storage.log.results import LookUpResult
+from blumfeld.storage.log.results import LookupResult
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.storage.log.results import TimestampOffset
 
-_Answer = ListOffsetsResponse.Topic.Partition
-_Asked = ListOffsetsRequest.Topic.Partition
+_PartitionResponse = ListOffsetsResponse.Topic.Partition
+_PartitionRequest = ListOffsetsRequest.Topic.Partition
 
 LATEST: Final = -1
 EARLIEST: Final = -2
@@ -59,15 +59,15 @@ def list_offsets(broker: Broker, context: Context, request: ListOffsetsRequest) 
 
 
 @dataclass(slots=True)
-class _Cold:
+class _DeferredLookup:
     """A timestamp lookup deferred to a worker thread, with the position of its result in the response."""
 
-    answers: ListOffsetsResponse.Topic
-    place: int
-    data: _Asked
+    topic_response: ListOffsetsResponse.Topic
+    position: int
+    data: _PartitionRequest
     partition: Partition
     leader_epoch: int
-    work: Callable[[], LookUpResult]
+    work: Callable[[], LookupResult]
 
 
 class _ListOffsets:
@@ -79,103 +79,111 @@ class _ListOffsets:
         self._broker = broker
         self._request = request
         self._version = context.api_version
-        self.cold: list[_Cold] = []
+        self.cold: list[_DeferredLookup] = []
 
     def look_up(self) -> Generator[None, None, ListOffsetsResponse]:
         """Do the lookups that need no worker thread and add the others to `cold`."""
         request = self._request
-        asked = Counter((topic.name, data.partition_index) for topic in request.topics for data in topic.partitions)
+        counts = Counter((topic.name, data.partition_index) for topic in request.topics for data in topic.partitions)
         response = ListOffsetsResponse(topics=[])
         for topic in request.topics:
-            answers = ListOffsetsResponse.Topic(name=topic.name, partitions=[])
-            response.topics.append(answers)
+            topic_response = ListOffsetsResponse.Topic(name=topic.name, partitions=[])
+            response.topics.append(topic_response)
             for data in topic.partitions:
-                if asked[topic.name, data.partition_index] > 1:
-                    answer = _refused(data, ErrorCode.INVALID_REQUEST)
+                if counts[topic.name, data.partition_index] > 1:
+                    partition_response = _error_response(data, ErrorCode.INVALID_REQUEST)
                 else:
-                    answer = self._answer(answers, data)
-                answers.partitions.append(answer)
+                    partition_response = self._partition_response(topic_response, data)
+                topic_response.partitions.append(partition_response)
                 yield
         return response
 
     async def look_up_cold(self, reply: Reply[ListOffsetsResponse]) -> ListOffsetsResponse:
         """Run the deferred lookups in a worker thread and fill in their results."""
-        response = await awaited(reply)
+        response = await maybe_await(reply)
         for cold in self.cold:
             result = await self._broker.computing.do(cold.work)
-            cold.answers.partitions[cold.place] = self._answer(cold.answers, cold.data, cold, result)
+            cold.topic_response.partitions[cold.position] = self._partition_response(
+                cold.topic_response, cold.data, cold, result
+            )
         return response
 
-    def _answer(
+    def _partition_response(
         self,
-        answers: ListOffsetsResponse.Topic,
-        data: _Asked,
-        cold: _Cold | None = None,
-        result: LookUpResult | None = None,
-    ) -> _Answer:
+        topic_response: ListOffsetsResponse.Topic,
+        data: _PartitionRequest,
+        cold: _DeferredLookup | None = None,
+        result: LookupResult | None = None,
+    ) -> _PartitionResponse:
         """Return the result for one partition. `result` is the outcome of the deferred lookup `cold`, if any."""
         replicas, index = self._broker.replicas, data.partition_index
-        partition = replicas.partitions_of(answers.name).get(index)
+        partition = replicas.partitions_of(topic_response.name).get(index)
         if partition is None:
-            return _refused(data, replicas.why_missing(answers.name, index))
-        answer = self._special(partition, data)
-        if answer is None:
+            return _error_response(data, replicas.missing_partition_error(topic_response.name, index))
+        partition_response = self._special_timestamp_response(partition, data)
+        if partition_response is None:
             if cold is None or result is None:
-                result = self._by_time(answers, partition, data)
+                result = self._search_by_timestamp(topic_response, partition, data)
             elif partition is not cold.partition or partition.leader_epoch != cold.leader_epoch:
                 # the log may have been replaced or truncated
-                result = LookUpResult(error=ErrorCode.OFFSET_NOT_AVAILABLE)
-            answer = self._seen(partition, data, result)
+                result = LookupResult(error=ErrorCode.OFFSET_NOT_AVAILABLE)
+            partition_response = self._visible_result(partition, data, result)
         if self._version < LEADER_EPOCH_VERSION:
-            answer.leader_epoch = -1
-        return answer
+            partition_response.leader_epoch = -1
+        return partition_response
 
-    def _special(self, partition: Partition, data: _Asked) -> _Answer | None:
+    def _special_timestamp_response(self, partition: Partition, data: _PartitionRequest) -> _PartitionResponse | None:
         """Return an error or the result for a special timestamp, or None if the log must be searched."""
         request, timestamp = self._request, data.timestamp
         if timestamp < 0 and self._version < SINCE_VERSION.get(timestamp, 1 << 15):
-            return _refused(data, ErrorCode.UNSUPPORTED_VERSION)
+            return _error_response(data, ErrorCode.UNSUPPORTED_VERSION)
         if data.current_leader_epoch < NO_EPOCH:
-            return _refused(data, ErrorCode.FENCED_LEADER_EPOCH)
+            return _error_response(data, ErrorCode.FENCED_LEADER_EPOCH)
         error = partition.check_epoch(data.current_leader_epoch, must_lead=request.replica_id != DEBUGGING_CONSUMER)
         if error is not ErrorCode.NONE:
-            return _refused(data, error)
+            return _error_response(data, error)
         if timestamp in (LATEST_TIERED, EARLIEST_PENDING_UPLOAD):
-            return _Answer(partition_index=data.partition_index, error_code=ErrorCode.NONE)
+            return _PartitionResponse(partition_index=data.partition_index, error_code=ErrorCode.NONE)
         if timestamp in (EARLIEST, EARLIEST_LOCAL):
             return _found(data, partition.log.earliest())
         if timestamp != LATEST:
             return None
         if _is_behind_its_epoch(partition, request):
-            return _refused(data, _not_available(self._version))
-        return _Answer(
+            return _error_response(data, _not_available(self._version))
+        return _PartitionResponse(
             partition_index=data.partition_index,
             error_code=ErrorCode.NONE,
             offset=_readable_end(partition, request),
             leader_epoch=partition.leader_epoch,
         )
 
-    def _by_time(self, answers: ListOffsetsResponse.Topic, partition: Partition, data: _Asked) -> LookUpResult:
+    def _search_by_timestamp(
+        self, topic_response: ListOffsetsResponse.Topic, partition: Partition, data: _PartitionRequest
+    ) -> LookupResult:
         """Search the log by timestamp, and defer the search if it would block."""
         log, timestamp = partition.log, data.timestamp
         largest = timestamp == MAX_TIMESTAMP
         result = log.offset_of_max_timestamp() if largest else log.offset_for_timestamp(timestamp)
-        if result.cold is not None:
-            place = len(answers.partitions)
-            self.cold.append(_Cold(answers, place, data, partition, partition.leader_epoch, result.cold))
+        if result.blocking_read is not None:
+            position = len(topic_response.partitions)
+            self.cold.append(
+                _DeferredLookup(topic_response, position, data, partition, partition.leader_epoch, result.blocking_read)
+            )
         return result
 
-    def _seen(self, partition: Partition, data: _Asked, result: LookUpResult) -> _Answer:
+    def _visible_result(
+        self, partition: Partition, data: _PartitionRequest, result: LookupResult
+    ) -> _PartitionResponse:
         """Convert a lookup result into a response, hiding offsets that the client may not read yet."""
         if result.error is ErrorCode.OFFSET_NOT_AVAILABLE:
-            return _refused(data, _not_available(self._version))
+            return _error_response(data, _not_available(self._version))
         if result.error is not ErrorCode.NONE:
-            return _refused(data, result.error)
+            return _error_response(data, result.error)
         if result.found is not None and result.found.offset < _readable_end(partition, self._request):
             return _found(data, result.found)
         if _is_behind_its_epoch(partition, self._request):
-            return _refused(data, _not_available(self._version))
-        return _Answer(partition_index=data.partition_index, error_code=ErrorCode.NONE)
+            return _error_response(data, _not_available(self._version))
+        return _PartitionResponse(partition_index=data.partition_index, error_code=ErrorCode.NONE)
 
 
 def _readable_end(partition: Partition, request: ListOffsetsRequest) -> int:
@@ -187,7 +195,7 @@ def _readable_end(partition: Partition, request: ListOffsetsRequest) -> int:
 
 def _is_behind_its_epoch(partition: Partition, request: ListOffsetsRequest) -> bool:
     """Return whether a new leader's high watermark is still below its epoch's start offset (KIP-207)."""
-    return request.replica_id == CONSUMER and partition.high_watermark < partition.leadership.epoch_start
+    return request.replica_id == CONSUMER and partition.high_watermark < partition.leader_state.epoch_start_offset
 
 
 def _not_available(version: int) -> ErrorCode:
@@ -195,8 +203,8 @@ def _not_available(version: int) -> ErrorCode:
     return ErrorCode.OFFSET_NOT_AVAILABLE if new else ErrorCode.LEADER_NOT_AVAILABLE
 
 
-def _found(data: _Asked, found: TimestampOffset) -> _Answer:
-    return _Answer(
+def _found(data: _PartitionRequest, found: TimestampOffset) -> _PartitionResponse:
+    return _PartitionResponse(
         partition_index=data.partition_index,
         error_code=ErrorCode.NONE,
         timestamp=found.timestamp,
@@ -205,5 +213,5 @@ def _found(data: _Asked, found: TimestampOffset) -> _Answer:
     )
 
 
-def _refused(data: _Asked, error: ErrorCode) -> _Answer:
-    return _Answer(partition_index=data.partition_index, error_code=error)
+def _error_response(data: _PartitionRequest, error: ErrorCode) -> _PartitionResponse:
+    return _PartitionResponse(partition_index=data.partition_index, error_code=error)

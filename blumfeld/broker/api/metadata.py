@@ -16,15 +16,15 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from blumfeld.broker.metadata.advertised_addresses import Address, Addresses
+from blumfeld.broker.metadata.advertised_addresses import Address, AdvertisedAddresses
 from blumfeld.broker.metadata.partitions_view import (
+    AUTHORIZED_OPERATIONS_OMITTED,
     CLUSTER_OPERATIONS,
-    NO_OPERATIONS_ASKED,
     TOPIC_OPERATIONS,
     PartitionsView,
 )
 from blumfeld.broker.metadata.published_image import wait_for_metadata
-from blumfeld.broker.metadata.response_cache import are_few, awaited, one_by_one
+from blumfeld.broker.metadata.response_cache import have_few_partitions, lazy_list, maybe_await
 from blumfeld.cluster.controller.topic_names import invalid_topic_name, is_internal_topic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
@@ -32,42 +32,42 @@ from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataRespons
 from blumfeld.protocol.primitives import ZERO_UUID
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Broker, Context, Member, Reply
+    from blumfeld.broker.context import Broker, Context, NodeContext, Reply
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.metadata.topics import PartitionRegistration, TopicImage
-    from blumfeld.security.authorizer import Access
+    from blumfeld.security.authorizer import Permissions
 
 _Topic = MetadataResponse.Topic
 _Partition = MetadataResponse.Topic.Partition
-_Answer: TypeAlias = MetadataResponse | EncodedResponse
+_Response: TypeAlias = MetadataResponse | EncodedResponse
 
-NEWS_TAKE_S: Final = 0.001
-SUCCESSOR_WAIT_MS: Final = 500
+DISCONNECT_GRACE_S: Final = 0.001
+ELECTION_WAIT_MS: Final = 500
 """How long to wait without metadata changes before concluding that no new leader is being elected."""
-MOST_WAITS: Final = 4
+MAX_ELECTION_WAITS: Final = 4
 FIRST_VERSION_WITH_NULL_FOR_ALL: Final = 1
 FIRST_VERSION_WITH_LISTENER_ERRORS: Final = 6
-FIRST_VERSION_WITH_TOPIC_IDS_ASKED: Final = 12
+FIRST_VERSION_WITH_LOOKUP_BY_ID: Final = 12
 
 
-def metadata(broker: Broker, context: Context, request: MetadataRequest) -> Reply[_Answer]:
+def metadata(broker: Broker, context: Context, request: MetadataRequest) -> Reply[_Response]:
     """Describe the cluster and the requested topics, creating missing topics if allowed."""
-    contradiction = _contradiction(context, request)
-    if contradiction is not None:
-        return contradiction
+    error_response = _validate_topic_ids(context, request)
+    if error_response is not None:
+        return error_response
     names = _missing_names(broker, context, request)
     if names and _may_create(broker, request):
         return _after_creation(broker, context, request, names)
     if _has_remote_leaders(broker, request):
-        return _with_news(broker, context, request)
-    return _answer(broker, context, request)
+        return _respond_after_failover(broker, context, request)
+    return _build_response(broker, context, request)
 
 
-async def _after_creation(broker: Broker, context: Context, request: MetadataRequest, names: list[str]) -> _Answer:
+async def _after_creation(broker: Broker, context: Context, request: MetadataRequest, names: list[str]) -> _Response:
     from blumfeld.broker.metadata.auto_topic_creation import create_missing_topics  # seldom needed
 
     await create_missing_topics(broker, context, names)
-    return await awaited(_answer(broker, context, request))
+    return await maybe_await(_build_response(broker, context, request))
 
 
 def _has_remote_leaders(broker: Broker, request: MetadataRequest) -> bool:
@@ -76,28 +76,30 @@ def _has_remote_leaders(broker: Broker, request: MetadataRequest) -> bool:
 
 def _leaders(image: MetadataImage, topics: Iterable[MetadataRequest.Topic]) -> Iterator[int]:
     """Yield the leader ID of every partition of the requested topics."""
-    for wanted in topics:
-        topic = image.topics.get_by_id(wanted.topic_id) if wanted.name is None else image.topics.get(wanted.name)
+    for requested in topics:
+        topic = (
+            image.topics.get_by_id(requested.topic_id) if requested.name is None else image.topics.get(requested.name)
+        )
         if topic is not None:
             for partition in topic.partitions.values():
                 yield partition.leader
 
 
-async def _with_news(broker: Broker, context: Context, request: MetadataRequest) -> _Answer:
+async def _respond_after_failover(broker: Broker, context: Context, request: MetadataRequest) -> _Response:
     """Respond, but first wait briefly for a new leader if the current one appears to have failed.
 
     A client requests metadata as soon as its connection to a leader breaks. If the response names the same leader, the
     client backs off for a second or more. The response is therefore delayed if this broker's connection to that leader
     is broken too.
     """
-    await asyncio.sleep(NEWS_TAKE_S)  # give this broker time to notice the broken connection
+    await asyncio.sleep(DISCONNECT_GRACE_S)  # give this broker time to notice the broken connection
     unreachable = frozenset(broker.replicas.membership.unreachable)
     if unreachable:
-        await _successors(broker, request, unreachable)
-    return await awaited(_answer(broker, context, request))
+        await _wait_for_new_leaders(broker, request, unreachable)
+    return await maybe_await(_build_response(broker, context, request))
 
 
-async def _successors(broker: Broker, request: MetadataRequest, unreachable: frozenset[int]) -> None:
+async def _wait_for_new_leaders(broker: Broker, request: MetadataRequest, unreachable: frozenset[int]) -> None:
     """Wait until no requested partition has an unreachable leader.
 
     Moving thousands of leaderships takes several steps, so the wait is extended while topics or the controller epoch
@@ -111,23 +113,23 @@ async def _successors(broker: Broker, request: MetadataRequest, unreachable: fro
             waiting.pop()
         return not waiting
 
-    for _ in range(MOST_WAITS):
+    for _ in range(MAX_ELECTION_WAITS):
         before = broker.image
-        if await wait_for_metadata(broker, are_replaced, SUCCESSOR_WAIT_MS):
+        if await wait_for_metadata(broker, are_replaced, ELECTION_WAIT_MS):
             return
         if broker.image.topics is before.topics and broker.image.epoch == before.epoch:
             return
 
 
-def _asks_for_all(context: Context, request: MetadataRequest) -> bool:
+def _requests_all_topics(context: Context, request: MetadataRequest) -> bool:
     if context.api_version < FIRST_VERSION_WITH_NULL_FOR_ALL:
         return not request.topics
     return request.topics is None
 
 
-def _contradiction(context: Context, request: MetadataRequest) -> MetadataResponse | None:
+def _validate_topic_ids(context: Context, request: MetadataRequest) -> MetadataResponse | None:
     """Return an error response if a request before version 12 identifies topics by ID, otherwise None."""
-    if context.api_version >= FIRST_VERSION_WITH_TOPIC_IDS_ASKED or not request.topics:
+    if context.api_version >= FIRST_VERSION_WITH_LOOKUP_BY_ID or not request.topics:
         return None
     if all(topic.name is not None and topic.topic_id == ZERO_UUID for topic in request.topics):
         return None
@@ -138,19 +140,19 @@ def _contradiction(context: Context, request: MetadataRequest) -> MetadataRespon
 
 
 def _missing_names(broker: Broker, context: Context, request: MetadataRequest) -> list[str]:
-    if _asks_for_all(context, request) or _ids_asked(request):
+    if _requests_all_topics(context, request) or _requested_ids(request):
         return []
     known, access = broker.image.topics.ids, context.access
     names = [topic.name for topic in request.topics or () if topic.name is not None and topic.name not in known]
     return names if access is None else list(filter(access.may_create_topic, names))
 
 
-def _ids_asked(request: MetadataRequest) -> list[bytes]:
+def _requested_ids(request: MetadataRequest) -> list[bytes]:
     """Return the distinct requested topic IDs. If there are any, topic names are ignored."""
     return list(dict.fromkeys(topic.topic_id for topic in request.topics or () if topic.topic_id != ZERO_UUID))
 
 
-class _Question(NamedTuple):
+class _CacheKey(NamedTuple):
     """The inputs, other than the metadata image, that determine a response. Used as the response cache key."""
 
     version: int
@@ -161,23 +163,23 @@ class _Question(NamedTuple):
     names: tuple[str, ...] | None
     """The requested topic names, or None if topics are requested by ID or all are requested."""
     ids: tuple[bytes, ...]
-    topic_operations_asked: bool
+    include_topic_operations: bool
     cluster_operations: int
-    access: Access | None
+    access: Permissions | None
     """The client's permissions, or None if they do not affect the response."""
-    creates: bool
+    auto_create: bool
     """True if missing topics would be created for an authorized client."""
 
 
-def _answer(broker: Broker, context: Context, request: MetadataRequest) -> Reply[_Answer]:
+def _build_response(broker: Broker, context: Context, request: MetadataRequest) -> Reply[_Response]:
     image = broker.image
-    addresses = Addresses(broker, context)
+    addresses = AdvertisedAddresses(broker, context)
     alive = list(addresses.alive())
-    departed = [address for i in broker.recently_fenced.ids() if (address := addresses.of_id(i)) is not None]
-    ids = () if _asks_for_all(context, request) else tuple(_ids_asked(request))
-    is_by_name = not ids and not _asks_for_all(context, request)
+    departed = [address for i in broker.recently_fenced.ids() if (address := addresses.for_broker_id(i)) is not None]
+    ids = () if _requests_all_topics(context, request) else tuple(_requested_ids(request))
+    is_by_name = not ids and not _requests_all_topics(context, request)
     names = dict.fromkeys(topic.name for topic in request.topics or () if topic.name is not None)
-    question = _Question(
+    cache_key = _CacheKey(
         context.api_version,
         context.listener,
         broker.cluster_id,
@@ -186,63 +188,67 @@ def _answer(broker: Broker, context: Context, request: MetadataRequest) -> Reply
         tuple(names) if is_by_name else None,
         ids,
         request.include_topic_authorized_operations,
-        _cluster_operations(context) if request.include_cluster_authorized_operations else NO_OPERATIONS_ASKED,
+        _cluster_operations(context)
+        if request.include_cluster_authorized_operations
+        else AUTHORIZED_OPERATIONS_OMITTED,
         _access(context, request, is_by_name=is_by_name),
         is_by_name and _may_create(broker, request),
     )
-    if are_few(_topics_asked(image, question)):
-        return _describe(image, question)
-    return broker.answers.give(image, question, context.api_version, partial(_describe, image, question))
+    if have_few_partitions(_requested_topics(image, cache_key)):
+        return _describe(image, cache_key)
+    return broker.response_cache.get_or_build(
+        image, cache_key, context.api_version, partial(_describe, image, cache_key)
+    )
 
 
 def _cluster_operations(context: Context) -> int:
-    return CLUSTER_OPERATIONS if context.access is None else context.access.on_cluster()
+    return CLUSTER_OPERATIONS if context.access is None else context.access.cluster_operations()
 
 
-def _access(context: Context, request: MetadataRequest, *, is_by_name: bool) -> Access | None:
+def _access(context: Context, request: MetadataRequest, *, is_by_name: bool) -> Permissions | None:
     """Return the client's permissions, or None if it can share the cached response of unrestricted clients."""
     access = context.access
     if access is None or is_by_name or request.include_topic_authorized_operations:
         return access
-    return None if access.sees_all_topics else access
+    return None if access.all_topics_visible else access
 
 
 def _may_create(broker: Broker, request: MetadataRequest) -> bool:
     return request.allow_auto_topic_creation and broker.config.bool("auto.create.topics.enable")
 
 
-def _topics_asked(image: MetadataImage, question: _Question) -> Iterable[TopicImage | None]:
-    if question.names is not None:
-        return map(image.topics.get, question.names)
-    return map(image.topics.get_by_id, question.ids) if question.ids else image.topics.by_id.values()
+def _requested_topics(image: MetadataImage, cache_key: _CacheKey) -> Iterable[TopicImage | None]:
+    if cache_key.names is not None:
+        return map(image.topics.get, cache_key.names)
+    return map(image.topics.get_by_id, cache_key.ids) if cache_key.ids else image.topics.by_id.values()
 
 
-def _describe(image: MetadataImage, question: _Question) -> MetadataResponse:
-    describe = _Describer(image, question)
-    if question.names is not None:
-        topics = one_by_one(question.names, describe.by_name)
-    elif question.ids:
-        topics = one_by_one(question.ids, describe.by_id)
+def _describe(image: MetadataImage, cache_key: _CacheKey) -> MetadataResponse:
+    describe = _Describer(image, cache_key)
+    if cache_key.names is not None:
+        topics = lazy_list(cache_key.names, describe.by_name)
+    elif cache_key.ids:
+        topics = lazy_list(cache_key.ids, describe.by_id)
     else:
         all_topics = image.topics.by_id.values()
-        visible = all_topics if question.access is None else filter(describe.sees, all_topics)
-        topics = one_by_one(tuple(visible), describe.topic)
+        visible = all_topics if cache_key.access is None else filter(describe.is_visible, all_topics)
+        topics = lazy_list(tuple(visible), describe.topic)
     return MetadataResponse(
         brokers=[
             MetadataResponse.Broker(node_id=node.node_id, host=node.host, port=node.port, rack=node.rack)
-            for node in question.nodes
+            for node in cache_key.nodes
         ],
-        cluster_id=question.cluster_id,
-        controller_id=question.controller_id,
+        cluster_id=cache_key.cluster_id,
+        controller_id=cache_key.controller_id,
         topics=topics,
-        cluster_authorized_operations=question.cluster_operations,
+        cluster_authorized_operations=cache_key.cluster_operations,
     )
 
 
-def controller_id(member: Member, addresses: Iterable[Address]) -> int:
+def controller_id(node: NodeContext, addresses: Iterable[Address]) -> int:
     """Return the controller ID to report to clients: this broker, else any live broker, else -1."""
     ids = [address.node_id for address in addresses]
-    return member.node_id if member.node_id in ids else next(iter(ids), -1)
+    return node.node_id if node.node_id in ids else next(iter(ids), -1)
 
 
 def _error_topic(code: ErrorCode, name: str | None, *, topic_id: bytes = ZERO_UUID) -> _Topic:
@@ -253,23 +259,23 @@ def _error_topic(code: ErrorCode, name: str | None, *, topic_id: bytes = ZERO_UU
 class _Describer:
     """A builder of the topic entries of one Metadata response."""
 
-    def __init__(self, image: MetadataImage, question: _Question) -> None:
+    def __init__(self, image: MetadataImage, cache_key: _CacheKey) -> None:
         self._topics = image.topics
-        self._view = PartitionsView(image, question.listener)
-        self._only_alive = question.version == 0
-        self._tells_listeners = question.version >= FIRST_VERSION_WITH_LISTENER_ERRORS
-        self._tells_operations = question.topic_operations_asked
-        self._access = question.access
-        self._creates = question.creates
+        self._view = PartitionsView(image, cache_key.listener)
+        self._only_alive = cache_key.version == 0
+        self._reports_listener_errors = cache_key.version >= FIRST_VERSION_WITH_LISTENER_ERRORS
+        self._include_operations = cache_key.include_topic_operations
+        self._access = cache_key.access
+        self._auto_create = cache_key.auto_create
 
-    def sees(self, topic: TopicImage) -> bool:
+    def is_visible(self, topic: TopicImage) -> bool:
         """Return whether the client may describe this topic."""
-        return self._access is None or self._access.sees_topic(topic.name)
+        return self._access is None or self._access.is_topic_visible(topic.name)
 
     def _operations(self, name: str) -> int:
-        if not self._tells_operations:
-            return NO_OPERATIONS_ASKED
-        return TOPIC_OPERATIONS if self._access is None else self._access.on_topic(name)
+        if not self._include_operations:
+            return AUTHORIZED_OPERATIONS_OMITTED
+        return TOPIC_OPERATIONS if self._access is None else self._access.topic_operations(name)
 
     def by_name(self, name: str) -> _Topic:
         topic, access = self._topics.get(name), self._access
@@ -277,7 +283,7 @@ class _Describer:
             return _Topic(error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED, name=name, partitions=[])
         if topic is not None:
             return self.topic(topic)
-        if access is not None and self._creates and not access.may_create_topic(name):
+        if access is not None and self._auto_create and not access.may_create_topic(name):
             return _error_topic(ErrorCode.TOPIC_AUTHORIZATION_FAILED, name)
         invalid = invalid_topic_name(name) is not None
         return self._with_operations(
@@ -288,7 +294,7 @@ class _Describer:
         topic = self._topics.get_by_id(topic_id)
         if topic is None:
             return _error_topic(ErrorCode.UNKNOWN_TOPIC_ID, None, topic_id=topic_id)
-        if not self.sees(topic):
+        if not self.is_visible(topic):
             return _error_topic(ErrorCode.TOPIC_AUTHORIZATION_FAILED, None, topic_id=topic_id)
         return self.topic(topic)
 
@@ -308,7 +314,7 @@ class _Describer:
 
     def _partition(self, index: int, partition: PartitionRegistration) -> _Partition:
         error, leader = self._view.leader(partition)
-        if error == ErrorCode.LISTENER_NOT_FOUND and not self._tells_listeners:
+        if error == ErrorCode.LISTENER_NOT_FOUND and not self._reports_listener_errors:
             error = ErrorCode.LEADER_NOT_AVAILABLE
         replicas, isr = list(partition.replicas), list(partition.isr)
         if self._only_alive:

@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Generator
 from copy import copy
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.metadata.response_cache import awaited
-from blumfeld.broker.request_slices import are_many, in_parts
+from blumfeld.broker.metadata.response_cache import maybe_await
+from blumfeld.broker.request_slices import has_many_partitions, split_by_partitions
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 
@@ -23,21 +23,21 @@ if TYPE_CHECKING:
 FIRST_VERSION_WITH_TOPIC_IDS = 10
 
 _Topic = OffsetCommitRequest.Topic
-_TopicAnswer = OffsetCommitResponse.Topic
+_TopicResponse = OffsetCommitResponse.Topic
 
 
 def offset_commit(broker: Broker, context: Context, request: OffsetCommitRequest) -> Reply[OffsetCommitResponse]:
     """Commit the offsets of existing partitions and respond once the records are replicated."""
-    refused: list[_TopicAnswer] = []
-    request.topics = _known(broker.image.topics, request.topics, context.api_version, refused)
-    if refused and not request.topics:
-        return OffsetCommitResponse(topics=refused)
-    if are_many(request.topics, "partitions"):
-        return _merged_later(broker.pace.result_of(_commit_in_parts(broker, request, context.api_version)), refused)
+    rejected: list[_TopicResponse] = []
+    request.topics = _existing_topics(broker.image.topics, request.topics, context.api_version, rejected)
+    if rejected and not request.topics:
+        return OffsetCommitResponse(topics=rejected)
+    if has_many_partitions(request.topics, "partitions"):
+        return _merge_async(broker.pace.result_of(_commit_in_parts(broker, request, context.api_version)), rejected)
     reply = broker.groups.commit_offsets(request, context.api_version)
-    if not refused:
+    if not rejected:
         return reply
-    return _merged([reply], refused) if isinstance(reply, OffsetCommitResponse) else _merged_later([reply], refused)
+    return _merged([reply], rejected) if isinstance(reply, OffsetCommitResponse) else _merge_async([reply], rejected)
 
 
 def _commit_in_parts(
@@ -45,7 +45,7 @@ def _commit_in_parts(
 ) -> Generator[None, None, list[Reply[OffsetCommitResponse]]]:
     """Commit a large request in parts. If the group rebalances in between, the remaining parts are rejected."""
     replies = []
-    for topics in in_parts(request.topics, "partitions"):
+    for topics in split_by_partitions(request.topics, "partitions"):
         part = copy(request)
         part.topics = topics
         replies.append(broker.groups.commit_offsets(part, version))
@@ -53,7 +53,9 @@ def _commit_in_parts(
     return replies
 
 
-def _known(topics: TopicsImage, requested: list[_Topic], version: int, refused: list[_TopicAnswer]) -> list[_Topic]:
+def _existing_topics(
+    topics: TopicsImage, requested: list[_Topic], version: int, rejected: list[_TopicResponse]
+) -> list[_Topic]:
     """Return the existing topics and partitions with names and IDs filled in. Add the others to `rejected`."""
     known = []
     for topic in requested:
@@ -61,40 +63,40 @@ def _known(topics: TopicsImage, requested: list[_Topic], version: int, refused: 
         found = topics.get_by_id(topic.topic_id) if by_id else topics.get(topic.name)
         if found is None:
             error = ErrorCode.UNKNOWN_TOPIC_ID if by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            refused.append(_refusal(topic, topic.partitions, error))
+            rejected.append(_error_response(topic, topic.partitions, error))
             continue
         topic.name, topic.topic_id = found.name, found.id
         missing = [p for p in topic.partitions if p.partition_index not in found.partitions]
         if missing:
-            refused.append(_refusal(topic, missing, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+            rejected.append(_error_response(topic, missing, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
             topic.partitions = [p for p in topic.partitions if p.partition_index in found.partitions]
         if topic.partitions or not missing:
             known.append(topic)
     return known
 
 
-def _refusal(topic: _Topic, partitions: list[_Topic.Partition], error: ErrorCode) -> _TopicAnswer:
-    return _TopicAnswer(
+def _error_response(topic: _Topic, partitions: list[_Topic.Partition], error: ErrorCode) -> _TopicResponse:
+    return _TopicResponse(
         name=topic.name,
         topic_id=topic.topic_id,
-        partitions=[_TopicAnswer.Partition(partition_index=p.partition_index, error_code=error) for p in partitions],
+        partitions=[_TopicResponse.Partition(partition_index=p.partition_index, error_code=error) for p in partitions],
     )
 
 
-async def _merged_later(
-    replies: Reply[list[Reply[OffsetCommitResponse]]], refused: list[_TopicAnswer]
+async def _merge_async(
+    replies: Reply[list[Reply[OffsetCommitResponse]]], rejected: list[_TopicResponse]
 ) -> OffsetCommitResponse:
     if isinstance(replies, Awaitable):
         replies = await asyncio.shield(replies)  # finish the commit even if the client disconnects
-    return _merged([await awaited(reply) for reply in replies], refused)
+    return _merged([await maybe_await(reply) for reply in replies], rejected)
 
 
-def _merged(responses: list[OffsetCommitResponse], refused: list[_TopicAnswer]) -> OffsetCommitResponse:
+def _merged(responses: list[OffsetCommitResponse], rejected: list[_TopicResponse]) -> OffsetCommitResponse:
     """Merge partial responses and rejected partitions into one entry per topic."""
-    answers = {(topic.name, topic.topic_id): topic for topic in refused}
+    by_topic = {(topic.name, topic.topic_id): topic for topic in rejected}
     for response in responses:
         for topic in response.topics:
-            known = answers.setdefault((topic.name, topic.topic_id), topic)
+            known = by_topic.setdefault((topic.name, topic.topic_id), topic)
             if known is not topic:
                 known.partitions.extend(topic.partitions)
-    return OffsetCommitResponse(topics=list(answers.values()))
+    return OffsetCommitResponse(topics=list(by_topic.values()))

@@ -13,20 +13,20 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.topics import TopicsImage
 
 _Topic = OffsetDeleteRequest.Topic
-_TopicAnswer = OffsetDeleteResponse.Topic
+_TopicResponse = OffsetDeleteResponse.Topic
 
 
 def offset_delete(broker: Broker, context: Context, request: OffsetDeleteRequest) -> Reply[OffsetDeleteResponse]:
     """Delete the offsets of existing partitions and return an error for each unknown partition."""
-    refused: list[_TopicAnswer] = []
-    request.topics = _known(broker.image.topics, request.topics, refused)
+    rejected: list[_TopicResponse] = []
+    request.topics = _existing_topics(broker.image.topics, request.topics, rejected)
     reply = broker.groups.delete_offsets(request)
     if isinstance(reply, OffsetDeleteResponse):
-        return _merged(reply, refused)
-    return _merged_later(reply, refused)
+        return _merged(reply, rejected)
+    return _merge_async(reply, rejected)
 
 
-def _known(topics: TopicsImage, requested: list[_Topic], refused: list[_TopicAnswer]) -> list[_Topic]:
+def _existing_topics(topics: TopicsImage, requested: list[_Topic], rejected: list[_TopicResponse]) -> list[_Topic]:
     known = []
     for topic in requested:
         found = topics.get(topic.name)
@@ -34,11 +34,11 @@ def _known(topics: TopicsImage, requested: list[_Topic], refused: list[_TopicAns
         missing = [p for p in topic.partitions if found is None or p.partition_index not in found.partitions]
         if missing:
             error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            refused.append(
-                _TopicAnswer(
+            rejected.append(
+                _TopicResponse(
                     name=topic.name,
                     partitions=[
-                        _TopicAnswer.Partition(partition_index=p.partition_index, error_code=error) for p in missing
+                        _TopicResponse.Partition(partition_index=p.partition_index, error_code=error) for p in missing
                     ],
                 )
             )
@@ -47,18 +47,18 @@ def _known(topics: TopicsImage, requested: list[_Topic], refused: list[_TopicAns
     return known
 
 
-async def _merged_later(reply: Awaitable[OffsetDeleteResponse], refused: list[_TopicAnswer]) -> OffsetDeleteResponse:
-    return _merged(await reply, refused)
+async def _merge_async(reply: Awaitable[OffsetDeleteResponse], rejected: list[_TopicResponse]) -> OffsetDeleteResponse:
+    return _merged(await reply, rejected)
 
 
-def _merged(response: OffsetDeleteResponse, refused: list[_TopicAnswer]) -> OffsetDeleteResponse:
+def _merged(response: OffsetDeleteResponse, rejected: list[_TopicResponse]) -> OffsetDeleteResponse:
     """Merge in the rejected partitions. As in Apache Kafka, a top-level error leaves the topic list empty."""
     if response.error_code != ErrorCode.NONE:
         return OffsetDeleteResponse(error_code=response.error_code, topics=[])
-    answers = {topic.name: topic for topic in refused}
+    results = {topic.name: topic for topic in rejected}
     for topic in response.topics:
-        known = answers.setdefault(topic.name, topic)
+        known = results.setdefault(topic.name, topic)
         if known is not topic:
             known.partitions.extend(topic.partitions)
-    response.topics = list(answers.values())
+    response.topics = list(results.values())
     return response

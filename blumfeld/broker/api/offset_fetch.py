@@ -10,8 +10,8 @@ from collections.abc import Generator
 from copy import copy
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.metadata.response_cache import awaited
-from blumfeld.broker.request_slices import are_many, in_parts
+from blumfeld.broker.metadata.response_cache import maybe_await
+from blumfeld.broker.request_slices import has_many_partitions, split_by_partitions
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from blumfeld.protocol.primitives import ZERO_UUID
@@ -25,8 +25,8 @@ FIRST_VERSION_WITH_SEVERAL_GROUPS = 8
 FIRST_VERSION_WITH_TOPIC_IDS = 10
 
 _Group = OffsetFetchRequest.Group
-_GroupAnswer = OffsetFetchResponse.Group
-_PartitionAnswer = OffsetFetchResponse.Group.Topic.Partition
+_GroupResponse = OffsetFetchResponse.Group
+_PartitionResponse = OffsetFetchResponse.Group.Topic.Partition
 
 
 def offset_fetch(broker: Broker, context: Context, request: OffsetFetchRequest) -> Reply[OffsetFetchResponse]:
@@ -36,28 +36,28 @@ def offset_fetch(broker: Broker, context: Context, request: OffsetFetchRequest) 
         request.groups = [_only_group(request)]
     topics = broker.image.topics
     replies = []
-    unknown: list[list[_GroupAnswer.Topic]] = []
+    unknown: list[list[_GroupResponse.Topic]] = []
     for group in request.groups:
-        unknown.append(_name_topics(topics, group) if version >= FIRST_VERSION_WITH_TOPIC_IDS else [])
+        unknown.append(_resolve_topic_names(topics, group) if version >= FIRST_VERSION_WITH_TOPIC_IDS else [])
         replies.append(broker.pace.result_of(_fetch(broker, group, require_stable=request.require_stable)))
 
-    def respond(answers: list[OffsetFetchResponse]) -> OffsetFetchResponse:
-        groups = [answer.groups[0] for answer in answers]
-        for answer, unknown_topics in zip(groups, unknown, strict=True):
-            if version >= FIRST_VERSION_WITH_TOPIC_IDS and answer.error_code == ErrorCode.NONE:
-                answer.topics = [*_identified(topics, answer.topics), *unknown_topics]
+    def respond(results: list[OffsetFetchResponse]) -> OffsetFetchResponse:
+        groups = [result.groups[0] for result in results]
+        for result, unknown_topics in zip(groups, unknown, strict=True):
+            if version >= FIRST_VERSION_WITH_TOPIC_IDS and result.error_code == ErrorCode.NONE:
+                result.topics = [*_with_topic_ids(topics, result.topics), *unknown_topics]
         if version >= FIRST_VERSION_WITH_SEVERAL_GROUPS:
             return OffsetFetchResponse(groups=groups)
-        return _of_one(groups[0], request.groups[0], version)
+        return _single_group_response(groups[0], request.groups[0], version)
 
     found = [parts for parts in replies if isinstance(parts, list)]
     if len(found) == len(replies):
-        answers = [part for parts in found for part in parts if isinstance(part, OffsetFetchResponse)]
-        if len(answers) == len(replies):
-            return respond(answers)
+        results = [part for parts in found for part in parts if isinstance(part, OffsetFetchResponse)]
+        if len(results) == len(replies):
+            return respond(results)
 
     async def respond_later() -> OffsetFetchResponse:
-        return respond([_joined([await awaited(part) for part in await awaited(parts)]) for parts in replies])
+        return respond([_merge([await maybe_await(part) for part in await maybe_await(parts)]) for parts in replies])
 
     return respond_later()
 
@@ -72,31 +72,31 @@ def _fetch(
             _Group.Topic(name=name, partition_indexes=list(offsets))
             for name, offsets in broker.groups.committed(group.group_id).items()
         ]
-    if not are_many(topics, "partition_indexes"):
+    if not has_many_partitions(topics, "partition_indexes"):
         return [broker.groups.fetch_offsets(group, require_stable=require_stable)]
     replies = []
-    for some in in_parts(topics, "partition_indexes"):
+    for batch in split_by_partitions(topics, "partition_indexes"):
         part = copy(group)
-        part.topics = some
+        part.topics = batch
         replies.append(broker.groups.fetch_offsets(part, require_stable=require_stable))
         yield
     return replies
 
 
-def _joined(parts: list[OffsetFetchResponse]) -> OffsetFetchResponse:
+def _merge(parts: list[OffsetFetchResponse]) -> OffsetFetchResponse:
     """Merge the partial responses for one group. An error in any part becomes the whole response."""
-    refused = next((part for part in parts if part.groups[0].error_code), None)
-    if refused is not None:
-        return refused
-    whole = parts[0]
-    topics = whole.groups[0].topics
+    rejected = next((part for part in parts if part.groups[0].error_code), None)
+    if rejected is not None:
+        return rejected
+    merged = parts[0]
+    topics = merged.groups[0].topics
     for part in parts[1:]:
         for topic in part.groups[0].topics:
             if topic.name == topics[-1].name:
                 topics[-1].partitions += topic.partitions
             else:
                 topics.append(topic)
-    return whole
+    return merged
 
 
 def _only_group(request: OffsetFetchRequest) -> _Group:
@@ -106,7 +106,7 @@ def _only_group(request: OffsetFetchRequest) -> _Group:
     return _Group(group_id=request.group_id, topics=topics)
 
 
-def _name_topics(topics: TopicsImage, group: _Group) -> list[_GroupAnswer.Topic]:
+def _resolve_topic_names(topics: TopicsImage, group: _Group) -> list[_GroupResponse.Topic]:
     """Resolve topic IDs to names. Remove unknown topics from the request and return their error results."""
     unknown, known = [], []
     for topic in group.topics or ():
@@ -116,30 +116,30 @@ def _name_topics(topics: TopicsImage, group: _Group) -> list[_GroupAnswer.Topic]
             known.append(topic)
             continue
         partitions = [_no_offset(index, ErrorCode.UNKNOWN_TOPIC_ID) for index in topic.partition_indexes]
-        unknown.append(_GroupAnswer.Topic(topic_id=topic.topic_id, partitions=partitions))
+        unknown.append(_GroupResponse.Topic(topic_id=topic.topic_id, partitions=partitions))
     if group.topics is not None:
         group.topics = known
     return unknown
 
 
-def _identified(topics: TopicsImage, answers: list[_GroupAnswer.Topic]) -> list[_GroupAnswer.Topic]:
+def _with_topic_ids(topics: TopicsImage, results: list[_GroupResponse.Topic]) -> list[_GroupResponse.Topic]:
     """Add topic IDs to the results and drop the topics that no longer exist."""
-    for answer in answers:
-        found = topics.get(answer.name)
-        if answer.topic_id == ZERO_UUID and found is not None:
-            answer.topic_id = found.id
-    return [answer for answer in answers if answer.topic_id != ZERO_UUID]
+    for result in results:
+        found = topics.get(result.name)
+        if result.topic_id == ZERO_UUID and found is not None:
+            result.topic_id = found.id
+    return [result for result in results if result.topic_id != ZERO_UUID]
 
 
-def _of_one(answer: _GroupAnswer, asked: _Group, version: int) -> OffsetFetchResponse:
+def _single_group_response(result: _GroupResponse, requested: _Group, version: int) -> OffsetFetchResponse:
     """Convert to the single-group format. Version 1 has no top-level error, so each partition carries it."""
-    error = answer.error_code
+    error = result.error_code
     if error != ErrorCode.NONE and version < FIRST_VERSION_WITH_TOP_LEVEL_ERROR:
-        answer.topics = [
-            _GroupAnswer.Topic(
+        result.topics = [
+            _GroupResponse.Topic(
                 name=topic.name, partitions=[_no_offset(index, error) for index in topic.partition_indexes]
             )
-            for topic in asked.topics or ()
+            for topic in requested.topics or ()
         ]
     return OffsetFetchResponse(
         error_code=error,
@@ -157,10 +157,10 @@ def _of_one(answer: _GroupAnswer, asked: _Group, version: int) -> OffsetFetchRes
                     for p in topic.partitions
                 ],
             )
-            for topic in answer.topics
+            for topic in result.topics
         ],
     )
 
 
-def _no_offset(index: int, error: int) -> _PartitionAnswer:
-    return _PartitionAnswer(partition_index=index, committed_offset=-1, metadata="", error_code=error)
+def _no_offset(index: int, error: int) -> _PartitionResponse:
+    return _PartitionResponse(partition_index=index, committed_offset=-1, metadata="", error_code=error)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
 
 _NO_EPOCH: Final = -1
-_Answer = OffsetForLeaderEpochResponse.Topic.Partition
+_PartitionResponse = OffsetForLeaderEpochResponse.Topic.Partition
 
 
 def offset_for_leader_epoch(
@@ -30,20 +30,20 @@ def _look_up(
 ) -> Generator[None, None, OffsetForLeaderEpochResponse]:
     topics = []
     for topic in request.topics:
-        here = broker.replicas.partitions_of(topic.topic)
-        answers = []
+        local_partitions = broker.replicas.partitions_of(topic.topic)
+        results = []
         for data in topic.partitions:
-            partition = here.get(data.partition)
+            partition = local_partitions.get(data.partition)
             if partition is None:
-                error = broker.replicas.why_missing(topic.topic, data.partition)
+                error = broker.replicas.missing_partition_error(topic.topic, data.partition)
             elif data.current_leader_epoch < _NO_EPOCH:
                 error = ErrorCode.FENCED_LEADER_EPOCH
             else:
                 error = partition.check_epoch(data.current_leader_epoch, must_lead=True)
-            answer = _Answer(partition=data.partition, error_code=error)
+            result = _PartitionResponse(partition=data.partition, error_code=error)
             if partition is not None and error is ErrorCode.NONE:
-                answer.leader_epoch, answer.end_offset = partition.log.end_offset_for_epoch(data.leader_epoch)
-            answers.append(answer)
+                result.leader_epoch, result.end_offset = partition.log.end_offset_for_epoch(data.leader_epoch)
+            results.append(result)
             yield
-        topics.append(OffsetForLeaderEpochResponse.Topic(topic=topic.topic, partitions=answers))
+        topics.append(OffsetForLeaderEpochResponse.Topic(topic=topic.topic, partitions=results))
     return OffsetForLeaderEpochResponse(topics=topics)

@@ -29,13 +29,13 @@ if TYPE_CHECKING:
     from concurrent.futures import Future
 
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.produce.txn_verification import Confirmed
+    from blumfeld.broker.produce.txn_verification import VerificationResult
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.protocol.primitives import Records
     from blumfeld.storage.log.results import AppendResult
 
 _Topic = ProduceResponse.Topic
-_Answer = ProduceResponse.Topic.Partition
+_PartitionResponse = ProduceResponse.Topic.Partition
 _NONE = ErrorCode.NONE
 
 NO_ACKS: Final = 0
@@ -58,8 +58,8 @@ WITHOUT_LOG_START: Final = frozenset(
 )
 """The errors whose responses omit the log start offset."""
 
-SMALLEST_BATCH: Final = 61
-SMALLEST_MESSAGE: Final = 14
+MIN_BATCH_BYTES: Final = 61
+MIN_MESSAGE_BYTES: Final = 14
 UP_TO_MAGIC: Final = 17
 LENGTH: Final = slice(8, 12)
 AFTER_LENGTH: Final = 12
@@ -72,30 +72,30 @@ ZSTD: Final = 4
 TRANSACTIONAL: Final = 0x10
 
 
-class _Produce:
+class _ProduceOperation:
     """The state of one in-progress Produce request: its appends and the commits and flushes that it waits for."""
 
     __slots__ = ("appended", "confirmed", "flushes", "hints", "response", "uncommitted")
 
-    def __init__(self, response: ProduceResponse, confirmed: Confirmed | None) -> None:
+    def __init__(self, response: ProduceResponse, confirmed: VerificationResult | None) -> None:
         self.response = response
         self.confirmed = confirmed
         self.appended: list[Partition] = []
-        self.uncommitted: list[tuple[Partition, int, _Answer]] = []
-        self.flushes: list[tuple[Future[int], _Answer]] = []
+        self.uncommitted: list[tuple[Partition, int, _PartitionResponse]] = []
+        self.flushes: list[tuple[Future[int], _PartitionResponse]] = []
         self.hints = False
 
     def try_commit(self, key: Hashable) -> ProduceResponse | None:
         """Return the response once every append is committed, failed or timed out. Called by the purgatory."""
         waiting = []
-        for partition, end, answer in self.uncommitted:
+        for partition, end, partition_response in self.uncommitted:
             state = partition.commit_state(end)
             if state is None and key is EXPIRED:
                 state = ErrorCode.REQUEST_TIMED_OUT
             if state is None:
-                waiting.append((partition, end, answer))
+                waiting.append((partition, end, partition_response))
             elif state is not _NONE:
-                _refuse(answer, state)
+                _set_error(partition_response, state)
         self.uncommitted = waiting
         return None if waiting else self.response
 
@@ -106,9 +106,9 @@ def produce(
     """Append the batches. Respond immediately (acks=1), after replication (acks=all) or not at all (acks=0)."""
     topics = request.topic_data
     if len(topics) != 1 or len(topics[0].partition_data) > 1:
-        from blumfeld.broker.produce.sliced_produce import is_wide, produce_in_parts
+        from blumfeld.broker.produce.sliced_produce import is_large, produce_in_parts
 
-        if is_wide(request):
+        if is_large(request):
             return produce_in_parts(broker, request, lambda part: _produce(broker, context, part))
     return _produce(broker, context, request)
 
@@ -118,35 +118,35 @@ def _produce(
 ) -> ProduceResponse | Awaitable[ProduceResponse | None] | None:
     if request.transactional_id is None:
         return _append(broker, context, request)
-    from blumfeld.broker.produce.txn_verification import append_confirmed
+    from blumfeld.broker.produce.txn_verification import verify_and_append
 
-    return append_confirmed(broker, context, request, _append)
+    return verify_and_append(broker, context, request, _append)
 
 
 def _append(
-    broker: Broker, context: Context, request: ProduceRequest, confirmed: Confirmed | None = None
+    broker: Broker, context: Context, request: ProduceRequest, confirmed: VerificationResult | None = None
 ) -> ProduceResponse | Awaitable[ProduceResponse] | None:
     replicas = broker.replicas
     topics: list[ProduceResponse.Topic] = []
     response = ProduceResponse(responses=topics)
-    work = _Produce(response, confirmed)
+    operation = _ProduceOperation(response, confirmed)
     by_id = context.api_version >= TOPIC_ID_VERSION
-    refusal = _NONE if request.acks in ACKS else ErrorCode.INVALID_REQUIRED_ACKS
+    request_error = _NONE if request.acks in ACKS else ErrorCode.INVALID_REQUIRED_ACKS
     if not broker.may_accept_writes():
-        refusal = refusal or ErrorCode.NOT_LEADER_OR_FOLLOWER
+        request_error = request_error or ErrorCode.NOT_LEADER_OR_FOLLOWER
     for topic in request.topic_data:
-        here = replicas.partitions_of_id(topic.topic_id) if by_id else replicas.partitions_of(topic.name)
-        answers = _append_topic(broker, context, request, topic, here, refusal, work)
-        topics.append(_Topic(name=topic.name, topic_id=topic.topic_id, partition_responses=answers))
-    for partition in work.appended:
-        replicas.settle(partition)
+        local_partitions = replicas.partitions_of_id(topic.topic_id) if by_id else replicas.partitions_of(topic.name)
+        partition_responses = _append_topic(broker, context, request, topic, local_partitions, request_error, operation)
+        topics.append(_Topic(name=topic.name, topic_id=topic.topic_id, partition_responses=partition_responses))
+    for partition in operation.appended:
+        replicas.notify_waiters(partition)
     if request.acks == NO_ACKS:
-        _say_nothing(response)
+        _raise_on_error(response)
         return None
-    if work.hints and context.api_version >= HINTS_VERSION:
+    if operation.hints and context.api_version >= HINTS_VERSION:
         _add_hints(broker, context, response)
-    if work.uncommitted or work.flushes:
-        return _wait(broker, request, work)
+    if operation.uncommitted or operation.flushes:
+        return _wait(broker, request, operation)
     return response
 
 
@@ -155,67 +155,76 @@ def _append_topic(
     context: Context,
     request: ProduceRequest,
     topic: ProduceRequest.Topic,
-    here: Mapping[int, Partition],
-    refusal: ErrorCode,
-    work: _Produce,
-) -> list[_Answer]:
+    local_partitions: Mapping[int, Partition],
+    request_error: ErrorCode,
+    operation: _ProduceOperation,
+) -> list[_PartitionResponse]:
     clock = broker.env.clock
     now, now_ms, acks, meter = clock.monotonic(), clock.time_ms(), request.acks, broker.meter
-    answers = []
+    partition_responses = []
     for data in topic.partition_data:
-        partition = here.get(data.index)
+        partition = local_partitions.get(data.index)
         records = data.records
         if partition is None:
-            error = refusal or _why_missing(broker, topic, data.index, by_id=context.api_version >= TOPIC_ID_VERSION)
-        elif refusal or records is None:
-            error = refusal or ErrorCode.INVALID_RECORD
+            error = request_error or _missing_partition_error(
+                broker, topic, data.index, by_id=context.api_version >= TOPIC_ID_VERSION
+            )
+        elif request_error or records is None:
+            error = request_error or ErrorCode.INVALID_RECORD
         else:
             error, records = _check(records, partition, context, request)
         if error or partition is None or records is None:
-            work.hints |= error is ErrorCode.NOT_LEADER_OR_FOLLOWER
-            answers.append(_Answer(index=data.index, error_code=error, base_offset=-1))
+            operation.hints |= error is ErrorCode.NOT_LEADER_OR_FOLLOWER
+            partition_responses.append(_PartitionResponse(index=data.index, error_code=error, base_offset=-1))
             if meter is not None:
-                meter.refused(topic.name or topic.topic_id, error)
+                meter.rejected(topic.name or topic.topic_id, error)
             continue
-        if work.confirmed is None:
+        if operation.confirmed is None:
             result = partition.append_as_leader(records, acks=acks, now=now, now_ms=now_ms)
         else:
-            result = work.confirmed.append(partition, records, acks, now, now_ms)
-        answer = _Answer(index=data.index, error_code=result.error, base_offset=result.base_offset)
-        answers.append(answer)
+            result = operation.confirmed.append(partition, records, acks, now, now_ms)
+        partition_response = _PartitionResponse(
+            index=data.index, error_code=result.error, base_offset=result.base_offset
+        )
+        partition_responses.append(partition_response)
         if result.error is _NONE:
-            answer.log_append_time_ms = result.log_append_time
-            answer.log_start_offset = result.log_start_offset
-            _note(broker, partition, result, answer, acks, work)
+            partition_response.log_append_time_ms = result.log_append_time
+            partition_response.log_start_offset = result.log_start_offset
+            _track_append(broker, partition, result, partition_response, acks, operation)
             if meter is not None:
                 meter.appended(partition.topic, len(records), result)
         else:
-            work.hints |= result.error is ErrorCode.NOT_LEADER_OR_FOLLOWER
+            operation.hints |= result.error is ErrorCode.NOT_LEADER_OR_FOLLOWER
             if result.error not in WITHOUT_LOG_START:
-                answer.log_start_offset = result.log_start_offset
-            _explain(answer, result)
+                partition_response.log_start_offset = result.log_start_offset
+            _add_error_details(partition_response, result)
             if meter is not None:
-                meter.refused(partition.topic, result.error)
-    return answers
+                meter.rejected(partition.topic, result.error)
+    return partition_responses
 
 
-def _note(
-    broker: Broker, partition: Partition, result: AppendResult, answer: _Answer, acks: int, work: _Produce
+def _track_append(
+    broker: Broker,
+    partition: Partition,
+    result: AppendResult,
+    partition_response: _PartitionResponse,
+    acks: int,
+    operation: _ProduceOperation,
 ) -> None:
     """Record the flush and replication that must complete before this append is acknowledged."""
     if not result.duplicate:
-        work.appended.append(partition)
+        operation.appended.append(partition)
     end = result.last_offset + 1
     if result.must_flush:
-        flush = broker.replicas.logs.flushed(partition.log, end)
+        flush = broker.replicas.logs.request_flush(partition.log, end)
         if acks != NO_ACKS:
-            work.flushes.append((flush, answer))
+            operation.flushes.append((flush, partition_response))
     if acks == ALL_ACKS:
         state = partition.commit_state(end)
         if state is None:
-            work.uncommitted.append((partition, end, answer))
+            operation.uncommitted.append((partition, end, partition_response))
         elif state is not _NONE:
-            _refuse(answer, state)
+            _set_error(partition_response, state)
 
 
 def _check(
@@ -226,7 +235,7 @@ def _check(
     A truncated second batch is dropped. The log does the remaining validation.
     """
     size = len(records)
-    length, magic, attributes = _unpack(records) if size >= SMALLEST_BATCH else (-1, 0, 0)
+    length, magic, attributes = _unpack(records) if size >= MIN_BATCH_BYTES else (-1, 0, 0)
     if length + AFTER_LENGTH != size:
         error, records = _first_batch(records)
         if error:
@@ -248,51 +257,54 @@ def _first_batch(records: Records) -> tuple[ErrorCode, Records]:
     if len(records) < UP_TO_MAGIC:
         return ErrorCode.INVALID_RECORD, records
     size = int.from_bytes(records[LENGTH], "big", signed=True)
-    if size < SMALLEST_MESSAGE or records[MAGIC] > NEWEST_MAGIC:
+    if size < MIN_MESSAGE_BYTES or records[MAGIC] > NEWEST_MAGIC:
         return ErrorCode.CORRUPT_MESSAGE, records
     end = size + AFTER_LENGTH
     if end > len(records) or not is_torn(records, end):
         return ErrorCode.INVALID_RECORD, records
-    if end < SMALLEST_BATCH:
+    if end < MIN_BATCH_BYTES:
         return ErrorCode.INVALID_RECORD if records[MAGIC] < NEWEST_MAGIC else ErrorCode.CORRUPT_MESSAGE, records
     return _NONE, records[:end]
 
 
-def _why_missing(broker: Broker, topic: ProduceRequest.Topic, index: int, *, by_id: bool) -> ErrorCode:
+def _missing_partition_error(broker: Broker, topic: ProduceRequest.Topic, index: int, *, by_id: bool) -> ErrorCode:
     if not by_id:
-        return broker.replicas.why_missing(topic.name, index)
+        return broker.replicas.missing_partition_error(topic.name, index)
     known = broker.replicas.image.topics.get_by_id(topic.topic_id)
-    return ErrorCode.UNKNOWN_TOPIC_ID if known is None else broker.replicas.why_missing(known.name, index)
+    return ErrorCode.UNKNOWN_TOPIC_ID if known is None else broker.replicas.missing_partition_error(known.name, index)
 
 
-def _refuse(answer: _Answer, error: ErrorCode) -> None:
-    answer.error_code = error
-    answer.base_offset = answer.log_append_time_ms = answer.log_start_offset = -1
+def _set_error(partition_response: _PartitionResponse, error: ErrorCode) -> None:
+    partition_response.error_code = error
+    partition_response.base_offset = partition_response.log_append_time_ms = partition_response.log_start_offset = -1
 
 
-def _explain(answer: _Answer, result: AppendResult) -> None:
-    answer.error_message = result.message or result.error.text
-    answer.record_errors = [
-        _Answer.RecordError(batch_index=index, batch_index_error_message=text) for index, text in result.record_errors
+def _add_error_details(partition_response: _PartitionResponse, result: AppendResult) -> None:
+    partition_response.error_message = result.message or result.error.text
+    partition_response.record_errors = [
+        _PartitionResponse.RecordError(batch_index=index, batch_index_error_message=text)
+        for index, text in result.record_errors
     ]
 
 
-def _say_nothing(response: ProduceResponse) -> None:
+def _raise_on_error(response: ProduceResponse) -> None:
     """Close the connection if an acks=0 request failed, which makes the client refresh its metadata."""
     for topic in response.responses:
-        for answer in topic.partition_responses:
-            if answer.error_code != _NONE:
-                raise ProtocolError(f"produce with acks=0 failed: {ErrorCode(answer.error_code).name}")
+        for partition_response in topic.partition_responses:
+            if partition_response.error_code != _NONE:
+                raise ProtocolError(f"produce with acks=0 failed: {ErrorCode(partition_response.error_code).name}")
 
 
 def _add_hints(broker: Broker, context: Context, response: ProduceResponse) -> None:
     """Add the current leader and its endpoint for partitions that another broker leads (KIP-951)."""
     leaders = set()
     for topic in response.responses:
-        for answer in topic.partition_responses:
-            if answer.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER:
-                leader, epoch = leader_of(broker, topic.name, topic.topic_id, answer.index)
-                answer.current_leader = _Answer.LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
+        for partition_response in topic.partition_responses:
+            if partition_response.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER:
+                leader, epoch = leader_of(broker, topic.name, topic.topic_id, partition_response.index)
+                partition_response.current_leader = _PartitionResponse.LeaderIdAndEpoch(
+                    leader_id=leader, leader_epoch=epoch
+                )
                 leaders.add(leader)
     response.node_endpoints = [
         ProduceResponse.NodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
@@ -300,29 +312,31 @@ def _add_hints(broker: Broker, context: Context, response: ProduceResponse) -> N
     ]
 
 
-def _wait(broker: Broker, request: ProduceRequest, work: _Produce) -> Awaitable[ProduceResponse]:
+def _wait(broker: Broker, request: ProduceRequest, operation: _ProduceOperation) -> Awaitable[ProduceResponse]:
     replicated = None
-    if work.uncommitted:  # register now; a coroutine would miss changes made before it starts
-        keys = [partition.committed for partition, _, _ in work.uncommitted]
-        replicated = broker.purgatory.wait(keys, request.timeout_ms, work.try_commit)
-        if not work.flushes:
+    if operation.uncommitted:  # register now; a coroutine would miss changes made before it starts
+        keys = [partition.committed for partition, _, _ in operation.uncommitted]
+        replicated = broker.purgatory.wait(keys, request.timeout_ms, operation.try_commit)
+        if not operation.flushes:
             return replicated
-    return _wait_for_disk(work, replicated)
+    return _wait_for_disk(operation, replicated)
 
 
-async def _wait_for_disk(work: _Produce, replicated: asyncio.Future[ProduceResponse] | None) -> ProduceResponse:
+async def _wait_for_disk(
+    operation: _ProduceOperation, replicated: asyncio.Future[ProduceResponse] | None
+) -> ProduceResponse:
     """Wait for the flushes that the flush policy requires, and for replication, then return the response."""
     import asyncio
 
     try:
-        flushes = [asyncio.wrap_future(flush) for flush, _ in work.flushes]
+        flushes = [asyncio.wrap_future(flush) for flush, _ in operation.flushes]
         outcomes = await asyncio.gather(*flushes, return_exceptions=True)
-        response = work.response if replicated is None else await replicated
+        response = operation.response if replicated is None else await replicated
     finally:
         if replicated is not None:
             replicated.cancel()
-    for (_, answer), outcome in zip(work.flushes, outcomes, strict=True):
+    for (_, partition_response), outcome in zip(operation.flushes, outcomes, strict=True):
         if isinstance(outcome, BaseException):
-            _refuse(answer, ErrorCode.KAFKA_STORAGE_ERROR)
-            answer.error_message = f"The records could not be flushed to disk: {outcome}"
+            _set_error(partition_response, ErrorCode.KAFKA_STORAGE_ERROR)
+            partition_response.error_message = f"The records could not be flushed to disk: {outcome}"
     return response

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.share.state_requests import answer_each
+from blumfeld.broker.share.state_requests import handle_each_partition
 from blumfeld.coordinator.share.share_coordinator import ShareCoordinator
 from blumfeld.protocol.messages.read_share_group_state_summary import (
     ReadShareGroupStateSummaryRequest,
@@ -19,4 +19,4 @@ def read_share_group_state_summary(
     broker: Broker, context: Context, request: ReadShareGroupStateSummaryRequest
 ) -> Reply[ReadShareGroupStateSummaryResponse]:
     """Read the state summary of each partition from the share coordinator."""
-    return answer_each(broker, request, ReadShareGroupStateSummaryResponse, ShareCoordinator.summarize)
+    return handle_each_partition(broker, request, ReadShareGroupStateSummaryResponse, ShareCoordinator.summarize)

@@ -9,7 +9,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.sasl_handshake import WHICH_ONES, SaslHandshakeRequest, SaslHandshakeResponse
+from blumfeld.protocol.messages.sasl_handshake import PROBE_MECHANISM, SaslHandshakeRequest, SaslHandshakeResponse
 from blumfeld.security.principal import ANONYMOUS
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ _log = logging.getLogger("blumfeld.broker")
 
 def sasl_handshake(_: object, context: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
     """Reject the request, and log a warning if the client appears to use the wrong security protocol."""
-    if context.principal == ANONYMOUS and request.mechanism != WHICH_ONES:
+    if context.principal == ANONYMOUS and request.mechanism != PROBE_MECHANISM:
         _log.warning(
             "Client %s (client ID %r) requested SASL mechanism %r on listener %s, which does not use SASL. "
             "Set the client's security.protocol to PLAINTEXT or SSL, or use another port",

@@ -9,9 +9,14 @@ import asyncio
 from collections.abc import Awaitable, Generator
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from blumfeld.broker.api.share_fetch import SENT_ELSEWHERE, at_once, may_read, why_not
+from blumfeld.broker.api.share_fetch import (
+    LEADER_HINT_ERRORS,
+    run_to_completion,
+    topic_read_check,
+    validate_share_member,
+)
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
-from blumfeld.broker.share.acknowledgements import Answers, acknowledge, settled
+from blumfeld.broker.share.acknowledgements import AcknowledgeResults, acknowledge, await_results
 from blumfeld.broker.share.share_session_cache import FINAL_EPOCH, FIRST_EPOCH, MemberKey
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest, ShareAcknowledgeResponse
@@ -21,77 +26,84 @@ if TYPE_CHECKING:
     from blumfeld.broker.share.share_session_cache import TopicPartition
     from blumfeld.protocol.frame import EncodedResponse
 
-_Answer: TypeAlias = ShareAcknowledgeResponse.Topic.Partition
+_PartitionResponse: TypeAlias = ShareAcknowledgeResponse.Topic.Partition
 
 
 def share_acknowledge(
     broker: Broker, context: Context, request: ShareAcknowledgeRequest
 ) -> Reply[ShareAcknowledgeResponse | EncodedResponse]:
     """Apply the member's acknowledgements and respond once they are persisted."""
-    error = why_not(broker, request.group_id, request.member_id)
+    error = validate_share_member(broker, request.group_id, request.member_id)
     if error is not ErrorCode.NONE:
-        return _refused(error)
+        return _error_response(error)
     assert request.group_id is not None
     assert request.member_id is not None
-    member, sharing = MemberKey(request.group_id, request.member_id), broker.sharing
+    member, sharing = MemberKey(request.group_id, request.member_id), broker.share_partitions
     if request.share_session_epoch == FIRST_EPOCH:
-        return _refused(ErrorCode.INVALID_SHARE_SESSION_EPOCH)
-    session = sharing.sessions.go_on(member, request.share_session_epoch)
+        return _error_response(ErrorCode.INVALID_SHARE_SESSION_EPOCH)
+    session = sharing.sessions.advance(member, request.share_session_epoch)
     if isinstance(session, ErrorCode):
-        return _refused(session)
-    said = [((t.topic_id, p.partition_index), p.acknowledgement_batches) for t in request.topics for p in t.partitions]
-    passing = acknowledge(
+        return _error_response(session)
+    acknowledgements = [
+        ((t.topic_id, p.partition_index), p.acknowledgement_batches) for t in request.topics for p in t.partitions
+    ]
+    acknowledging = acknowledge(
         sharing,
         member,
-        said,
+        acknowledgements,
         version=context.api_version,
         may_renew=request.is_renew_ack,
-        may_read=may_read(broker, context),
+        may_read=topic_read_check(broker, context),
     )
-    answers = broker.pace.result_of(passing)
+    results = broker.pace.result_of(acknowledging)
     is_last = request.share_session_epoch == FINAL_EPOCH
-    if isinstance(answers, dict) and not any(isinstance(answer, asyncio.Future) for answer in answers.values()):
+    if isinstance(results, dict) and not any(isinstance(result, asyncio.Future) for result in results.values()):
         if is_last:
             sharing.end_session(member)
-        return at_once(_respond(broker, context, member, cast("dict[TopicPartition, ErrorCode]", answers)))
-    return _respond_later(broker, context, member, answers, is_last=is_last)
+        return run_to_completion(_respond(broker, context, member, cast("dict[TopicPartition, ErrorCode]", results)))
+    return _respond_later(broker, context, member, results, is_last=is_last)
 
 
 async def _respond_later(
-    broker: Broker, context: Context, member: MemberKey, answers: Answers | Awaitable[Answers], *, is_last: bool
+    broker: Broker,
+    context: Context,
+    member: MemberKey,
+    results: AcknowledgeResults | Awaitable[AcknowledgeResults],
+    *,
+    is_last: bool,
 ) -> ShareAcknowledgeResponse | EncodedResponse:
-    passed = await answers if isinstance(answers, Awaitable) else answers
+    applied = await results if isinstance(results, Awaitable) else results
     if is_last:
-        broker.sharing.end_session(member)
-    making = broker.pace.result_of(_respond(broker, context, member, await settled(passed)))
-    if isinstance(making, Awaitable):
-        return await broker.answers.encode(await making, context.api_version)
-    return making
+        broker.share_partitions.end_session(member)
+    building = broker.pace.result_of(_respond(broker, context, member, await await_results(applied)))
+    if isinstance(building, Awaitable):
+        return await broker.response_cache.encode(await building, context.api_version)
+    return building
 
 
 def _respond(
-    broker: Broker, context: Context, member: MemberKey, answers: dict[TopicPartition, ErrorCode]
+    broker: Broker, context: Context, member: MemberKey, results: dict[TopicPartition, ErrorCode]
 ) -> Generator[None, None, ShareAcknowledgeResponse]:
     topics: dict[bytes, ShareAcknowledgeResponse.Topic] = {}
     leaders = set()
-    for (topic_id, index), error in answers.items():
+    for (topic_id, index), error in results.items():
         leader, epoch = (0, 0)
-        if error in SENT_ELSEWHERE:
+        if error in LEADER_HINT_ERRORS:
             leader, epoch = leader_of(broker, "", topic_id, index)
             leaders.add(leader)
         topic = topics.setdefault(topic_id, ShareAcknowledgeResponse.Topic(topic_id=topic_id, partitions=[]))
         topic.partitions.append(
-            _Answer(
+            _PartitionResponse(
                 partition_index=index,
                 error_code=error,
                 error_message=error.text or None,
-                current_leader=_Answer.LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch),
+                current_leader=_PartitionResponse.LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch),
             )
         )
         yield
     return ShareAcknowledgeResponse(
         error_code=ErrorCode.NONE,
-        acquisition_lock_timeout_ms=broker.sharing.limits(member.group_id).lock_duration_ms,
+        acquisition_lock_timeout_ms=broker.share_partitions.limits(member.group_id).lock_duration_ms,
         responses=list(topics.values()),
         node_endpoints=[
             ShareAcknowledgeResponse.NodeEndpoint(node_id=n.node_id, host=n.host, port=n.port, rack=n.rack)
@@ -100,7 +112,7 @@ def _respond(
     )
 
 
-def _refused(error: ErrorCode) -> ShareAcknowledgeResponse:
+def _error_response(error: ErrorCode) -> ShareAcknowledgeResponse:
     return ShareAcknowledgeResponse(
         error_code=error, error_message=error.text, acquisition_lock_timeout_ms=0, responses=[], node_endpoints=[]
     )

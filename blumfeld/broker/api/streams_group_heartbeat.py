@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.coordinator.group.member import Client
-from blumfeld.coordinator.group.modern.refusing import Refused
-from blumfeld.coordinator.group.streams.groups import refused_beat
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.streams.groups import heartbeat_error
 from blumfeld.coordinator.group.streams.requests import check
 from blumfeld.coordinator.group.streams.statuses import NAMES_SHOWN, StatusCode
 from blumfeld.protocol.errors import ErrorCode
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Sequence
 
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.coordinator.group.streams.groups import Beat
+    from blumfeld.coordinator.group.streams.groups import HeartbeatResult
     from blumfeld.coordinator.group.streams.topics import NewTopic
     from blumfeld.protocol.messages.create_topics import CreateTopicsResponse
     from blumfeld.protocol.messages.streams_group_heartbeat import (
@@ -40,39 +40,43 @@ def streams_group_heartbeat(
 ) -> Reply[StreamsGroupHeartbeatResponse]:
     """Process a heartbeat and respond once its changes are replicated. Hosts use Java's `/address` format."""
     if not broker.groups.serves("streams"):
-        return refused_beat(ErrorCode.UNSUPPORTED_VERSION).response
+        return heartbeat_error(ErrorCode.UNSUPPORTED_VERSION).response
     try:
         check(request)
-    except Refused as refused:
-        return refused_beat(refused.error, refused.message).response
+    except RequestRejected as error:
+        return heartbeat_error(error.error, error.message).response
     client = Client(context.client_id, f"/{context.client_host}", context.connection_id)
-    beat: Reply[Beat] = broker.groups.ask(
+    beat: Reply[HeartbeatResult] = broker.groups.submit(
         request.group_id,
         lambda machine, ticket, now_ms: machine.streams.heartbeat(request, client, ticket, now_ms),
-        refused_beat,
+        heartbeat_error,
     )
     if inspect.isawaitable(beat):
-        return _later(broker, context, beat)
-    return _with_topics(broker, context, beat) if beat.missing else beat.response
+        return _await_reply(broker, context, beat)
+    return _create_missing_topics(broker, context, beat) if beat.missing else beat.response
 
 
-async def _later(broker: Broker, context: Context, beat: Awaitable[Beat]) -> StreamsGroupHeartbeatResponse:
-    return await _with_topics(broker, context, await beat)
+async def _await_reply(
+    broker: Broker, context: Context, beat: Awaitable[HeartbeatResult]
+) -> StreamsGroupHeartbeatResponse:
+    return await _create_missing_topics(broker, context, await beat)
 
 
-async def _with_topics(broker: Broker, context: Context, beat: Beat) -> StreamsGroupHeartbeatResponse:
+async def _create_missing_topics(
+    broker: Broker, context: Context, beat: HeartbeatResult
+) -> StreamsGroupHeartbeatResponse:
     """Create the missing internal topics and add any failures to the response's status."""
-    why = _not_allowed(context, beat.missing)
-    if beat.missing and not why:
-        why = await _create(broker, beat.missing)
+    failures = _authorization_errors(context, beat.missing)
+    if beat.missing and not failures:
+        failures = await _create(broker, beat.missing)
     for status in beat.response.status or ():
-        if why and status.status_code == StatusCode.MISSING_INTERNAL_TOPICS:
-            more = f", and {len(why) - NAMES_SHOWN} more" if len(why) > NAMES_SHOWN else ""
-            status.status_detail += f" They cannot be created: {'; '.join(why[:NAMES_SHOWN])}{more}."
+        if failures and status.status_code == StatusCode.MISSING_INTERNAL_TOPICS:
+            more = f", and {len(failures) - NAMES_SHOWN} more" if len(failures) > NAMES_SHOWN else ""
+            status.status_detail += f" They cannot be created: {'; '.join(failures[:NAMES_SHOWN])}{more}."
     return beat.response
 
 
-def _not_allowed(context: Context, topics: Sequence[NewTopic]) -> list[str]:
+def _authorization_errors(context: Context, topics: Sequence[NewTopic]) -> list[str]:
     """Return an error message for each topic that the client may not create."""
     access = context.access
     if access is None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.rebalance import refused_sync
+from blumfeld.coordinator.group.rebalance import sync_error
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -17,5 +17,5 @@ FIRST_VERSION_WITH_PROTOCOL = 5
 def sync_group(broker: Broker, context: Context, request: SyncGroupRequest) -> Reply[SyncGroupResponse]:
     """Respond once the leader has sent the assignment. Version 5 requires the protocol type and name."""
     if context.api_version >= FIRST_VERSION_WITH_PROTOCOL and None in (request.protocol_type, request.protocol_name):
-        return refused_sync(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+        return sync_error(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     return broker.groups.sync_group(request)

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
-from blumfeld.coordinator.group.offsets import refused_commit
+from blumfeld.coordinator.group.offsets import commit_response
 from blumfeld.coordinator.runtime.shard import client_error
 from blumfeld.coordinator.runtime.shard_log import Transaction
 from blumfeld.protocol.errors import ErrorCode
@@ -37,21 +37,23 @@ def txn_offset_commit(
 ) -> Reply[TxnOffsetCommitResponse]:
     """Commit the offsets of existing partitions, after verifying the transaction if necessary."""
     version = context.api_version
-    known = _known(broker.image.topics, request)
+    known = _existing_topics(broker.image.topics, request)
     if not known.topics:
-        return _answer(request, OffsetCommitResponse(topics=[]), version)
+        return _build_response(request, OffsetCommitResponse(topics=[]), version)
     transaction = _begin(broker, request, version)
     if isinstance(transaction, ErrorCode):
-        return _answer(request, _refused(known, transaction), version)
+        return _build_response(request, _error_response(known, transaction), version)
     if transaction.verification is not None:
         return _confirm_and_commit(broker, request, known, transaction, version)
     reply = broker.groups.commit_transactional_offsets(known, transaction)
     return (
-        _answer(request, reply, version) if isinstance(reply, OffsetCommitResponse) else _later(request, reply, version)
+        _build_response(request, reply, version)
+        if isinstance(reply, OffsetCommitResponse)
+        else _build_response_async(request, reply, version)
     )
 
 
-def _known(topics: TopicsImage, request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
+def _existing_topics(topics: TopicsImage, request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
     """Return the commit of the partitions that exist. Topic ids are needed to accept an older epoch (KIP-1251)."""
     known = []
     for topic in request.topics:
@@ -95,36 +97,38 @@ def _begin(broker: Broker, request: TxnOffsetCommitRequest, version: int) -> Tra
 async def _confirm_and_commit(
     broker: Broker, request: TxnOffsetCommitRequest, known: OffsetCommitRequest, transaction: Transaction, version: int
 ) -> TxnOffsetCommitResponse:
-    place = OFFSETS_TOPIC, broker.groups.partition_for(request.group_id)
-    confirmed = broker.verifier.confirm(
+    topic_partition = OFFSETS_TOPIC, broker.groups.partition_for(request.group_id)
+    confirmed = broker.verifier.verify(
         request.transactional_id,
         request.producer_id,
         request.producer_epoch,
-        [place],
+        [topic_partition],
         add=version >= FIRST_VERSION_THAT_ADDS,
     )
     errors = confirmed if isinstance(confirmed, Mapping) else await confirmed
-    if errors[place] is not ErrorCode.NONE:
-        return _answer(request, _refused(known, errors[place]), version)
+    if errors[topic_partition] is not ErrorCode.NONE:
+        return _build_response(request, _error_response(known, errors[topic_partition]), version)
     reply = broker.groups.commit_transactional_offsets(known, transaction)
-    return _answer(request, reply if isinstance(reply, OffsetCommitResponse) else await reply, version)
+    return _build_response(request, reply if isinstance(reply, OffsetCommitResponse) else await reply, version)
 
 
-async def _later(
+async def _build_response_async(
     request: TxnOffsetCommitRequest, reply: Awaitable[OffsetCommitResponse], version: int
 ) -> TxnOffsetCommitResponse:
-    return _answer(request, await reply, version)
+    return _build_response(request, await reply, version)
 
 
-def _refused(known: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse:
-    return refused_commit(known, client_error(error))
+def _error_response(known: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse:
+    return commit_response(known, client_error(error))
 
 
-def _answer(request: TxnOffsetCommitRequest, known: OffsetCommitResponse, version: int) -> TxnOffsetCommitResponse:
+def _build_response(
+    request: TxnOffsetCommitRequest, known: OffsetCommitResponse, version: int
+) -> TxnOffsetCommitResponse:
     """Build a response for every requested partition. Partitions missing from `known` do not exist."""
     errors = {(topic.name, p.partition_index): p.error_code for topic in known.topics for p in topic.partitions}
 
-    def answer(topic: str, index: int) -> TxnOffsetCommitResponse.Topic.Partition:
+    def partition_result(topic: str, index: int) -> TxnOffsetCommitResponse.Topic.Partition:
         error = errors.get((topic, index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         if error == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and version < FIRST_VERSION_THAT_KNOWS_LOADING:
             error = ErrorCode.COORDINATOR_NOT_AVAILABLE
@@ -135,7 +139,7 @@ def _answer(request: TxnOffsetCommitRequest, known: OffsetCommitResponse, versio
     return TxnOffsetCommitResponse(
         topics=[
             TxnOffsetCommitResponse.Topic(
-                name=topic.name, partitions=[answer(topic.name, p.partition_index) for p in topic.partitions]
+                name=topic.name, partitions=[partition_result(topic.name, p.partition_index) for p in topic.partitions]
             )
             for topic in request.topics
         ]

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
     from blumfeld.coordinator.txn.marker_writer import Errors
 
-_Answer = WriteTxnMarkersResponse.Marker
+_MarkerResponse = WriteTxnMarkersResponse.Marker
 
 
 def write_txn_markers(
@@ -61,13 +61,13 @@ def _respond(written: Iterable[tuple[int, Errors]]) -> WriteTxnMarkersResponse:
             topics.setdefault(topic, {})[index] = error
     return WriteTxnMarkersResponse(
         markers=[
-            _Answer(
+            _MarkerResponse(
                 producer_id=producer_id,
                 topics=[
-                    _Answer.Topic(
+                    _MarkerResponse.Topic(
                         name=name,
                         partitions=[
-                            _Answer.Topic.Partition(partition_index=index, error_code=error)
+                            _MarkerResponse.Topic.Partition(partition_index=index, error_code=error)
                             for index, error in partitions.items()
                         ],
                     )

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 
-def bring_certificates(context: Context, resource: ConfigResource, names: Iterable[str]) -> bool:
+def changes_certificates(context: Context, resource: ConfigResource, names: Iterable[str]) -> bool:
     """Return whether an authorized client is changing the TLS configs of a single broker's listener.
 
     For an unauthorized client no file is read, so nothing about files can leak. The controller rejects its change.
@@ -36,16 +36,16 @@ def may_alter_broker(context: Context, resource: ConfigResource) -> bool:
     if resource.type != ConfigResourceType.BROKER or not resource.name:
         return False
     access = context.access
-    return access is None or access.rules.allow(Operation.ALTER_CONFIGS, ResourceType.CLUSTER, CLUSTER_NAME)
+    return access is None or access.rules.allows(Operation.ALTER_CONFIGS, ResourceType.CLUSTER, CLUSTER_NAME)
 
 
-async def why_not_certificates(broker: Broker, configs: Mapping[str, str]) -> ApiError | None:
+async def validate_certificates(broker: Broker, configs: Mapping[str, str]) -> ApiError | None:
     """Return an error if these dynamic configs would give this broker invalid TLS stores, otherwise None."""
     images = broker.image.configs
     before = broker.config.with_dynamic(images.cluster_defaults, images.of_broker(broker.node_id))
     after = broker.config.with_dynamic(images.cluster_defaults, configs)
     try:
-        reason = await broker.computing.do(lambda: _why_not(before, after))
+        reason = await broker.computing.do(lambda: _check_replacement(before, after))
     except ConfigError as error:
         reason = str(error)
     if reason is None:
@@ -54,7 +54,7 @@ async def why_not_certificates(broker: Broker, configs: Mapping[str, str]) -> Ap
     return ApiError(ErrorCode.INVALID_REQUEST, message)
 
 
-def _why_not(before: Config, after: Config) -> str | None:
+def _check_replacement(before: Config, after: Config) -> str | None:
     """Return why a new certificate may not replace the old one, or None. Raise ConfigError if it cannot load."""
     from blumfeld.security.tls.credentials import Credentials
 
@@ -63,13 +63,13 @@ def _why_not(before: Config, after: Config) -> str | None:
             continue
         is_sasl = endpoint.security_protocol == "SASL_SSL"
         new = Credentials(after, endpoint.name, is_sasl=is_sasl)
-        if not new.differ_in(before):
+        if not new.is_changed_by(before):
             continue
         try:
             old = Credentials(before, endpoint.name, is_sasl=is_sasl)
         except ConfigError:  # the old files are gone, so there is nothing to compare with
             continue
-        reason = new.why_not_instead_of(old)
+        reason = new.replacement_error(old)
         if reason is not None:
             return reason
     return None

@@ -14,12 +14,12 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from blumfeld.broker.metadata.published_image import wait_for_changes
-from blumfeld.broker.network.connection_limits import Admission
-from blumfeld.cluster.controller.config_messages import why_not
+from blumfeld.broker.network.connection_limits import ConnectionLimits
+from blumfeld.cluster.controller.config_messages import validate_value
 from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
-from blumfeld.config.options import LISTENER_PREFIX, option_behind
-from blumfeld.config.rules import refusals
+from blumfeld.config.options import LISTENER_PREFIX, find_option
+from blumfeld.config.rules import rule_violations
 from blumfeld.config.sources import Layer, Source
 from blumfeld.config.tables import oauth, sasl, tls
 from blumfeld.config.values import ConfigError, Dynamic
@@ -44,50 +44,52 @@ _CHANGEABLE = (
 )
 
 
-_OF_LOGINS = frozenset(option.name for option in (*sasl.OPTIONS, *oauth.OPTIONS))
-_OF_ONE_LISTENER = frozenset(option.name for option in tls.OPTIONS)
+_SASL_PROPERTIES = frozenset(option.name for option in (*sasl.OPTIONS, *oauth.OPTIONS))
+_TLS_PROPERTIES = frozenset(option.name for option in tls.OPTIONS)
 
-_TWICE = ApiError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
+_DUPLICATE_RESOURCE = ApiError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
 
-_Wanted = TypeVar("_Wanted", AlterConfigsRequest.Resource, IncrementalAlterConfigsRequest.Resource)
+_Resource = TypeVar("_Resource", AlterConfigsRequest.Resource, IncrementalAlterConfigsRequest.Resource)
 
 
-class Changes(Generic[_Wanted]):
+class ConfigChanges(Generic[_Resource]):
     """The resources of one config change request, split into those to forward and those with a local result."""
 
     def __init__(
-        self, wanted: Sequence[_Wanted], why_not: Callable[[ConfigResource, _Wanted], ApiError | None]
+        self, requested: Sequence[_Resource], validate: Callable[[ConfigResource, _Resource], ApiError | None]
     ) -> None:
-        self.resources = [ConfigResource(part.resource_type, part.resource_name) for part in wanted]
-        self.passed_on: list[_Wanted] = []
-        self._answers: dict[ConfigResource, ApiError] = {}
+        self.resources = [ConfigResource(part.resource_type, part.resource_name) for part in requested]
+        self.to_forward: list[_Resource] = []
+        self._results: dict[ConfigResource, ApiError] = {}
         counts = Counter(self.resources)
-        for resource, part in zip(self.resources, wanted, strict=True):
-            error = why_not(resource, part) if counts[resource] == 1 else _TWICE
+        for resource, part in zip(self.resources, requested, strict=True):
+            error = validate(resource, part) if counts[resource] == 1 else _DUPLICATE_RESOURCE
             if error is None:
-                self.passed_on.append(part)
+                self.to_forward.append(part)
             else:
-                self._answers[resource] = error
+                self._results[resource] = error
 
-    async def look_closer(self, why_not: Callable[[ConfigResource, _Wanted], Awaitable[ApiError | None]]) -> None:
+    async def validate_async(self, validate: Callable[[ConfigResource, _Resource], Awaitable[ApiError | None]]) -> None:
         """Run an asynchronous validation on each resource to forward, and keep only those that pass."""
-        wanted, self.passed_on = self.passed_on, []
-        for part in wanted:
+        requested, self.to_forward = self.to_forward, []
+        for part in requested:
             resource = ConfigResource(part.resource_type, part.resource_name)
-            error = await why_not(resource, part)
+            error = await validate(resource, part)
             if error is None:
-                self.passed_on.append(part)
+                self.to_forward.append(part)
             else:
-                self._answers[resource] = error
+                self._results[resource] = error
 
-    def take(self, parts: Iterable[AlterConfigsResponse.Resource | IncrementalAlterConfigsResponse.Resource]) -> None:
+    def add_results(
+        self, parts: Iterable[AlterConfigsResponse.Resource | IncrementalAlterConfigsResponse.Resource]
+    ) -> None:
         """Record the controller's results for the forwarded resources."""
         for part in parts:
             resource = ConfigResource(part.resource_type, part.resource_name)
-            self._answers[resource] = ApiError(ErrorCode(part.error_code), part.error_message)
+            self._results[resource] = ApiError(ErrorCode(part.error_code), part.error_message)
 
-    async def arrive(
-        self, broker: Broker, before: MetadataImage, altered: Callable[[Mapping[str, str], _Wanted], Iterable[str]]
+    async def wait_until_applied(
+        self, broker: Broker, before: MetadataImage, altered: Callable[[Mapping[str, str], _Resource], Iterable[str]]
     ) -> None:
         """Wait until this broker's metadata differs from `before` in every config that was changed.
 
@@ -95,8 +97,8 @@ class Changes(Generic[_Wanted]):
         """
         changed = [
             (resource, name)
-            for part in self.passed_on
-            if not self._answers[resource := ConfigResource(part.resource_type, part.resource_name)].is_failure
+            for part in self.to_forward
+            if not self._results[resource := ConfigResource(part.resource_type, part.resource_name)].is_failure
             for name in altered(before.configs.of(resource), part)
         ]
         if changed:
@@ -104,40 +106,40 @@ class Changes(Generic[_Wanted]):
                 broker, before, lambda image: [image.configs.of(resource).get(name) for resource, name in changed]
             )
 
-    def answers(self) -> Iterator[tuple[ConfigResource, ApiError]]:
+    def results(self) -> Iterator[tuple[ConfigResource, ApiError]]:
         """Return each resource with its result, in request order."""
-        return ((resource, self._answers[resource]) for resource in self.resources)
+        return ((resource, self._results[resource]) for resource in self.resources)
 
 
-def why_not_resource(
+def validate_resource(
     broker: Broker, resource: ConfigResource, names: Sequence[str], nulls: Sequence[str]
 ) -> ApiError | None:
     """Check a resource's type, name and config keys, and return an error or None. `nulls` lists keys without values."""
 
-    def refused(message: str) -> ApiError:
+    def invalid(message: str) -> ApiError:
         return ApiError(ErrorCode.INVALID_REQUEST, message)
 
     if len(set(names)) < len(names):
-        return refused("Error due to duplicate config keys")
+        return invalid("Error due to duplicate config keys")
     if nulls:
-        return refused(f"Null value not supported for : {', '.join(nulls)}")
+        return invalid(f"Null value not supported for : {', '.join(nulls)}")
     if resource.type not in _CHANGEABLE:
-        return refused(f"Unknown resource type {resource.type}")
+        return invalid(f"Unknown resource type {resource.type}")
     for_all = resource.type == ConfigResourceType.BROKER and not resource.name
     if for_all or resource.type not in (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER):
         return None
     try:
         node_id = int(resource.name, 10)
     except ValueError:
-        return refused(f"Node id must be an integer, but it is: {resource.name}")
+        return invalid(f"Node id must be an integer, but it is: {resource.name}")
     if node_id != broker.node_id and resource.type == ConfigResourceType.BROKER_LOGGER:
-        return refused(f"Unexpected node id. Expected {broker.node_id}, but received {resource.name}")
+        return invalid(f"Unexpected node id. Expected {broker.node_id}, but received {resource.name}")
     if node_id != broker.node_id:
-        return refused(f"Unexpected broker id, expected {broker.node_id}, but received {resource.name}")
+        return invalid(f"Unexpected broker id, expected {broker.node_id}, but received {resource.name}")
     return None
 
 
-def _is_standing(static: Config, name: str, text: str) -> bool:
+def _changes_existing_listener(static: Config, name: str, text: str) -> bool:
     """Return whether a listener-prefixed config would change the value for an existing listener."""
     listener = name[len(LISTENER_PREFIX) :].partition(".")[0]
     present = next((layer.properties[name] for layer in reversed(static.layers) if name in layer.properties), None)
@@ -145,20 +147,20 @@ def _is_standing(static: Config, name: str, text: str) -> bool:
     return listener in names and text != present
 
 
-def why_not_broker_configs(static: Config, configs: Mapping[str, str], *, per_broker: bool) -> ApiError | None:
+def validate_broker_configs(static: Config, configs: Mapping[str, str], *, per_broker: bool) -> ApiError | None:
     """Return an error if these dynamic configs are invalid for this broker or as cluster defaults, otherwise None."""
-    fixed, single, unprefixed = [], [], []
+    read_only, per_broker_only, unprefixed = [], [], []
     for name, text in sorted(configs.items()):
-        option = option_behind(name)
+        option = find_option(name)
         if option is None:
             continue  # unknown configs are stored unchecked, as in Apache Kafka
         if option.dynamic is Dynamic.READ_ONLY and name == option.name:
-            fixed.append(name)
+            read_only.append(name)
             continue
-        reason = why_not(option, text)
+        reason = validate_value(option, text)
         if reason is not None:
             return ApiError(ErrorCode.INVALID_REQUEST, reason)
-        if option.name in _OF_LOGINS and name != option.name and _is_standing(static, name, text):
+        if option.name in _SASL_PROPERTIES and name != option.name and _changes_existing_listener(static, name, text):
             listener = name[len(LISTENER_PREFIX) :].partition(".")[0].upper()
             message = (
                 f"Configs cannot be updated dynamically for existing listener ListenerName({listener}), "
@@ -166,22 +168,22 @@ def why_not_broker_configs(static: Config, configs: Mapping[str, str], *, per_br
             )
             return ApiError(ErrorCode.INVALID_REQUEST, message)
         if option.dynamic is Dynamic.PER_BROKER and not per_broker:
-            single.append(name)
-        if option.dynamic is Dynamic.PER_BROKER and name in _OF_ONE_LISTENER:
+            per_broker_only.append(name)
+        if option.dynamic is Dynamic.PER_BROKER and name in _TLS_PROPERTIES:
             unprefixed.append(name)
     for names, message in (
-        (fixed, "Cannot update these configs dynamically"),
+        (read_only, "Cannot update these configs dynamically"),
         (unprefixed, "These security configs can be dynamically updated only per-listener using the listener prefix"),
-        (single, "Cannot update these configs at default cluster level, broker id must be specified"),
+        (per_broker_only, "Cannot update these configs at default cluster level, broker id must be specified"),
     ):
         if names:
             return ApiError(ErrorCode.INVALID_REQUEST, f"{message}: [{', '.join(names)}]")
-    together = static.with_layer(Layer("dynamic config", configs, Source.DYNAMIC_BROKER))
-    for error in refusals(together):
+    combined = static.with_layer(Layer("dynamic config", configs, Source.DYNAMIC_BROKER))
+    for error in rule_violations(combined):
         if error.name in configs:
             return ApiError(ErrorCode.INVALID_REQUEST, str(error))
     try:
-        Admission(together)  # parses the connection limits
+        ConnectionLimits(combined)  # parses the connection limits
     except ConfigError as error:
         return ApiError(ErrorCode.INVALID_REQUEST, str(error))
     return None

@@ -29,22 +29,26 @@ def with_log_levels(handler: Handler, authorizer: Authorizer | None) -> Handler:
     """Return an IncrementalAlterConfigs handler that changes log levels and passes other resources to `handler`."""
 
     async def handle(node: ControllerNode, context: Context, request: IncrementalAlterConfigsRequest) -> Any:
-        loggers = [each for each in request.resources if each.resource_type == ConfigResourceType.BROKER_LOGGER]
-        others = [each for each in request.resources if each.resource_type != ConfigResourceType.BROKER_LOGGER]
+        loggers = [
+            resource for resource in request.resources if resource.resource_type == ConfigResourceType.BROKER_LOGGER
+        ]
+        others = [
+            resource for resource in request.resources if resource.resource_type != ConfigResourceType.BROKER_LOGGER
+        ]
         response = IncrementalAlterConfigsResponse(responses=[])
         if others or not loggers:
             rest = IncrementalAlterConfigsRequest(resources=others, validate_only=request.validate_only)
             pending: Any = handler(node, context, rest)
             response = await pending
-        access = None if authorizer is None else authorizer.access_of(context.principal, context.client_host)
+        access = None if authorizer is None else authorizer.permissions_for(context.principal, context.client_host)
         for resource in loggers:
             if access is not None and not access.may_cluster(Operation.CLUSTER_ACTION):
                 error = ApiError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED.text)
-            elif resource.resource_name != str(node.member.node_id):
-                message = f"Unexpected node id. Expected {node.member.node_id}, but received {resource.resource_name}"
+            elif resource.resource_name != str(node.context.node_id):
+                message = f"Unexpected node id. Expected {node.context.node_id}, but received {resource.resource_name}"
                 error = ApiError(ErrorCode.INVALID_REQUEST, message)
             else:
-                error = change_levels(resource.configs, dry=request.validate_only)
+                error = change_levels(resource.configs, validate_only=request.validate_only)
             response.responses.append(
                 IncrementalAlterConfigsResponse.Resource(
                     error_code=error.code,

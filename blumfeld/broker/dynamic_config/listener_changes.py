@@ -17,7 +17,7 @@ from blumfeld.broker.dynamic_config.certificate_changes import may_alter_broker
 from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.config.listeners import Endpoint, Listeners, parse_listeners
 from blumfeld.config.options import LISTENER_PREFIX
-from blumfeld.config.unserved import check_served
+from blumfeld.config.unserved import check_supported
 from blumfeld.config.values import HIDDEN, ConfigError
 from blumfeld.protocol.errors import ErrorCode
 
@@ -46,7 +46,7 @@ def dynamic_listeners(static: Config, config: Config) -> Listeners:
     return after
 
 
-async def why_not_listeners(
+async def validate_listeners(
     broker: Broker, context: Context, resource: ConfigResource, configs: Mapping[str, str]
 ) -> ApiError | None:
     """Return the error for dynamic `configs` of `resource` that would give this broker unusable listeners."""
@@ -56,16 +56,16 @@ async def why_not_listeners(
     if not is_relevant or not may_alter_broker(context, resource):
         return None
     defaults = broker.image.configs.cluster_defaults
-    before, after = (broker.config.with_dynamic(defaults, own) for own in (present, configs))
+    before, after = (broker.config.with_dynamic(defaults, per_broker) for per_broker in (present, configs))
     try:
         existing = dynamic_listeners(broker.config, before).broker
     except ConfigError:  # stored by a release that did not validate it, and not applied
         existing = parse_listeners(broker.config).broker
     try:
-        wanted = dynamic_listeners(broker.config, after).broker
-        _check_protocols(existing, wanted, after)
-        _check_sasl_unchanged((end for end in wanted if end in existing), changed)
-        for endpoint in wanted:
+        requested = dynamic_listeners(broker.config, after).broker
+        _check_protocols(existing, requested, after)
+        _check_sasl_unchanged((end for end in requested if end in existing), changed)
+        for endpoint in requested:
             if endpoint not in existing and not changed.isdisjoint((LISTENERS, PROTOCOL_MAP)):
                 await _try_listener(broker, endpoint, after, is_bound=any(e.port == endpoint.port for e in existing))
     except ConfigError as error:
@@ -104,7 +104,7 @@ async def _try_listener(broker: Broker, endpoint: Endpoint, config: Config, *, i
 
 
 def _check_security(broker: Broker, endpoint: Endpoint, config: Config) -> None:
-    check_served(config)
+    check_supported(config)
     if endpoint.security_protocol.endswith("SSL"):
         from blumfeld.security.tls.credentials import Credentials
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 
 ROOT: Final = "root"
-_OURS: Final = "blumfeld"
+_PACKAGE: Final = "blumfeld"
 _RETIRED: Final = ("blumfeld.coordinator.patterns",)
 """Loggers of earlier releases that no longer log anything. Scripts that set their level must not fail."""
 _LEVELS: Final = {
@@ -39,17 +39,19 @@ def levels() -> dict[str, str]:
     return {name: _name(_logger(name).getEffectiveLevel()) for name in (ROOT, *sorted(_names()))}
 
 
-def change_levels(changes: Iterable[IncrementalAlterConfigsRequest.Resource.Config], *, dry: bool) -> ApiError:
+def change_levels(
+    changes: Iterable[IncrementalAlterConfigsRequest.Resource.Config], *, validate_only: bool
+) -> ApiError:
     """Set or clear log levels atomically: if one change is invalid, apply none and return its error.
 
     With `validate_only`, check the changes without applying them.
     """
     changes = list(changes)
     for change in changes:
-        error = _why_not(change.name, change.config_operation, change.value)
+        error = _validate_change(change.name, change.config_operation, change.value)
         if error is not None:
             return error
-    for change in changes if not dry else ():
+    for change in changes if not validate_only else ():
         level = _LEVELS[change.value] if change.value and change.config_operation == Operation.SET else logging.NOTSET
         _logger(change.name).setLevel(level)
         _log.warning("Log level of %s changed to %s", change.name, levels()[change.name])
@@ -59,7 +61,7 @@ def change_levels(changes: Iterable[IncrementalAlterConfigsRequest.Resource.Conf
 def _names() -> set[str]:
     """Return the names of all `blumfeld` loggers, including their parent packages."""
     known = (*logging.root.manager.loggerDict, *_RETIRED)
-    return {name for name in known if name == _OURS or name.startswith(_OURS + ".")}
+    return {name for name in known if name == _PACKAGE or name.startswith(_PACKAGE + ".")}
 
 
 def _logger(name: str) -> logging.Logger:
@@ -71,11 +73,11 @@ def _name(level: int) -> str:
     return min((name for name, value in _LEVELS.items() if value >= level), key=_LEVELS.__getitem__, default="FATAL")
 
 
-def _why_not(name: str, operation: int, level: str | None) -> ApiError | None:
+def _validate_change(name: str, operation: int, level: str | None) -> ApiError | None:
     if operation not in (Operation.SET, Operation.DELETE):
         known = operation in tuple(Operation)
-        what = f"{Operation(operation).name} operation" if known else f"Unknown operation type {operation}"
-        return ApiError(ErrorCode.INVALID_REQUEST, f"{what} is not allowed for the BROKER_LOGGER resource")
+        description = f"{Operation(operation).name} operation" if known else f"Unknown operation type {operation}"
+        return ApiError(ErrorCode.INVALID_REQUEST, f"{description} is not allowed for the BROKER_LOGGER resource")
     if name != ROOT and name not in _names():
         return ApiError(ErrorCode.INVALID_CONFIG, f"Logger {name} does not exist!")
     if operation == Operation.SET and level not in _LEVELS:

@@ -50,7 +50,7 @@ TOPIC_ID_VERSION: Final = 13
 Key = tuple[str | bytes, int]
 
 
-class Entry:
+class FetchEntry:
     """One partition of a fetch: the requested position and, in a session, the offsets last sent to the client."""
 
     __slots__ = (
@@ -61,32 +61,32 @@ class Entry:
         "max_bytes",
         "offset",
         "partition",
+        "reported_high_watermark",
+        "reported_log_start",
         "seen_bytes",
         "sent_high_watermark",
         "session",
-        "told_high_watermark",
-        "told_log_start",
         "topic",
         "topic_id",
     )
 
-    def __init__(self, topic: str, topic_id: bytes, asked: FetchRequest.Topic.Partition) -> None:
+    def __init__(self, topic: str, topic_id: bytes, requested: FetchRequest.Topic.Partition) -> None:
         self.topic = topic
         self.topic_id = topic_id
-        self.index = asked.partition
+        self.index = requested.partition
         self.partition: Partition | None = None
         self.session: FetchSession | None = None
-        self.told_high_watermark = self.told_log_start = self.sent_high_watermark = -1
+        self.reported_high_watermark = self.reported_log_start = self.sent_high_watermark = -1
         self.seen_bytes = 0
-        self.ask(asked)
+        self.update(requested)
 
-    def ask(self, asked: FetchRequest.Topic.Partition) -> None:
+    def update(self, requested: FetchRequest.Topic.Partition) -> None:
         """Update the fetch position and limits from a request."""
-        self.offset = asked.fetch_offset
-        self.max_bytes = max(asked.partition_max_bytes, 0)
-        self.current_leader_epoch = asked.current_leader_epoch
-        self.last_fetched_epoch = asked.last_fetched_epoch
-        self.log_start_offset = asked.log_start_offset
+        self.offset = requested.fetch_offset
+        self.max_bytes = max(requested.partition_max_bytes, 0)
+        self.current_leader_epoch = requested.current_leader_epoch
+        self.last_fetched_epoch = requested.last_fetched_epoch
+        self.log_start_offset = requested.log_start_offset
 
     def locate(self, replicas: ReplicaManager, *, by_id: bool) -> Partition | None:
         """Return the local replica or None. An entry in a session starts watching the replica."""
@@ -95,13 +95,13 @@ class Entry:
             return known
         found = replicas.find(self.topic_id, self.index) if by_id else replicas.find_by_name(self.topic, self.index)
         if found is not self.partition:
-            self.leave(replicas)
+            self.unwatch(replicas)
             self.partition = found
             if found is not None and self.session is not None:
                 replicas.watch(found, self)
         return found
 
-    def leave(self, replicas: ReplicaManager) -> None:
+    def unwatch(self, replicas: ReplicaManager) -> None:
         """Stop watching the partition."""
         if self.partition is not None and self.session is not None:
             replicas.unwatch(self.partition, self)
@@ -112,7 +112,7 @@ class Entry:
         session = self.session
         if session is not None and session.is_follower:
             session.ready[self] = None
-            session.move_on()
+            session.notify_changed()
 
     def on_commit(self, partition: Partition) -> None:
         """Mark the entry as ready after a high watermark change.
@@ -123,13 +123,13 @@ class Entry:
         if session is None:
             return
         if session.is_follower and (partition.high_watermark, partition.log_start_offset) == (
-            self.told_high_watermark,
-            self.told_log_start,
+            self.reported_high_watermark,
+            self.reported_log_start,
         ):
             return  # ignore ISR-only changes, which hit all partitions when a broker fails
         session.ready[self] = None
         if not session.is_follower:
-            session.move_on()
+            session.notify_changed()
         elif session.wants_high_watermarks:
             session.wake(session.signal)
 
@@ -138,7 +138,7 @@ class Entry:
         session = self.session
         if session is not None:
             session.ready[self] = None
-            session.move_on()
+            session.notify_changed()
 
 
 class FetchSession:
@@ -149,8 +149,8 @@ class FetchSession:
         "by_id",
         "entries",
         "epoch",
-        "has_moved",
-        "has_newcomers",
+        "has_changed",
+        "has_new_partitions",
         "id",
         "is_follower",
         "last_used",
@@ -171,27 +171,27 @@ class FetchSession:
         self.broker_epoch = broker_epoch
         self.is_follower = replica_id >= 0
         self.by_id = by_id
-        self.entries: dict[Key, Entry] = {}
-        self.ready: dict[Entry, None] = {}
+        self.entries: dict[Key, FetchEntry] = {}
+        self.ready: dict[FetchEntry, None] = {}
         self.signal = Signal(f"fetch session {session_id}")
         self.wake = replicas.wake
         self.last_used = 0.0
         self.rules: object = None
         """The ACL index that the session's partitions were last authorized with."""
-        self.has_newcomers = False
+        self.has_new_partitions = False
         """True if a follower has added partitions for which it has not had a response yet."""
-        self.has_moved = False
+        self.has_changed = False
         """True if a partition has changed since the session was last read or began to wait."""
         self.wants_high_watermarks = False
         """True if a new high watermark or log start offset alone completes this follower's fetch."""
 
-    def move_on(self) -> None:
+    def notify_changed(self) -> None:
         """Record a change and wake any waiting fetch, unless it has been woken already."""
-        if not self.has_moved:
-            self.has_moved = True
+        if not self.has_changed:
+            self.has_changed = True
             self.wake(self.signal)
 
-    def go_by(self, rules: object) -> None:
+    def set_acl_index(self, rules: object) -> None:
         """Switch to new ACLs and mark every partition as ready, so that it is authorized again."""
         self.rules = rules
         self.ready.update(dict.fromkeys(self.entries.values()))
@@ -200,16 +200,16 @@ class FetchSession:
         """Add, update and remove partitions according to a request."""
         for topic in request.topics:
             name = topic.topic_id if self.by_id else topic.topic
-            for asked in topic.partitions:
-                entry = self.entries.get((name, asked.partition))
+            for requested in topic.partitions:
+                entry = self.entries.get((name, requested.partition))
                 if entry is None:
-                    entry = self.entries[name, asked.partition] = Entry(topic.topic, topic.topic_id, asked)
+                    entry = self.entries[name, requested.partition] = FetchEntry(topic.topic, topic.topic_id, requested)
                     entry.session = self
-                    self.has_newcomers = self.is_follower
+                    self.has_new_partitions = self.is_follower
                 else:
-                    entry.ask(asked)
+                    entry.update(requested)
                     if self.is_follower:  # the follower may have ignored the last response, so resend
-                        entry.told_high_watermark = entry.told_log_start = -1
+                        entry.reported_high_watermark = entry.reported_log_start = -1
                 self.ready[entry] = None
         for forgotten in request.forgotten_topics_data:
             name = forgotten.topic_id if self.by_id else forgotten.topic
@@ -217,12 +217,12 @@ class FetchSession:
                 entry = self.entries.pop((name, index), None)
                 if entry is not None:
                     self.ready.pop(entry, None)
-                    entry.leave(replicas)
+                    entry.unwatch(replicas)
 
-    def tell_again(self) -> None:
+    def resend_all(self) -> None:
         """Mark every partition for resending, because the client did not receive the last response."""
         for entry in self.entries.values():
-            entry.told_high_watermark = entry.told_log_start = -1
+            entry.reported_high_watermark = entry.reported_log_start = -1
             self.ready[entry] = None
 
     def close(self) -> None:
@@ -231,28 +231,28 @@ class FetchSession:
         self.ready.clear()
         self.wake(self.signal)
 
-    def let_go(self, replicas: ReplicaManager, at_most: int) -> int:
+    def release_entries(self, replicas: ReplicaManager, limit: int) -> int:
         """Release up to `limit` entries and return the unused part of the limit."""
-        while self.entries and at_most:
-            self.entries.popitem()[1].leave(replicas)
-            at_most -= 1
-        return at_most
+        while self.entries and limit:
+            self.entries.popitem()[1].unwatch(replicas)
+            limit -= 1
+        return limit
 
 
-class Plan(NamedTuple):
+class FetchPlan(NamedTuple):
     """The session and partitions to use for one fetch.
 
     `session` is None for a sessionless fetch. `epoch` is the session's epoch until a newer fetch supersedes this one.
     """
 
     session: FetchSession | None
-    entries: Collection[Entry]
+    entries: Collection[FetchEntry]
     incremental: bool
     error: ErrorCode = ErrorCode.NONE
     epoch: int = NO_EPOCH
 
 
-class FetchSessions:
+class FetchSessionCache:
     """The fetch sessions of one broker.
 
     Args:
@@ -263,11 +263,15 @@ class FetchSessions:
     """
 
     def __init__(
-        self, slots: int = DEFAULT_SLOTS, *, followers_serve: bool = False, patience_ms: int = 0x7FFFFFFF
+        self,
+        slots: int = DEFAULT_SLOTS,
+        *,
+        follower_fetching: bool = False,
+        prompt_update_threshold_ms: int = 0x7FFFFFFF,
     ) -> None:
         self.slots = slots
-        self._followers_serve = followers_serve
-        self._patience_ms = patience_ms
+        self._follower_fetching = follower_fetching
+        self._prompt_update_threshold_ms = prompt_update_threshold_ms
         self._sessions: dict[int, FetchSession] = {}  # least recently used first
         self._dropped: list[FetchSession] = []
         """The dropped sessions whose entries have not all been released yet."""
@@ -285,7 +289,7 @@ class FetchSessions:
         replicas: ReplicaManager,
         entropy: Entropy,
         now: float,
-    ) -> Plan:
+    ) -> FetchPlan:
         """Find or create the session for a request, update it, and return the fetch plan.
 
         `replica_id` is the follower's ID, or negative for a consumer. `broker_epoch` is the follower's epoch, or -1 if
@@ -293,28 +297,28 @@ class FetchSessions:
         """
         by_id = version >= TOPIC_ID_VERSION
         if self._dropped:
-            self._let_go(
+            self._release_entries(
                 replicas,
                 budgets.FETCH_SESSION_CLEANUP_PARTITIONS + sum([len(topic.partitions) for topic in request.topics]),
             )
         if version < SESSIONS_VERSION:
-            return Plan(None, _entries(request), incremental=False)
+            return FetchPlan(None, _entries(request), incremental=False)
         if request.session_epoch not in (FIRST_EPOCH, NO_EPOCH):
-            return self._go_on(request, by_id, replicas, now)
+            return self._continue_session(request, by_id, replicas, now)
         self.drop(request.session_id, replicas)
         is_follower = replica_id >= 0
         if is_follower:
-            self._drop_earlier(request, by_id, (replica_id, broker_epoch), replicas)
-        if request.session_epoch == NO_EPOCH or not self._has_room(is_follower, replicas, now):
-            return Plan(None, _entries(request), incremental=False)
+            self._drop_superseded(request, by_id, (replica_id, broker_epoch), replicas)
+        if request.session_epoch == NO_EPOCH or not self._reserve_slot(is_follower, replicas, now):
+            return FetchPlan(None, _entries(request), incremental=False)
         session = FetchSession(
             self._new_id(entropy), replica_id=replica_id, broker_epoch=broker_epoch, by_id=by_id, replicas=replicas
         )
-        session.wants_high_watermarks = is_follower and self._followers_serve
+        session.wants_high_watermarks = is_follower and self._follower_fetching
         session.update(request, replicas)
         session.last_used = now
         self._sessions[session.id] = session
-        return Plan(session, session.entries.values(), incremental=False, epoch=session.epoch)
+        return FetchPlan(session, session.entries.values(), incremental=False, epoch=session.epoch)
 
     def drop(self, session_id: int, replicas: ReplicaManager) -> None:
         """Close and remove a session if it exists."""
@@ -322,75 +326,77 @@ class FetchSessions:
         if session is not None:
             session.close()
             self._dropped.append(session)
-            self._let_go(replicas, budgets.FETCH_SESSION_CLEANUP_PARTITIONS)
+            self._release_entries(replicas, budgets.FETCH_SESSION_CLEANUP_PARTITIONS)
 
-    def _let_go(self, replicas: ReplicaManager, at_most: int) -> None:
-        while self._dropped and (at_most := self._dropped[-1].let_go(replicas, at_most)):
+    def _release_entries(self, replicas: ReplicaManager, limit: int) -> None:
+        while self._dropped and (limit := self._dropped[-1].release_entries(replicas, limit)):
             self._dropped.pop()
 
-    def _drop_earlier(
+    def _drop_superseded(
         self,
         request: FetchRequest,
         by_id: bool,
         follower: tuple[int, int],
         replicas: ReplicaManager,
-        own: FetchSession | None = None,
+        current: FetchSession | None = None,
     ) -> None:
         """Drop a follower's sessions that overlap the request's partitions or have an older broker epoch.
 
         `follower` is the (ID, broker epoch) pair. `current` is the request's own session, if it has one.
         """
         replica_id, epoch = follower
-        standing = [s for s in self._sessions.values() if s.replica_id == replica_id and s.broker_epoch <= epoch]
-        if own in standing:
-            standing.remove(own)
-        if standing:
+        candidates = [s for s in self._sessions.values() if s.replica_id == replica_id and s.broker_epoch <= epoch]
+        if current in candidates:
+            candidates.remove(current)
+        if candidates:
             named = {
-                (topic.topic_id if by_id else topic.topic, asked.partition)
+                (topic.topic_id if by_id else topic.topic, requested.partition)
                 for topic in request.topics
-                for asked in topic.partitions
+                for requested in topic.partitions
             }
-            for session in standing:
+            for session in candidates:
                 if session.broker_epoch < epoch or not named.isdisjoint(session.entries):
                     self.drop(session.id, replicas)
 
-    def entries(self, session_id: int) -> Collection[Entry]:
+    def entries(self, session_id: int) -> Collection[FetchEntry]:
         """Return the entries of a session, or an empty collection if it does not exist."""
         session = self._sessions.get(session_id)
         return () if session is None else session.entries.values()
 
-    def tell_again(self, session_id: int) -> None:
+    def resend_all(self, session_id: int) -> None:
         """Mark all partitions of a session for resending, because its last response was discarded."""
         session = self._sessions.get(session_id)
         if session is not None:
-            session.tell_again()
+            session.resend_all()
 
-    def _go_on(self, request: FetchRequest, by_id: bool, replicas: ReplicaManager, now: float) -> Plan:
+    def _continue_session(self, request: FetchRequest, by_id: bool, replicas: ReplicaManager, now: float) -> FetchPlan:
         session = self._sessions.get(request.session_id)
         if session is None:
-            return _refused(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+            return _error_plan(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         if session.epoch != request.session_epoch:
-            return _refused(ErrorCode.INVALID_FETCH_SESSION_EPOCH)
+            return _error_plan(ErrorCode.INVALID_FETCH_SESSION_EPOCH)
         if session.by_id != by_id:
-            return _refused(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
+            return _error_plan(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
         session.epoch = 1 if session.epoch == LAST_EPOCH else session.epoch + 1
         session.wake(session.signal)  # this request supersedes any that is waiting
         if session.is_follower and now - session.last_used > replicas.max_lag_s:
             session.ready.update(dict.fromkeys(session.entries.values()))
         session.update(request, replicas)
         if session.is_follower:
-            session.wants_high_watermarks = self._followers_serve or request.max_wait_ms > self._patience_ms
-        if session.has_newcomers:
-            self._drop_earlier(request, by_id, (session.replica_id, session.broker_epoch), replicas, session)
+            session.wants_high_watermarks = (
+                self._follower_fetching or request.max_wait_ms > self._prompt_update_threshold_ms
+            )
+        if session.has_new_partitions:
+            self._drop_superseded(request, by_id, (session.replica_id, session.broker_epoch), replicas, session)
         session.last_used = now
         del self._sessions[session.id]
         if not session.entries:
             session.close()
-            return Plan(None, (), incremental=False)
+            return FetchPlan(None, (), incremental=False)
         self._sessions[session.id] = session
-        return Plan(session, session.ready, incremental=True, epoch=session.epoch)
+        return FetchPlan(session, session.ready, incremental=True, epoch=session.epoch)
 
-    def _has_room(self, is_follower: bool, replicas: ReplicaManager, now: float) -> bool:
+    def _reserve_slot(self, is_follower: bool, replicas: ReplicaManager, now: float) -> bool:
         if len(self._sessions) < self.slots:
             return True
         if not self._sessions:
@@ -413,9 +419,11 @@ class FetchSessions:
         return found
 
 
-def _entries(request: FetchRequest) -> list[Entry]:
-    return [Entry(topic.topic, topic.topic_id, asked) for topic in request.topics for asked in topic.partitions]
+def _entries(request: FetchRequest) -> list[FetchEntry]:
+    return [
+        FetchEntry(topic.topic, topic.topic_id, requested) for topic in request.topics for requested in topic.partitions
+    ]
 
 
-def _refused(error: ErrorCode) -> Plan:
-    return Plan(None, (), incremental=False, error=error)
+def _error_plan(error: ErrorCode) -> FetchPlan:
+    return FetchPlan(None, (), incremental=False, error=error)

@@ -18,24 +18,24 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.config.listeners import SECURITY_PROTOCOLS, split_address
-from blumfeld.env.names import is_address
+from blumfeld.env.names import is_ip_address
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context, Member
+    from blumfeld.broker.context import Context, NodeContext
     from blumfeld.cluster.metadata.cluster import BrokerRegistration
 
 
 _TLS = (SECURITY_PROTOCOLS["SSL"], SECURITY_PROTOCOLS["SASL_SSL"])
 
 
-def _is_bound_by_name(member: Member, listener: str) -> bool:
+def _is_bound_by_name(node: NodeContext, listener: str) -> bool:
     """Return whether `listeners` gives the listener a host name, as opposed to an IP address or no host."""
-    dynamic = member.image.configs.of_broker(member.node_id).get("listeners")
-    for entry in member.config.list("listeners") if dynamic is None else dynamic.split(","):
+    dynamic = node.image.configs.of_broker(node.node_id).get("listeners")
+    for entry in node.config.list("listeners") if dynamic is None else dynamic.split(","):
         name, _, address = entry.partition("://")
         if name.strip().upper() == listener:
             host = split_address(address)[0]
-            return bool(host) and not is_address(host)
+            return bool(host) and not is_ip_address(host)
     return False
 
 
@@ -48,25 +48,25 @@ class Address(NamedTuple):
     rack: str | None
 
 
-class Addresses:
+class AdvertisedAddresses:
     """The advertised broker addresses for one client connection, based on the current metadata."""
 
-    def __init__(self, member: Member, context: Context) -> None:
-        self._cluster = member.image.cluster
+    def __init__(self, node: NodeContext, context: Context) -> None:
+        self._cluster = node.image.cluster
         self._listener = context.listener
-        self._own_id = member.node_id
-        self._dialled = (context.local_host, context.local_port)
-        own = self._cluster.brokers.get(member.node_id)
+        self._own_id = node.node_id
+        self._local_address = (context.local_host, context.local_port)
+        own = self._cluster.brokers.get(node.node_id)
         endpoint = None if own is None else own.listeners.get(context.listener)
         self._own_host = None if endpoint is None else endpoint.host
         self._is_advertised = any(
             entry.partition("://")[0].strip().upper() == context.listener
-            for entry in member.config.list("advertised.listeners")
+            for entry in node.config.list("advertised.listeners")
         )
         if endpoint is not None and endpoint.security_protocol in _TLS and not self._is_advertised:
-            self._is_advertised = _is_bound_by_name(member, context.listener)
+            self._is_advertised = _is_bound_by_name(node, context.listener)
 
-    def of(self, registration: BrokerRegistration) -> Address | None:
+    def for_broker(self, registration: BrokerRegistration) -> Address | None:
         """Return a broker's advertised address, or None if it lacks the client's listener."""
         endpoint = registration.listeners.get(self._listener)
         if endpoint is None:
@@ -74,20 +74,20 @@ class Addresses:
         host, port = endpoint.host, endpoint.port
         if not self._is_advertised:
             if registration.id == self._own_id:
-                host, port = self._dialled
+                host, port = self._local_address
             elif host == self._own_host:
-                host = self._dialled[0]
+                host = self._local_address[0]
         return Address(registration.id, host, port, registration.rack)
 
     def alive(self) -> Iterator[Address]:
         """Yield the address of every unfenced broker that has the client's listener, ordered by ID."""
         for _, registration in sorted(self._cluster.brokers.items()):
             if not registration.fenced:
-                address = self.of(registration)
+                address = self.for_broker(registration)
                 if address is not None:
                     yield address
 
-    def of_id(self, node_id: int) -> Address | None:
+    def for_broker_id(self, node_id: int) -> Address | None:
         """Return the address of a fenced or unfenced broker by ID, or None if it has none."""
         registration = self._cluster.brokers.get(node_id)
-        return None if registration is None else self.of(registration)
+        return None if registration is None else self.for_broker(registration)

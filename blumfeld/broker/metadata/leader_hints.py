@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.metadata.advertised_addresses import Address, Addresses
+from blumfeld.broker.metadata.advertised_addresses import Address, AdvertisedAddresses
 from blumfeld.protocol.primitives import ZERO_UUID
 
 if TYPE_CHECKING:
@@ -21,8 +21,8 @@ def leader_of(broker: Broker, topic: str, topic_id: bytes, index: int) -> tuple[
 
 def node_endpoints(broker: Broker, context: Context, node_ids: Iterable[int]) -> Iterator[Address]:
     """Yield the advertised addresses of the given brokers, skipping those without one."""
-    addresses = Addresses(broker, context)
+    addresses = AdvertisedAddresses(broker, context)
     for node_id in sorted(node_ids):
-        address = addresses.of_id(node_id)
+        address = addresses.for_broker_id(node_id)
         if address is not None:
             yield address

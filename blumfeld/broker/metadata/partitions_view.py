@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.metadata.topics import PartitionRegistration
 
-NO_OPERATIONS_ASKED: Final = -(2**31)
+AUTHORIZED_OPERATIONS_OMITTED: Final = -(2**31)
 TOPIC_OPERATIONS: Final = sum(1 << code for code in (3, 4, 5, 6, 7, 8, 10, 11))
 """The bit mask of all topic operations."""
 CLUSTER_OPERATIONS: Final = sum(1 << code for code in (5, 7, 8, 9, 10, 11, 12))
@@ -49,13 +49,13 @@ class PartitionsView:
         """Return the replicas whose broker is unregistered, fenced or lacks the listener, or whose log directory
         failed.
         """
-        places = partition.replicas, partition.directories
-        offline = self._offline.get(places)
+        placement = partition.replicas, partition.directories
+        offline = self._offline.get(placement)
         if offline is None:
             online = self._online
-            offline = self._offline[places] = [
+            offline = self._offline[placement] = [
                 replica
-                for replica, directory in zip(*places, strict=True)
+                for replica, directory in zip(*placement, strict=True)
                 if replica not in online or not online[replica].has_online_directory(directory)
             ]
         return offline

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord
 
 METADATA: Final = "metadata"
-LONGEST_MS: Final = 1_000
+MAX_CHANGE_WAIT_MS: Final = 1_000
 """The limit on waiting for a change, which a concurrent change to the same value could hide."""
 
 
@@ -30,11 +30,11 @@ async def wait_for_metadata(broker: Broker, condition: Callable[[MetadataImage],
     if timeout_ms <= 0:
         return False
 
-    def attempt(key: Hashable) -> bool | None:
+    def try_complete(key: Hashable) -> bool | None:
         met = condition(broker.image)
         return met if met or key is EXPIRED else None
 
-    return await broker.purgatory.wait([METADATA], timeout_ms, attempt)
+    return await broker.purgatory.wait([METADATA], timeout_ms, try_complete)
 
 
 async def wait_for_acls(broker: Broker, condition: Callable[[Mapping[bytes, AccessControlEntryRecord]], bool]) -> None:
@@ -48,7 +48,7 @@ async def wait_for_acls(broker: Broker, condition: Callable[[Mapping[bytes, Acce
         seen = image.security.acls
         return condition(seen)
 
-    await wait_for_metadata(broker, is_met, LONGEST_MS)
+    await wait_for_metadata(broker, is_met, MAX_CHANGE_WAIT_MS)
 
 
 async def wait_for_changes(
@@ -60,4 +60,4 @@ async def wait_for_changes(
     def are_changed(image: MetadataImage) -> bool:
         return all(now != then for now, then in zip(parts(image), known, strict=True))
 
-    await wait_for_metadata(broker, are_changed, LONGEST_MS)
+    await wait_for_metadata(broker, are_changed, MAX_CHANGE_WAIT_MS)

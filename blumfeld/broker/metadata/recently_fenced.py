@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterDelta
     from blumfeld.env.clock import Clock
 
-NAMED_S: Final = 2.0
+GRACE_PERIOD_S: Final = 2.0
 """How long a fenced broker stays listed: twice librdkafka's interval for checking leaderless partitions."""
 
 
@@ -39,4 +39,4 @@ class RecentlyFenced:
     def ids(self) -> list[int]:
         """Return the IDs of the fenced brokers that Metadata responses must still list."""
         now = self._clock.monotonic()
-        return [broker_id for broker_id, fenced_at in self._fenced_at.items() if now - fenced_at < NAMED_S]
+        return [broker_id for broker_id, fenced_at in self._fenced_at.items() if now - fenced_at < GRACE_PERIOD_S]

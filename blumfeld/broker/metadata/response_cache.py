@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from blumfeld.env.threads import Threads
     from blumfeld.protocol.schema import Response
 
-MAX_KEPT_BYTES: Final = 16 << 20
-FEW_PARTITIONS: Final = 100
+MAX_CACHED_BYTES: Final = 16 << 20
+MAX_INLINE_PARTITIONS: Final = 100
 """The largest number of partitions described on the event loop, where it is faster than using a thread."""
 
 R = TypeVar("R", bound="Response")
@@ -39,18 +39,18 @@ Basis: TypeAlias = tuple[object, ...]
 T = TypeVar("T")
 
 
-class Answers:
+class ResponseCache:
     """Encoded responses by key, for the most recently requested metadata image."""
 
     def __init__(self, threads: Threads) -> None:
         self._basis: Basis = ()
-        self._made: dict[Hashable, EncodedResponse] = {}
-        self._making: dict[Hashable, _Making] = {}
-        self._kept_bytes = 0
+        self._cached: dict[Hashable, EncodedResponse] = {}
+        self._builds: dict[Hashable, _PendingBuild] = {}
+        self._cached_bytes = 0
         self._thread = ThreadPool(threads, "metadata")
 
-    def give(
-        self, image: MetadataImage, question: Hashable, version: int, make: Callable[[], Response]
+    def get_or_build(
+        self, image: MetadataImage, cache_key: Hashable, version: int, build: Callable[[], Response]
     ) -> EncodedResponse | asyncio.Future[EncodedResponse]:
         """Return the cached response, or a future for it if it must be built.
 
@@ -60,18 +60,20 @@ class Answers:
         """
         basis = (image.topics, image.cluster)
         if not self._basis or any(old is not new for old, new in zip(self._basis, basis, strict=True)):
-            self._basis, self._made, self._kept_bytes = basis, {}, 0
-        key = (version, question)
-        made = self._made.get(key)
-        if made is not None:
-            return made
-        making = self._making.get(key)
-        if making is None or not making.is_to_be(self._basis, make):
-            making = self._making[key] = _Making(self._thread, version, self._basis, make)
-            making.future.add_done_callback(partial(self._finish, key, making))
-        return making.join()
+            self._basis, self._cached, self._cached_bytes = basis, {}, 0
+        key = (version, cache_key)
+        cached = self._cached.get(key)
+        if cached is not None:
+            return cached
+        pending = self._builds.get(key)
+        if pending is None or not pending.retarget(self._basis, build):
+            pending = self._builds[key] = _PendingBuild(self._thread, version, self._basis, build)
+            pending.future.add_done_callback(partial(self._finish, key, pending))
+        return pending.join()
 
-    def encoded(self, response: Response | asyncio.Future[R], version: int) -> Reply[Response | EncodedResponse]:
+    def encode_if_deferred(
+        self, response: Response | asyncio.Future[R], version: int
+    ) -> Reply[Response | EncodedResponse]:
         """Return a ready response as is. Encode a time-sliced response in a worker thread, because it is large."""
         return self._encode_later(response, version) if isinstance(response, asyncio.Future) else response
 
@@ -82,39 +84,39 @@ class Answers:
         """Encode a large response in a worker thread without caching it."""
         return self._thread.do(lambda: EncodedResponse(response, version))
 
-    def _finish(self, key: Hashable, making: _Making, future: asyncio.Future[EncodedResponse]) -> None:
-        if self._making.get(key) is making:
-            del self._making[key]
-        if future.cancelled() or future.exception() is not None or making.basis is not self._basis:
+    def _finish(self, key: Hashable, pending: _PendingBuild, future: asyncio.Future[EncodedResponse]) -> None:
+        if self._builds.get(key) is pending:
+            del self._builds[key]
+        if future.cancelled() or future.exception() is not None or pending.basis is not self._basis:
             return
-        answer = self._made[key] = future.result()
-        self._kept_bytes += answer.size
-        while self._kept_bytes > MAX_KEPT_BYTES:
-            self._kept_bytes -= self._made.pop(next(iter(self._made))).size
+        result = self._cached[key] = future.result()
+        self._cached_bytes += result.size
+        while self._cached_bytes > MAX_CACHED_BYTES:
+            self._cached_bytes -= self._cached.pop(next(iter(self._cached))).size
 
 
-class _Making:
+class _PendingBuild:
     """A queued or running response build and the number of its waiters."""
 
     __slots__ = ("_to_do", "_version", "_waiting", "basis", "future")
 
-    def __init__(self, thread: ThreadPool, version: int, basis: Basis, make: Callable[[], Response]) -> None:
+    def __init__(self, thread: ThreadPool, version: int, basis: Basis, build: Callable[[], Response]) -> None:
         self.basis = basis
-        self._to_do = [make]
+        self._to_do = [build]
         self._version = version
         self._waiting = 0
-        self.future = thread.do(self._make)
+        self.future = thread.do(self._build)
 
-    def _make(self) -> EncodedResponse:
+    def _build(self) -> EncodedResponse:
         return EncodedResponse(self._to_do.pop()(), self._version)
 
-    def is_to_be(self, basis: Basis, make: Callable[[], Response]) -> bool:
+    def retarget(self, basis: Basis, build: Callable[[], Response]) -> bool:
         """Return whether this build can serve `basis`. A build that has not started is switched to the new basis."""
         if self.future.cancelled():
             return False
         if self.basis is not basis:
             try:
-                self._to_do[0] = make  # atomic: the thread pops either the old function or the new one
+                self._to_do[0] = build  # atomic: the thread pops either the old function or the new one
             except IndexError:
                 return False
             self.basis = basis
@@ -123,9 +125,9 @@ class _Making:
     def join(self) -> asyncio.Future[EncodedResponse]:
         """Add a waiter and return a future that it can cancel without affecting the others."""
         self._waiting += 1
-        own = asyncio.shield(self.future)
-        own.add_done_callback(self._leave)
-        return own
+        future = asyncio.shield(self.future)
+        future.add_done_callback(self._leave)
+        return future
 
     def _leave(self, _: asyncio.Future[EncodedResponse]) -> None:
         self._waiting -= 1
@@ -133,7 +135,7 @@ class _Making:
             self.future.cancel()
 
 
-class _OneByOne(Generic[S, T]):
+class _LazyList(Generic[S, T]):
     """A lazily evaluated sequence that an encoder can use in place of a list."""
 
     def __init__(self, sources: Sequence[S], describe: Callable[[S], T]) -> None:
@@ -147,21 +149,21 @@ class _OneByOne(Generic[S, T]):
         return map(self._describe, self._sources)
 
 
-def one_by_one(sources: Sequence[S], describe: Callable[[S], T]) -> list[T]:
+def lazy_list(sources: Sequence[S], describe: Callable[[S], T]) -> list[T]:
     """Return a list-like object that creates each element during encoding, so that only one exists at a time."""
-    return cast("list[T]", _OneByOne(sources, describe))
+    return cast("list[T]", _LazyList(sources, describe))
 
 
-async def awaited(answer: T | Awaitable[T]) -> T:
+async def maybe_await(result: T | Awaitable[T]) -> T:
     """Return a value, awaiting it first if it is awaitable."""
-    return await answer if isinstance(answer, Awaitable) else answer
+    return await result if isinstance(result, Awaitable) else result
 
 
-def are_few(topics: Iterable[TopicImage | None]) -> bool:
+def have_few_partitions(topics: Iterable[TopicImage | None]) -> bool:
     """Return whether these topics have few enough partitions to be described on the event loop."""
-    left = FEW_PARTITIONS
+    remaining = MAX_INLINE_PARTITIONS
     for topic in topics:
-        left -= 1 if topic is None else 1 + len(topic.partitions)
-        if left < 0:
+        remaining -= 1 if topic is None else 1 + len(topic.partitions)
+        if remaining < 0:
             return False
     return True

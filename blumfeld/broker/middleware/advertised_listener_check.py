@@ -18,7 +18,7 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from blumfeld.broker.metadata.advertised_addresses import Address, Addresses
+from blumfeld.broker.metadata.advertised_addresses import Address, AdvertisedAddresses
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.protocol.keys import ApiKey
 
@@ -26,178 +26,190 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.broker.dispatch import Answer, Api, Dispatcher, Handler, Peer, Start, Started
+    from blumfeld.broker.dispatch import AnyResponse, Api, Dispatcher, Handler, Peer, PendingResponse, Start
     from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
     from blumfeld.protocol.messages.metadata import MetadataRequest
     from blumfeld.protocol.primitives import Buffer
 
 _log = logging.getLogger("blumfeld.broker")
 
-PATIENCE_S: Final = 10.0
-MOST_CLIENTS: Final = 1000
-OUR_COMMANDS: Final = b"blumfeld"
+CONNECT_TIMEOUT_S: Final = 10.0
+MAX_TRACKED_CLIENTS: Final = 1000
+OWN_CLIENT_ID_PREFIX: Final = b"blumfeld"
 """The client ID prefix of Blumfeld's own commands, which report unreachable addresses themselves."""
-ANYBODY_ANSWERS: Final = frozenset(
+BOOTSTRAP_APIS: Final = frozenset(
     {ApiKey.API_VERSIONS, ApiKey.METADATA, ApiKey.FIND_COORDINATOR, ApiKey.INIT_PRODUCER_ID}
 )
 """The APIs that a client sends to its bootstrap broker before it connects to the right one."""
-AGAIN_AND_AGAIN: Final = 3
+REPEATED_REQUESTS: Final = 3
 """The number of metadata requests within the timeout that indicates a client cannot reach the leader."""
-MOST_TOPICS: Final = 10
+MAX_TOPICS: Final = 10
 _CLIENT_ID_AT: Final = 10
 
 
-class _Sent(NamedTuple):
+class _TrackedClient(NamedTuple):
     """A client that was given the advertised address, with its connections and discovery requests since then."""
 
     client_host: str
-    dialled: tuple[str, int]
-    to: Address
+    local_address: tuple[str, int]
+    advertised: Address
     connections: set[int]
-    questions: list[ApiKey]
+    requests: list[ApiKey]
 
 
-class LostClients(Middleware):
+class AdvertisedListenerCheck(Middleware):
     """Detects the clients of one dispatcher that never connect to the advertised address."""
 
     def __init__(self, broker: Broker, dispatcher: Dispatcher) -> None:
         self._broker = broker
         self._dispatcher = dispatcher
         self._is_watching = False
-        self._waited_for: dict[bytes, _Sent] = {}
-        self._get_on: set[bytes] = set()
-        self._telling: asyncio.Task[None] | None = None
+        self._tracked: dict[bytes, _TrackedClient] = {}
+        self._connected: set[bytes] = set()
+        self._warning_task: asyncio.Task[None] | None = None
 
     def wrap_start(self, api: Api, start: Start) -> Start:
         if not self._is_watching:
             return start
 
-        def watch(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | Started | None:
-            self._see(peer, frame)
+        def watch(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | PendingResponse | None:
+            self._inspect(peer, frame)
             return start(peer, frame, version, waited_s)
 
         return watch
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
         if key is ApiKey.METADATA:
-            return self._noting_metadata(handler)
-        return self._noting_coordinator(handler) if key is ApiKey.FIND_COORDINATOR else handler
+            return self._track_metadata(handler)
+        return self._track_coordinator(handler) if key is ApiKey.FIND_COORDINATOR else handler
 
     def _update_watching(self) -> None:
         """Inspect all requests only while a client is expected."""
-        if self._is_watching != bool(self._waited_for):
+        if self._is_watching != bool(self._tracked):
             self._is_watching = not self._is_watching
             self._dispatcher.set_middleware(Layer.ADVERTISED_LISTENER_CHECK, self)
 
-    def _noting_metadata(self, handle: Handler) -> Handler:
+    def _track_metadata(self, handle: Handler) -> Handler:
         def metadata(
             broker: Broker, context: Context, request: MetadataRequest
-        ) -> Answer | Awaitable[Answer | None] | None:
+        ) -> AnyResponse | Awaitable[AnyResponse | None] | None:
             if request.topics is not None:  # a client that lists all topics may need nothing more
-                self._note(context, ApiKey.METADATA, request.topics)
+                self._track(context, ApiKey.METADATA, request.topics)
             return handle(broker, context, request)
 
         return metadata
 
-    def _noting_coordinator(self, handle: Handler) -> Handler:
+    def _track_coordinator(self, handle: Handler) -> Handler:
         from blumfeld.protocol.messages.find_coordinator import FindCoordinatorResponse
 
-        def noted(context: Context, answer: FindCoordinatorResponse) -> FindCoordinatorResponse:
-            found = [answer.node_id] if answer.host else [each.node_id for each in answer.coordinators]
+        def track(context: Context, response: FindCoordinatorResponse) -> FindCoordinatorResponse:
+            found = (
+                [response.node_id]
+                if response.host
+                else [coordinator_entry.node_id for coordinator_entry in response.coordinators]
+            )
             if self._broker.node_id in found:
-                self._note(context, ApiKey.FIND_COORDINATOR)
-            return answer
+                self._track(context, ApiKey.FIND_COORDINATOR)
+            return response
 
-        async def noted_later(context: Context, answer: Awaitable[FindCoordinatorResponse]) -> FindCoordinatorResponse:
-            return noted(context, await answer)
+        async def track_async(
+            context: Context, response: Awaitable[FindCoordinatorResponse]
+        ) -> FindCoordinatorResponse:
+            return track(context, await response)
 
         def coordinator(
             broker: Broker, context: Context, request: FindCoordinatorRequest
         ) -> Reply[FindCoordinatorResponse]:
-            answer = cast("Reply[FindCoordinatorResponse]", handle(broker, context, request))
-            if isinstance(answer, FindCoordinatorResponse):
-                return noted(context, answer)
-            return noted_later(context, answer)
+            response = cast("Reply[FindCoordinatorResponse]", handle(broker, context, request))
+            if isinstance(response, FindCoordinatorResponse):
+                return track(context, response)
+            return track_async(context, response)
 
         return coordinator
 
-    def _note(self, context: Context, question: ApiKey, topics: list[MetadataRequest.Topic] | None = None) -> None:
+    def _track(self, context: Context, api_key: ApiKey, topics: list[MetadataRequest.Topic] | None = None) -> None:
         """Start or continue tracking a client that looked up its coordinator or the leaders of `topics`."""
         client = context.client_id.encode()
-        if self._telling is not None or client in self._get_on or client.startswith(OUR_COMMANDS):
+        if self._warning_task is not None or client in self._connected or client.startswith(OWN_CLIENT_ID_PREFIX):
             return
-        own = Addresses(self._broker, context).of_id(self._broker.node_id)
-        dialled = (context.local_host, context.local_port)
-        if own is None or own[1:3] == dialled or not (self._is_alone or topics is None or self._leads_all(topics)):
+        advertised = AdvertisedAddresses(self._broker, context).for_broker_id(self._broker.node_id)
+        local_address = (context.local_host, context.local_port)
+        if (
+            advertised is None
+            or advertised[1:3] == local_address
+            or not (self._is_single_broker or topics is None or self._leads_all(topics))
+        ):
             return
-        if client in self._waited_for:
-            self._waited_for[client].questions.append(question)
-        elif len(self._waited_for) < MOST_CLIENTS:
-            self._waited_for[client] = _Sent(context.client_host, dialled, own, {context.connection_id}, [question])
+        if client in self._tracked:
+            self._tracked[client].requests.append(api_key)
+        elif len(self._tracked) < MAX_TRACKED_CLIENTS:
+            self._tracked[client] = _TrackedClient(
+                context.client_host, local_address, advertised, {context.connection_id}, [api_key]
+            )
             self._update_watching()
-            asyncio.get_running_loop().call_later(PATIENCE_S, self._wait_no_longer, client)
+            asyncio.get_running_loop().call_later(CONNECT_TIMEOUT_S, self._on_timeout, client)
 
     @property
-    def _is_alone(self) -> bool:
+    def _is_single_broker(self) -> bool:
         return len(self._broker.image.cluster.brokers) == 1
 
     def _leads_all(self, topics: list[MetadataRequest.Topic]) -> bool:
         """Return whether this broker leads every partition of these topics."""
-        if len(topics) > MOST_TOPICS:
+        if len(topics) > MAX_TOPICS:
             return False
         found = [self._broker.image.topics.get(topic.name or "") for topic in topics]
         return {p.leader for topic in found if topic for p in topic.partitions.values()} == {self._broker.node_id}
 
-    def _has_come(self, sent: _Sent) -> bool:
+    def _has_connected(self, tracked: _TrackedClient) -> bool:
         """Return whether a client probably connected. Exactly two connections mean a bootstrap and a success."""
-        if self._is_alone or len(sent.connections) == 2:
-            return len(sent.connections) == 2
-        if ApiKey.FIND_COORDINATOR in sent.questions and len(sent.connections) == 1:
+        if self._is_single_broker or len(tracked.connections) == 2:
+            return len(tracked.connections) == 2
+        if ApiKey.FIND_COORDINATOR in tracked.requests and len(tracked.connections) == 1:
             return False
-        return len(sent.questions) < AGAIN_AND_AGAIN  # with few requests, it may have moved to another broker
+        return len(tracked.requests) < REPEATED_REQUESTS  # with few requests, it may have moved to another broker
 
-    def _see(self, peer: Peer, frame: bytearray) -> None:
+    def _inspect(self, peer: Peer, frame: bytearray) -> None:
         """Inspect a request, and stop tracking its client if the request shows that it reached this broker."""
         size = int.from_bytes(frame[_CLIENT_ID_AT - 2 : _CLIENT_ID_AT], "big", signed=True)
         client = bytes(frame[_CLIENT_ID_AT : _CLIENT_ID_AT + size])
-        sent = self._waited_for.get(client)
-        if sent is not None:
-            sent.connections.add(peer.connection_id)
+        tracked = self._tracked.get(client)
+        if tracked is not None:
+            tracked.connections.add(peer.connection_id)
             key = int.from_bytes(frame[:2], "big")
             # Only the coordinator serves InitProducerId for a transactional producer.
-            is_coordinated = key == ApiKey.INIT_PRODUCER_ID and ApiKey.FIND_COORDINATOR in sent.questions
-            if key not in ANYBODY_ANSWERS or is_coordinated:
-                del self._waited_for[client]
-                self._gets_on(client)
+            is_coordinated = key == ApiKey.INIT_PRODUCER_ID and ApiKey.FIND_COORDINATOR in tracked.requests
+            if key not in BOOTSTRAP_APIS or is_coordinated:
+                del self._tracked[client]
+                self._mark_connected(client)
 
-    def _gets_on(self, client: bytes) -> None:
-        if len(self._get_on) >= MOST_CLIENTS:
-            self._get_on.clear()
-        self._get_on.add(client)
+    def _mark_connected(self, client: bytes) -> None:
+        if len(self._connected) >= MAX_TRACKED_CLIENTS:
+            self._connected.clear()
+        self._connected.add(client)
 
-    def _wait_no_longer(self, client: bytes) -> None:
-        sent = self._waited_for.pop(client, None)
+    def _on_timeout(self, client: bytes) -> None:
+        tracked = self._tracked.pop(client, None)
         self._update_watching()
-        if sent is not None and self._has_come(sent):
-            self._gets_on(client)
-        elif sent is not None and self._telling is None:
-            self._telling = asyncio.ensure_future(self._tell(client, sent))
+        if tracked is not None and self._has_connected(tracked):
+            self._mark_connected(client)
+        elif tracked is not None and self._warning_task is None:
+            self._warning_task = asyncio.ensure_future(self._warn(client, tracked))
 
-    async def _tell(self, client: bytes, sent: _Sent) -> None:
-        host, port = sent.to.host, sent.to.port
+    async def _warn(self, client: bytes, tracked: _TrackedClient) -> None:
+        host, port = tracked.advertised.host, tracked.advertised.port
         try:
             addresses = await self._broker.env.network.names.addresses(host)
         except (OSError, ValueError):
             addresses = []
-        if sent.dialled in [(address, port) for address in addresses]:
-            self._gets_on(client)  # the advertised name resolves to the address that it already uses
-            self._telling = None
+        if tracked.local_address in [(address, port) for address in addresses]:
+            self._mark_connected(client)  # the advertised name resolves to the address that it already uses
+            self._warning_task = None
             return
         _log.warning(
             "Client %r at %s was given the advertised address %s:%d but has not connected to it. If the "
             "client cannot connect, set advertised.listeners to an address that it can reach",
             client.decode(),
-            sent.client_host,
+            tracked.client_host,
             host,
             port,
         )

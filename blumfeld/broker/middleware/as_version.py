@@ -17,9 +17,9 @@ from blumfeld.cluster.metadata.features import (
     KRAFT_VERSION,
     METADATA_VERSION,
     SHARE_VERSION,
-    first_levels,
+    default_levels,
 )
-from blumfeld.cluster.metadata.releases import FIRST, level_of
+from blumfeld.cluster.metadata.releases import FIRST_LEVEL_BY_RELEASE, level_of
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey, response_class
@@ -44,7 +44,9 @@ def _feature_levels(release: str) -> dict[str, int]:
     metadata_version = level_of(release)
     if metadata_version is None:
         return {}
-    return first_levels(metadata_version) | ({KRAFT_VERSION: 1} if metadata_version >= FIRST["3.9"] else {})
+    return default_levels(metadata_version) | (
+        {KRAFT_VERSION: 1} if metadata_version >= FIRST_LEVEL_BY_RELEASE["3.9"] else {}
+    )
 
 
 class AsVersion(Middleware):

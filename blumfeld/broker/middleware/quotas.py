@@ -18,18 +18,18 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Generator, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.broker.context import InTurn
+from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchResponse
-from blumfeld.security.quotas.limits import Entity, Limits, Share
+from blumfeld.security.quotas.limits import Entity, Limits, QuotaKey
 from blumfeld.security.quotas.meters import Meters
 from blumfeld.security.quotas.rates import MS, Rate, Window
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import Answer, Handler
+    from blumfeld.broker.dispatch import AnyResponse, Handler
     from blumfeld.config.sources import Config
     from blumfeld.protocol.messages.fetch import FetchRequest
     from blumfeld.protocol.messages.produce import ProduceRequest
@@ -50,7 +50,7 @@ PERCENT: Final = 100
 _MAX_INT: Final = 2**31 - 1
 _SESSION_ID: Final = slice(6, 10)  # in an encoded Fetch response, after the throttle time and error code
 
-Settle = Callable[["Answer | None", float], "tuple[Answer | None, int]"]
+ChargeQuota = Callable[["AnyResponse | None", float], "tuple[AnyResponse | None, int]"]
 """A function from (response, processing seconds) to the response to send and the throttle time in ms."""
 
 
@@ -66,7 +66,7 @@ class Allowance(NamedTuple):
         return self.used.throttle_ms(self.rate, now_ms)
 
 
-class Throttling(Middleware):
+class QuotaEnforcement(Middleware):
     """The middleware that enforces one broker's client quotas.
 
     Args:
@@ -79,14 +79,14 @@ class Throttling(Middleware):
         seconds = config.int("quota.window.size.seconds")
         self._window = Window(config.int("quota.window.num"), seconds * MS)
         self._limits: dict[str, Limits] = {}
-        self._used: dict[str, Meters[Share, Rate]] = {
+        self._used: dict[str, Meters[QuotaKey, Rate]] = {
             kind: Meters(lambda: Rate(self._window)) for kind in (PRODUCED, CONSUMED, TIME)
         }
 
-    def follow(self, quotas: Mapping[Entity, Mapping[str, float]]) -> None:
+    def update_quotas(self, quotas: Mapping[Entity, Mapping[str, float]]) -> None:
         """Replace the quotas. Recorded usage is kept."""
-        made = {kind: Limits(kind, quotas) for kind in KINDS}
-        self._limits = {kind: limits for kind, limits in made.items() if limits}
+        by_kind = {kind: Limits(kind, quotas) for kind in KINDS}
+        self._limits = {kind: limits for kind, limits in by_kind.items() if limits}
 
     @property
     def kinds(self) -> frozenset[str]:
@@ -115,13 +115,13 @@ class Throttling(Middleware):
                 return handler(broker, context, request)
             size = _frame_bytes(request)
 
-            def settle(answer: Answer | None, spent_s: float) -> tuple[Answer | None, int]:
+            def charge(response: AnyResponse | None, spent_s: float) -> tuple[AnyResponse | None, int]:
                 wait_ms = 0 if produced is None else produced.charge(size, self._now_ms())
                 if time is not None and request.acks:
                     wait_ms = max(wait_ms, self._charge_time(time, spent_s))
-                return answer, wait_ms
+                return response, wait_ms
 
-            return self._do(handler, broker, context, request, settle)
+            return self._handle(handler, broker, context, request, charge)
 
         return produce
 
@@ -133,25 +133,27 @@ class Throttling(Middleware):
             if consumed is None and time is None:
                 return handler(broker, context, request)
             if consumed is not None:
-                request.max_bytes = min(request.max_bytes, self._most_at_once(consumed))
+                request.max_bytes = min(request.max_bytes, self._window_bytes(consumed))
 
-            def settle(answer: Answer | None, spent_s: float) -> tuple[Answer | None, int]:
-                assert answer is not None
+            def charge(response: AnyResponse | None, spent_s: float) -> tuple[AnyResponse | None, int]:
+                assert response is not None
                 now_ms, version, wait_ms = self._now_ms(), context.api_version, 0
                 if time is not None:
                     wait_ms = self._charge_time(time, spent_s)
                 if consumed is not None:
-                    answer = answer if isinstance(answer, EncodedResponse) else EncodedResponse(answer, version)
-                    is_first = consumed.used.is_as_new(now_ms)
-                    over_ms = consumed.charge(answer.size, now_ms)
+                    response = response if isinstance(response, EncodedResponse) else EncodedResponse(response, version)
+                    is_first = consumed.used.is_idle(now_ms)
+                    over_ms = consumed.charge(response.size, now_ms)
                     if over_ms and is_first:
-                        return answer, max(wait_ms, over_ms)
+                        return response, max(wait_ms, over_ms)
                     wait_ms = max(wait_ms, over_ms)
                     if wait_ms:
-                        consumed.used.record(-answer.size, now_ms)
-                return (_nothing(broker, request, answer, version), wait_ms) if wait_ms else (answer, 0)
+                        consumed.used.record(-response.size, now_ms)
+                return (
+                    (_empty_fetch_response(broker, request, response, version), wait_ms) if wait_ms else (response, 0)
+                )
 
-            return self._do(handler, broker, context, request, settle)
+            return self._handle(handler, broker, context, request, charge)
 
         return fetch
 
@@ -163,19 +165,21 @@ class Throttling(Middleware):
             if consumed is None and time is None:
                 return handler(broker, context, request)
             if consumed is not None:
-                request.max_bytes = min(request.max_bytes, self._most_at_once(consumed))
+                request.max_bytes = min(request.max_bytes, self._window_bytes(consumed))
 
-            def settle(answer: Answer | None, spent_s: float) -> tuple[Answer | None, int]:
-                assert answer is not None
+            def charge(response: AnyResponse | None, spent_s: float) -> tuple[AnyResponse | None, int]:
+                assert response is not None
                 wait_ms = 0 if time is None else self._charge_time(time, spent_s)
                 if consumed is not None:
-                    answer = (
-                        answer if isinstance(answer, EncodedResponse) else EncodedResponse(answer, context.api_version)
+                    response = (
+                        response
+                        if isinstance(response, EncodedResponse)
+                        else EncodedResponse(response, context.api_version)
                     )
-                    wait_ms = max(wait_ms, consumed.charge(answer.size, self._now_ms()))
-                return answer, wait_ms
+                    wait_ms = max(wait_ms, consumed.charge(response.size, self._now_ms()))
+                return response, wait_ms
 
-            return self._do(handler, broker, context, request, settle)
+            return self._handle(handler, broker, context, request, charge)
 
         return share_fetch
 
@@ -183,48 +187,54 @@ class Throttling(Middleware):
         def other(subject: Any, context: Context, request: Any) -> Any:
             time = self._allowance(TIME, context)
 
-            def settle(answer: Answer | None, spent_s: float) -> tuple[Answer | None, int]:
-                told_ms = getattr(answer, "throttle_time_ms", 0)  # set by the controller
-                return answer, told_ms if time is None else max(told_ms, self._charge_time(time, spent_s))
+            def charge(response: AnyResponse | None, spent_s: float) -> tuple[AnyResponse | None, int]:
+                controller_throttle_ms = getattr(response, "throttle_time_ms", 0)  # set by the controller
+                return response, controller_throttle_ms if time is None else max(
+                    controller_throttle_ms, self._charge_time(time, spent_s)
+                )
 
-            return self._do(handler, subject, context, request, settle)
+            return self._handle(handler, subject, context, request, charge)
 
         return other
 
     # Shared helpers.
 
-    def _do(self, handler: Handler, subject: Any, context: Context, request: Any, settle: Settle) -> Any:
+    def _handle(self, handler: Handler, subject: Any, context: Context, request: Any, charge: ChargeQuota) -> Any:
         """Call the handler, measure its time, and charge the quotas when the response is ready."""
         since = self._monotonic()
-        found = handler(subject, context, request)
+        result = handler(subject, context, request)
         spent_s = self._monotonic() - since
-        if isinstance(found, Awaitable):
-            return InTurn(self._answer_later(context, found, spent_s, settle))
-        answer, wait_ms = settle(found, spent_s)
-        return InTurn(self._answer_and_mute(context, answer, wait_ms)) if wait_ms else answer
+        if isinstance(result, Awaitable):
+            return OrderedResponse(self._charge_async(context, result, spent_s, charge))
+        response, wait_ms = charge(result, spent_s)
+        return OrderedResponse(self._throttle_async(context, response, wait_ms)) if wait_ms else response
 
-    async def _answer_later(
-        self, context: Context, coming: Awaitable[Answer | None], spent_s: float, settle: Settle
-    ) -> Answer | None:
-        timed = _Timed(coming, self._monotonic)
-        found = await timed
-        answer, wait_ms = settle(found, spent_s + timed.spent_s)
-        return await self._answer_and_mute(context, answer, wait_ms) if wait_ms else answer
+    async def _charge_async(
+        self, context: Context, awaitable: Awaitable[AnyResponse | None], spent_s: float, charge: ChargeQuota
+    ) -> AnyResponse | None:
+        timed = _Timed(awaitable, self._monotonic)
+        result = await timed
+        response, wait_ms = charge(result, spent_s + timed.spent_s)
+        return await self._throttle_async(context, response, wait_ms) if wait_ms else response
 
-    async def _answer_and_mute(self, context: Context, answer: Answer | None, wait_ms: int) -> Answer | None:
+    async def _throttle_async(self, context: Context, response: AnyResponse | None, wait_ms: int) -> AnyResponse | None:
         """Throttle the client. This is a coroutine so that the pause is queued after the request's own response."""
-        return told_to_wait(context, answer, wait_ms)
+        return throttle_response(context, response, wait_ms)
 
     def _allowance(self, kind: str, context: Context) -> Allowance | None:
         limits = self._limits.get(kind)
-        limit = None if limits is None else limits.of(context.principal.name, context.client_id)
-        return None if limit is None else Allowance(self._used[kind].of(limit.share, self._now_ms()), limit.rate)
+        limit = None if limits is None else limits.find(context.principal.name, context.client_id)
+        return (
+            None
+            if limit is None
+            else Allowance(self._used[kind].get_or_create(limit.quota_key, self._now_ms()), limit.rate)
+        )
 
     def _charge_time(self, allowance: Allowance, spent_s: float) -> int:
         """Charge processing time and return the throttle time, which is capped at one sample length."""
         return min(allowance.charge(spent_s * PERCENT, self._now_ms()), self._window.sample_ms)
 
-    def _most_at_once(self, allowance: Allowance) -> int:
+    def _window_bytes(self, allowance: Allowance) -> int:
         """Return the number of bytes that the quota allows in one whole window."""
         return int(min(allowance.rate * self._window.full_ms / MS, _MAX_INT))
 
@@ -232,14 +242,14 @@ class Throttling(Middleware):
         return int(self._monotonic() * MS)
 
 
-def told_to_wait(context: Context, answer: Answer | None, wait_ms: int) -> Answer | None:
+def throttle_response(context: Context, response: AnyResponse | None, wait_ms: int) -> AnyResponse | None:
     """Mute the connection for `wait_ms` and return the response with its throttle time set."""
     context.peer.mute(wait_ms / MS)
-    if isinstance(answer, EncodedResponse):
-        return answer.throttled(context.api_version, min(wait_ms, _MAX_INT))
-    if answer is not None and hasattr(answer, "throttle_time_ms"):
-        answer.throttle_time_ms = min(wait_ms, _MAX_INT)
-    return answer
+    if isinstance(response, EncodedResponse):
+        return response.throttled(context.api_version, min(wait_ms, _MAX_INT))
+    if response is not None and hasattr(response, "throttle_time_ms"):
+        response.throttle_time_ms = min(wait_ms, _MAX_INT)
+    return response
 
 
 def _frame_bytes(request: ProduceRequest) -> int:
@@ -251,45 +261,45 @@ def _frame_bytes(request: ProduceRequest) -> int:
     return 0
 
 
-def _nothing(broker: Broker, request: FetchRequest, answer: Answer, version: int) -> FetchResponse:
+def _empty_fetch_response(broker: Broker, request: FetchRequest, response: AnyResponse, version: int) -> FetchResponse:
     """Return an empty Fetch response in place of a throttled one.
 
     An existing session is marked to resend its data. A session that the request would have created is dropped.
     """
     session_id = 0
     if version >= SESSIONS_VERSION:
-        if isinstance(answer, EncodedResponse):
-            session_id = int.from_bytes(bytes(answer.encode_parts(version)[0][_SESSION_ID]))
+        if isinstance(response, EncodedResponse):
+            session_id = int.from_bytes(bytes(response.encode_parts(version)[0][_SESSION_ID]))
         else:
-            session_id = answer.session_id  # type: ignore[attr-defined]
+            session_id = response.session_id  # type: ignore[attr-defined]
         if session_id != request.session_id:
             broker.fetch_sessions.drop(session_id, broker.replicas)
             session_id = 0
         else:
-            broker.fetch_sessions.tell_again(session_id)
+            broker.fetch_sessions.resend_all(session_id)
     return FetchResponse(session_id=session_id, responses=[])
 
 
 class _Timed:
     """An awaitable wrapper that measures the event loop time spent on the wrapped awaitable."""
 
-    __slots__ = ("_coming", "_monotonic", "spent_s")
+    __slots__ = ("_awaitable", "_monotonic", "spent_s")
 
-    def __init__(self, coming: Awaitable[Answer | None], monotonic: Callable[[], float]) -> None:
-        self._coming = coming
+    def __init__(self, awaitable: Awaitable[AnyResponse | None], monotonic: Callable[[], float]) -> None:
+        self._awaitable = awaitable
         self._monotonic = monotonic
         self.spent_s = 0.0
 
-    def __await__(self) -> Generator[Any, Any, Answer | None]:
-        steps = self._coming.__await__()
+    def __await__(self) -> Generator[Any, Any, AnyResponse | None]:
+        steps = self._awaitable.__await__()
         thrown: BaseException | None = None
         while True:
             since = self._monotonic()
             try:
                 awaited = next(steps) if thrown is None else steps.throw(thrown)
             except StopIteration as end:
-                answer: Answer | None = end.value
-                return answer
+                response: AnyResponse | None = end.value
+                return response
             finally:
                 self.spent_s += self._monotonic() - since
             thrown = None

@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from blumfeld.broker.dispatch import Api, Started
+from blumfeld.broker.dispatch import Api, PendingResponse
 from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.protocol.keys import ApiKey
 
@@ -27,15 +27,15 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.fetch import FetchRequest
     from blumfeld.protocol.primitives import Buffer
 
-KINDS: Final = ("requestqueue", "local", "remote", "responsequeue", "responsesend")
-Timed: TypeAlias = tuple[float, float, float, float, float, float]
+PHASES: Final = ("requestqueue", "local", "remote", "responsequeue", "responsesend")
+LatencySample: TypeAlias = tuple[float, float, float, float, float, float]
 """A request's end time followed by the duration of each phase, in seconds."""
-KEPT: Final = 1024
-A_SECOND: Final = 10
+MAX_SAMPLES: Final = 1024
+SAMPLES_PER_SECOND: Final = 10
 _REPLICA_STATE_VERSION: Final = 15
 
 
-class Counted:
+class RequestCounter:
     """The request count and sampling state of one API version."""
 
     __slots__ = ("name", "next", "number", "timed", "timed_at", "version")
@@ -53,34 +53,34 @@ class Counted:
     def time_next(self, now: float) -> None:
         """Choose the next request to time. The sampling interval at most doubles each time."""
         since, elapsed_s = self.number - self.timed, now - self.timed_at
-        wanted = int(since / elapsed_s / A_SECOND) if elapsed_s > 0 else 2 * since
-        self.next = self.number + min(max(wanted, 1), 2 * since)
+        interval = int(since / elapsed_s / SAMPLES_PER_SECOND) if elapsed_s > 0 else 2 * since
+        self.next = self.number + min(max(interval, 1), 2 * since)
         self.timed, self.timed_at = self.number, now
 
 
-class Requests:
+class RequestStats:
     """The request counts and latency samples of one node."""
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self.monotonic = monotonic
-        self.counted: dict[int, list[Counted]] = {}
+        self.counted: dict[int, list[RequestCounter]] = {}
         """The counters by API key and version."""
         self.by_followers: dict[int, int] = {}
         """The number of follower fetches by version."""
-        self.timed: dict[str, deque[Timed]] = {}
+        self.timed: dict[str, deque[LatencySample]] = {}
         """The most recent latency samples by request name."""
 
-    def counted_of(self, api: Api) -> list[Counted]:
+    def counters_for(self, api: Api) -> list[RequestCounter]:
         """Return the counters of an API, indexed by version."""
         if api.key not in self.counted:
-            self.counted[api.key] = [Counted(api.key.title, version) for version in range(api.last_version + 1)]
+            self.counted[api.key] = [RequestCounter(api.key.title, version) for version in range(api.last_version + 1)]
         return self.counted[api.key]
 
-    def add(self, names: list[str], timed: Timed) -> None:
+    def add(self, names: list[str], timed: LatencySample) -> None:
         """Record a latency sample under each of the given request names."""
         for name in names:
             if name not in self.timed:
-                self.timed[name] = deque(maxlen=KEPT)
+                self.timed[name] = deque(maxlen=MAX_SAMPLES)
             self.timed[name].append(timed)
 
     def numbers(self) -> list[tuple[str, int, int]]:
@@ -89,7 +89,7 @@ class Requests:
         This also selects the next request of each type for timing, in case the request rate has dropped.
         """
         found = []
-        for counted in [each for of_api in self.counted.values() for each in of_api if each.number]:
+        for counted in [counter for of_api in self.counted.values() for counter in of_api if counter.number]:
             counted.next = 0
             found.append((counted.name, counted.version, counted.number))
             if counted.name == ApiKey.FETCH.title:
@@ -102,14 +102,14 @@ class Requests:
 class RequestMetrics(Middleware):
     """Counts every request and times a sample of them. The results go to `requests`."""
 
-    def __init__(self, requests: Requests) -> None:
+    def __init__(self, requests: RequestStats) -> None:
         self._requests = requests
         self._is_follower = False
 
     def wrap_start(self, api: Api, start: Start) -> Start:
-        by_version, first_version, last_version = self._requests.counted_of(api), api.first_version, api.last_version
+        by_version, first_version, last_version = self._requests.counters_for(api), api.first_version, api.last_version
 
-        def count(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | Started | None:
+        def count(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | PendingResponse | None:
             if first_version <= version <= last_version:
                 counted = by_version[version]
                 counted.number += 1
@@ -120,9 +120,9 @@ class RequestMetrics(Middleware):
         return count
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
-        return self._seeing_followers(handler) if key is ApiKey.FETCH else handler
+        return self._count_follower_fetches(handler) if key is ApiKey.FETCH else handler
 
-    def _seeing_followers(self, fetch: Handler) -> Handler:
+    def _count_follower_fetches(self, fetch: Handler) -> Handler:
         def handle(subject: Any, context: Context, request: FetchRequest) -> Any:
             version = context.api_version
             is_new = version >= _REPLICA_STATE_VERSION
@@ -135,8 +135,8 @@ class RequestMetrics(Middleware):
         return handle
 
     def _time(
-        self, start: Start, counted: Counted, peer: Peer, frame: bytearray, waited_s: float
-    ) -> list[Buffer] | Started | None:
+        self, start: Start, counted: RequestCounter, peer: Peer, frame: bytearray, waited_s: float
+    ) -> list[Buffer] | PendingResponse | None:
         requests = self._requests
         began = requests.monotonic()
         counted.time_next(began)
@@ -152,7 +152,7 @@ class RequestMetrics(Middleware):
         return None
 
 
-class _Timed(Started):
+class _Timed(PendingResponse):
     """A pending response that records its latency when it is sent. Responses that are never sent are not recorded."""
 
     __slots__ = ("_began", "_done", "_names", "_requests", "_returned", "_taken", "_waited_s")
@@ -160,15 +160,15 @@ class _Timed(Started):
 
     def __init__(
         self,
-        reply: list[Buffer] | Started,
-        requests: Requests,
+        reply: list[Buffer] | PendingResponse,
+        requests: RequestStats,
         names: list[str],
         waited_s: float,
         began: float,
         returned: float,
     ) -> None:
-        inner = Started.before_its_turn(reply) if isinstance(reply, list) else reply
-        super().__init__(inner._version, inner._correlation_id, lets_others_start=inner.lets_others_start)
+        inner = PendingResponse.completed(reply) if isinstance(reply, list) else reply
+        super().__init__(inner._version, inner._correlation_id, allows_pipelining=inner.allows_pipelining)
         self._parts, self._future = inner._parts, inner._future
         self._requests = requests
         self._names = names

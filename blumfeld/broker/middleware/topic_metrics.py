@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.broker.middleware.request_metrics import Requests
+    from blumfeld.broker.middleware.request_metrics import RequestStats
     from blumfeld.cluster.metadata.topics import TopicsImage
     from blumfeld.storage.log.results import AppendResult
 
-EXPECTED_TO_FAIL: Final = frozenset(
+ROUTINE_ERRORS: Final = frozenset(
     {
         ErrorCode.CORRUPT_MESSAGE,
         ErrorCode.FENCED_LEADER_EPOCH,
@@ -38,10 +38,10 @@ EXPECTED_TO_FAIL: Final = frozenset(
 )
 """The errors that clients handle routinely. As in Apache Kafka, they do not count as failed requests."""
 
-SPARE: Final = 100
+MAX_STALE_TOPICS: Final = 100
 
 
-class Counts:
+class TopicCounts:
     """The counters of one topic. As in Apache Kafka, a request counts once for each of its partitions."""
 
     __slots__ = (
@@ -64,7 +64,7 @@ class Counts:
         """The number of partition appends attempted."""
         return self.appends + self.refused
 
-    def add(self, other: Counts) -> None:
+    def add(self, other: TopicCounts) -> None:
         """Add another set of counters to this one."""
         for name in self.__slots__:
             setattr(self, name, getattr(self, name) + getattr(other, name))
@@ -78,11 +78,11 @@ class Meter:
         requests: The request counts and latencies.
     """
 
-    def __init__(self, topics: Callable[[], TopicsImage], requests: Requests) -> None:
+    def __init__(self, topics: Callable[[], TopicsImage], requests: RequestStats) -> None:
         self.requests = requests
         self._topics = topics
-        self._by_name: dict[str, Counts] = {}
-        self._others = Counts()
+        self._by_name: dict[str, TopicCounts] = {}
+        self._others = TopicCounts()
 
     def appended(self, topic: str, size: int, result: AppendResult) -> None:
         """Count an appended client batch of `size` bytes."""
@@ -91,11 +91,11 @@ class Meter:
         counts.bytes_in += size
         counts.messages_in += result.last_offset - result.base_offset + 1
 
-    def refused(self, topic: str | bytes, error: int) -> None:
+    def rejected(self, topic: str | bytes, error: int) -> None:
         """Count a rejected client batch. `topic` is a name or an ID."""
         counts = self._counts_of(topic)
         counts.refused += 1
-        counts.failed_produces += error not in EXPECTED_TO_FAIL
+        counts.failed_produces += error not in ROUTINE_ERRORS
 
     def fetched(self, topic: str | bytes, size: int, error: int) -> None:
         """Count one partition of a consumer's fetch response, with `size` bytes of records or an error."""
@@ -103,30 +103,30 @@ class Meter:
         counts.fetches += 1
         counts.bytes_out += size
         if error:
-            counts.failed_fetches += error not in EXPECTED_TO_FAIL
+            counts.failed_fetches += error not in ROUTINE_ERRORS
 
-    def given(self, topic: bytes, size: int) -> None:
+    def share_fetched(self, topic: bytes, size: int) -> None:
         """Count `size` bytes of records delivered to a share group member."""
         self._counts_of(topic).bytes_out += size
 
-    def by_topic(self) -> tuple[list[tuple[str, Counts]], Counts]:
+    def by_topic(self) -> tuple[list[tuple[str, TopicCounts]], TopicCounts]:
         """Return the counters of each existing topic, and the combined counters of deleted and unknown topics."""
-        self._forget_missing()
+        self._remove_deleted_topics()
         return list(self._by_name.items()), self._others
 
-    def _counts_of(self, topic: str | bytes) -> Counts:
+    def _counts_of(self, topic: str | bytes) -> TopicCounts:
         topics = self._topics()
         known = topics.get(topic) if isinstance(topic, str) else topics.get_by_id(topic)
         if known is None:
             return self._others
         counts = self._by_name.get(known.name)
         if counts is None:
-            if len(self._by_name) > len(topics.ids) + SPARE:
-                self._forget_missing()
-            counts = self._by_name[known.name] = Counts()
+            if len(self._by_name) > len(topics.ids) + MAX_STALE_TOPICS:
+                self._remove_deleted_topics()
+            counts = self._by_name[known.name] = TopicCounts()
         return counts
 
-    def _forget_missing(self) -> None:
+    def _remove_deleted_topics(self) -> None:
         names = self._topics().ids
         for name in [name for name in self._by_name if name not in names]:
             self._others.add(self._by_name.pop(name))

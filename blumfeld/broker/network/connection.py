@@ -27,12 +27,12 @@ from collections.abc import Callable
 from struct import Struct
 from typing import TYPE_CHECKING, cast
 
-from blumfeld.broker.dispatch import Pause, Started
-from blumfeld.broker.network.large_requests import LONG_BYTES
-from blumfeld.broker.network.request_cost import Habits
-from blumfeld.broker.network.send_buffer import Outbox
+from blumfeld.broker.dispatch import Pause, PendingResponse
+from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES
+from blumfeld.broker.network.request_cost import RequestCostPredictor
+from blumfeld.broker.network.send_buffer import SendBuffer
 from blumfeld.concurrency.scheduler import BURST_S, LONG, OTHERS, RECORDS
-from blumfeld.env.descriptors import another_descriptor
+from blumfeld.env.descriptors import duplicate_socket_descriptor
 from blumfeld.protocol.errors import ProtocolError
 
 if TYPE_CHECKING:
@@ -44,9 +44,9 @@ _log = logging.getLogger("blumfeld.broker.connection")
 SIZE_BYTES = 4
 _size_at = Struct(">i").unpack_from
 TLS_HANDSHAKE = 0x1603  # the first two bytes of a TLS handshake
-SMALLEST_FRAME_BYTES = 8  # api key, api version, correlation id
+MIN_FRAME_BYTES = 8  # api key, api version, correlation id
 FIRST_ALLOCATION_BYTES = 1 << 20
-LAST_ANSWERS_S = 0.1
+CLOSE_GRACE_S = 0.1
 MAX_QUEUED_REQUESTS = 100
 MANY_REQUESTS = 5
 """The default number of in-flight requests per connection in Apache Kafka's clients."""
@@ -62,50 +62,50 @@ class Connection(asyncio.BufferedProtocol):
         "_expected",
         "_filled",
         "_frame",
-        "_funded",
-        "_habits",
         "_has_ended",
-        "_in_line_since",
-        "_is_in_line",
+        "_has_memory",
+        "_is_queued",
         "_last_key",
         "_listener",
-        "_outbox",
         "_partial",
         "_peer",
+        "_queued_at",
         "_reading",
         "_replies",
+        "_request_costs",
+        "_send_buffer",
         "_transport",
         "_waited_s",
         "closing",
-        "heartbeats_awaited",
+        "heartbeats_required",
         "last_activity",
-        "seat",
+        "poller_descriptor",
     )
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
         self._transport: asyncio.Transport | None = None
         self._peer: Peer
-        self._outbox: Outbox
+        self._send_buffer: SendBuffer
         self._frame: bytearray | None = None  # a partly received frame with its own buffer
         self._filled = 0
         self._expected = 0
         self._partial = b""  # up to three bytes of a size prefix
         self._arrived: deque[bytearray] = deque()
-        self._replies: deque[Started] = deque()
+        self._replies: deque[PendingResponse] = deque()
         self._reading = True
-        self._funded = True  # whether the request budget admits the frame being received
+        self._has_memory = True  # whether the request budget admits the frame being received
         self._charged = 0  # this connection's bytes in the request budget
         self._has_ended = False  # the client has half-closed the connection
-        self._is_in_line = False  # waiting in the scheduler's queue
-        self._in_line_since = self._waited_s = 0.0
-        self._habits = Habits()
+        self._is_queued = False  # waiting in the scheduler's queue
+        self._queued_at = self._waited_s = 0.0
+        self._request_costs = RequestCostPredictor()
         self._last_key = -1  # the API key of the last request started
         self.last_activity = 0.0
         self.closing = False
-        self.heartbeats_awaited = 0
+        self.heartbeats_required = 0
         """The number of consecutive heartbeats still required before the heartbeat poller takes over."""
-        self.seat = -1
+        self.poller_descriptor = -1
         """The descriptor through which the heartbeat poller reads this connection, or -1 if its transport reads it."""
 
     # Transport callbacks.
@@ -113,7 +113,7 @@ class Connection(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         accepted = cast("asyncio.Transport", transport)  # uvloop's transports do not subclass asyncio's
         self._transport = accepted
-        self._outbox = Outbox(accepted, self._has_room)
+        self._send_buffer = SendBuffer(accepted, self._on_writable)
         peer = self._listener.admit(self, accepted)
         if peer is None:
             self.close()
@@ -135,7 +135,7 @@ class Connection(asyncio.BufferedProtocol):
         if frame is None:
             received = self._listener.receive_view
             has_more = nbytes == len(received)
-            self._cut(received[:nbytes])
+            self._split_frames(received[:nbytes])
         else:
             self._filled += nbytes
             if self._filled < self._expected:
@@ -149,60 +149,64 @@ class Connection(asyncio.BufferedProtocol):
         """Handle a half-close. Pending responses are still sent if they complete soon."""
         if self.closing:
             return False
-        self._outbox.flush()
-        if not (self._arrived or self._replies or self._outbox.is_full):
+        self._send_buffer.flush()
+        if not (self._arrived or self._replies or self._send_buffer.is_full):
             return False
         self._has_ended = True
         self._later(self._stop_waiting)
         return True
 
     def _later(self, call: Callable[[], None]) -> None:
-        asyncio.get_running_loop().call_later(LAST_ANSWERS_S, call)
+        asyncio.get_running_loop().call_later(CLOSE_GRACE_S, call)
 
     def _stop_waiting(self) -> None:
         """Abort a half-closed connection whose responses are still not ready after a short wait."""
         if self.closing:
             return  # already closed, or closing after its last response
-        if self._is_in_line or self._outbox.is_full:
+        if self._is_queued or self._send_buffer.is_full:
             self._later(self._stop_waiting)
         else:
             self.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         was_due = (
-            self._arrived and self._is_in_line and not self._outbox.is_full and not self.closing and self._may_start()
+            self._arrived
+            and self._is_queued
+            and not self._send_buffer.is_full
+            and not self.closing
+            and self._may_start()
         )
-        left = self._arrived if was_due else ()
+        remaining = self._arrived if was_due else ()
         self.closing = True
-        self._leave_crowd()
-        self._listener.forget(self)
+        self._leave_poller()
+        self._listener.remove_connection(self)
         self._release_all()
-        self._arrived = deque(frame for frame in left if not self._listener.dispatcher.only_asks(frame))
+        self._arrived = deque(frame for frame in remaining if not self._listener.dispatcher.is_droppable(frame))
         replies, self._replies = self._replies, deque()
-        for started in replies:
-            started.abandon()
+        for pending in replies:
+            pending.cancel()
         self._frame = None
         if self._transport is not None:
-            self._outbox.clear()
+            self._send_buffer.clear()
             self._transport = None
         if not self._arrived:
-            self._let_go_of_peer()
+            self._release_peer()
 
-    def _let_go_of_peer(self) -> None:
+    def _release_peer(self) -> None:
         """Break the Connection-Peer reference cycle, because the garbage collector runs rarely."""
         if self.peer is not None:
             del self._peer
 
     def pause_writing(self) -> None:
-        self._outbox.pause()
+        self._send_buffer.pause()
 
     def resume_writing(self) -> None:
-        self._outbox.resume()
+        self._send_buffer.resume()
 
-    def _has_room(self) -> None:
+    def _on_writable(self) -> None:
         """Resume work after the client has consumed buffered responses."""
         self.last_activity = now = self._listener.monotonic()
-        if not self._outbox.is_full:
+        if not self._send_buffer.is_full:
             self._advance(now)
 
     # Methods used by the listener.
@@ -211,7 +215,7 @@ class Connection(asyncio.BufferedProtocol):
         """Close the connection after the buffered responses are written."""
         self.closing = True
         if self._transport is not None:
-            self._outbox.close()
+            self._send_buffer.close()
             if self._reading and not self._transport.is_closing():
                 self._stop_reading()
 
@@ -235,7 +239,7 @@ class Connection(asyncio.BufferedProtocol):
         """True if the client is waiting for the broker, and the connection is neither closing nor muted."""
         if self._replies and isinstance(self._replies[0], Pause):
             return False
-        return not self.closing and not self._has_ended and bool(self._replies or self._arrived or not self._funded)
+        return not self.closing and not self._has_ended and bool(self._replies or self._arrived or not self._has_memory)
 
     @property
     def peer(self) -> Peer | None:
@@ -254,7 +258,7 @@ class Connection(asyncio.BufferedProtocol):
 
     # Framing.
 
-    def _cut(self, received: memoryview) -> None:
+    def _split_frames(self, received: memoryview) -> None:
         """Split received bytes into frames, and allocate a buffer for a trailing incomplete frame."""
         if self._partial:
             received = memoryview(self._partial + bytes(received))
@@ -262,8 +266,8 @@ class Connection(asyncio.BufferedProtocol):
         position, end = 0, len(received)
         while end - position >= SIZE_BYTES:
             size = _size_at(received, position)[0]
-            if not SMALLEST_FRAME_BYTES <= size <= self._listener.max_frame_bytes:
-                self._refuse_frame(size)
+            if not MIN_FRAME_BYTES <= size <= self._listener.max_frame_bytes:
+                self._reject_frame(size)
                 return
             position += SIZE_BYTES
             if end - position < size:
@@ -285,13 +289,13 @@ class Connection(asyncio.BufferedProtocol):
         self._expected = size
         budget = self._listener.budget
         if budget is not None:
-            self._funded = budget.take(self, size)
-            if self._funded:
+            self._has_memory = budget.reserve(self, size)
+            if self._has_memory:
                 self._charged += size
 
-    def _refuse_frame(self, size: int) -> None:
+    def _reject_frame(self, size: int) -> None:
         if size >> 16 == TLS_HANDSHAKE:
-            self._listener.complaints.add(
+            self._listener.warnings.add(
                 "TLS",
                 "Closing connection from %s: the client uses TLS, but listener %s does not. Set "
                 "security.protocol=PLAINTEXT on the client, or connect to an SSL listener",
@@ -300,34 +304,34 @@ class Connection(asyncio.BufferedProtocol):
             )
             self.close()
             return
-        self._listener.complaints.add(
+        self._listener.warnings.add(
             "frame size",
             "Closing connection from %s: a request size of %d bytes is outside %d..%d (socket.request.max.bytes)",
             self._peer.host,
             size,
-            SMALLEST_FRAME_BYTES,
+            MIN_FRAME_BYTES,
             self._listener.max_frame_bytes,
         )
         self.close()
 
     # The request memory budget.
 
-    def funded(self) -> None:
+    def on_memory_granted(self) -> None:
         """Resume reading after the budget has granted memory for the current frame."""
         self._charged += self._expected
-        self._funded = True
-        self._read_on()
+        self._has_memory = True
+        self._update_reading()
 
     def _release(self, size: int) -> None:
         budget = self._listener.budget
         if budget is not None:
             self._charged -= size
-            budget.give_back(size)
+            budget.release(size)
 
-    def _let_go_of(self, size: int) -> None:
+    def _release_request(self, size: int) -> None:
         """Release a started request's memory. A large request that blocks the connection keeps it until it completes."""
-        last = self._replies[-1] if size > LONG_BYTES and self._replies else None
-        if last is None or last.is_done or last.lets_others_start:
+        last = self._replies[-1] if size > LARGE_REQUEST_BYTES and self._replies else None
+        if last is None or last.is_done or last.allows_pipelining:
             self._release(size)
         else:
             last.when_done(lambda: self._release(min(size, self._charged)))  # 0 if the connection has closed
@@ -335,7 +339,7 @@ class Connection(asyncio.BufferedProtocol):
     def _release_all(self) -> None:
         budget = self._listener.budget
         if budget is not None:
-            budget.leave(self)
+            budget.remove_waiter(self)
             self._release(self._charged)
 
     # Requests and responses.
@@ -346,83 +350,83 @@ class Connection(asyncio.BufferedProtocol):
         `has_more` means that the last read filled its buffer. The flush is then deferred, so that it includes the
         responses to the next requests.
         """
-        if not self._is_in_line:
-            if self._listener.turns.may_work(self, now):
+        if not self._is_queued:
+            if self._listener.scheduler.may_work(self, now):
                 self._work(now)
             else:
-                self._stand_in_line(now)
-                if len(self._arrived) == 1 and not self._replies and self._reading and self._funded:
+                self._enqueue(now)
+                if len(self._arrived) == 1 and not self._replies and self._reading and self._has_memory:
                     return  # nothing to write, and reading can continue
         if has_more:
-            self._outbox.flush_soon()
+            self._send_buffer.flush_soon()
         else:
-            self._outbox.flush()
-        self._read_on()
+            self._send_buffer.flush()
+        self._update_reading()
 
     @property
-    def errand(self) -> int:
+    def queue_class(self) -> int:
         """This connection's scheduler queue, chosen by its oldest pending response or else its next request."""
         if self._replies:
-            return RECORDS if self._replies[0].lets_others_start else OTHERS
+            return RECORDS if self._replies[0].allows_pipelining else OTHERS
         if not self._arrived:
             return OTHERS
         frame, dispatcher = self._arrived[0], self._listener.dispatcher
-        brings_records = dispatcher.may_overtake(frame)  # Produce size does not predict cost, and pipelining is normal
-        if len(self._arrived) > MANY_REQUESTS and not brings_records:
+        is_produce = dispatcher.can_pipeline(frame)  # Produce size does not predict cost, and pipelining is normal
+        if len(self._arrived) > MANY_REQUESTS and not is_produce:
             return LONG
-        if not self._habits.is_quick(frame[1], 0 if brings_records else len(frame)):
+        if not self._request_costs.is_quick(frame[1], 0 if is_produce else len(frame)):
             return LONG
-        return RECORDS if dispatcher.is_about_records(frame) else OTHERS
+        return RECORDS if dispatcher.is_produce_or_fetch(frame) else OTHERS
 
-    def _stand_in_line(self, now: float) -> None:
-        self._is_in_line = True
-        self._in_line_since = now
-        self._listener.turns.stand_in_line(self)
+    def _enqueue(self, now: float) -> None:
+        self._is_queued = True
+        self._queued_at = now
+        self._listener.scheduler.enqueue(self)
 
     def take_turn(self) -> None:
         """Process requests and responses when the scheduler runs this connection."""
-        self._is_in_line = False
+        self._is_queued = False
         if self._transport is None:
-            self._do_what_was_left()
+            self._run_remaining_requests()
         else:
             now = self._listener.monotonic()
-            self._waited_s = now - self._in_line_since
+            self._waited_s = now - self._queued_at
             self._work(now)
             self._waited_s = 0.0
-            self._outbox.flush()
-            self._read_on()
+            self._send_buffer.flush()
+            self._update_reading()
 
     def _work(self, now: float) -> None:
         """Write completed responses and start queued requests for up to one scheduler turn."""
-        monotonic, since, ends = self._listener.monotonic, now, now + BURST_S
+        monotonic, since, deadline = self._listener.monotonic, now, now + BURST_S
         self._last_key = -1
         has_more = False
         if self._replies:
-            self._take_due()
-        while self._arrived and not self._outbox.is_full and not self.closing and self._may_start():
-            if now >= ends:
+            self._send_completed()
+        while self._arrived and not self._send_buffer.is_full and not self.closing and self._may_start():
+            if now >= deadline:
                 has_more = True
                 break
             frame = self._arrived.popleft()
             self._start(frame)
             if self._charged:
-                self._let_go_of(len(frame))
+                self._release_request(len(frame))
             if self._replies:
-                self._take_due()
+                self._send_completed()
             now = monotonic()
-        self._listener.turns.worked(since, now)
+        self._listener.scheduler.record_turn(since, now)
         if self._last_key >= 0:
-            self._habits.took(self._last_key, now - since)
+            self._request_costs.record(self._last_key, now - since)
         if has_more:
-            self._stand_in_line(now)
+            self._enqueue(now)
 
-    def _do_what_was_left(self) -> None:
+    def _run_remaining_requests(self) -> None:
         """Run the writes that were queued when the client disconnected, and discard their responses."""
         while self._arrived:
             self._start(self._arrived.popleft())
         while self._replies:
-            self._replies.popleft().let_go()
-        self._let_go_of_peer()
+            self._replies.popleft().detach()
+        self._release_peer()
 
     def _may_start(self) -> bool:
         waiting = self._replies
@@ -430,23 +434,23 @@ class Connection(asyncio.BufferedProtocol):
             return not self._listener.is_holding
         return (
             len(waiting) < self._listener.max_pipelined
-            and waiting[-1].lets_others_start
-            and self._listener.dispatcher.may_overtake(self._arrived[0])
+            and waiting[-1].allows_pipelining
+            and self._listener.dispatcher.can_pipeline(self._arrived[0])
         )
 
     def _start(self, frame: bytearray) -> None:
         replies = self._replies
         self._last_key = frame[1]
-        crowd = self._listener.crowd
-        if crowd is not None:
-            crowd.on_request(self, frame[0] << 8 | frame[1])
+        heartbeat_poller = self._listener.heartbeat_poller
+        if heartbeat_poller is not None:
+            heartbeat_poller.on_request(self, frame[0] << 8 | frame[1])
         try:
             reply = self._listener.dispatcher.start(self._peer, frame, self._waited_s)
             if isinstance(reply, list):
                 if replies:
-                    replies.append(Started.before_its_turn(reply))
+                    replies.append(PendingResponse.completed(reply))
                 else:
-                    self._outbox.put(reply)
+                    self._send_buffer.put(reply)
                 return
         except Exception as error:  # noqa: BLE001  a bug closes only this connection
             self._failed(error)
@@ -460,34 +464,32 @@ class Connection(asyncio.BufferedProtocol):
         if not self.closing:
             self._advance(self._listener.monotonic())
 
-    def _take_due(self) -> None:
+    def _send_completed(self) -> None:
         replies = self._replies
         while replies and replies[0].is_done and not self.closing:
             reply = replies.popleft()
             try:
                 parts = reply.take()
                 if reply.is_timed:
-                    self._outbox.tell_when_sent(reply.sent)
-                self._outbox.put(parts)
+                    self._send_buffer.call_when_sent(reply.sent)
+                self._send_buffer.put(parts)
             except Exception as error:  # noqa: BLE001  a bug closes only this connection
                 self._failed(error)
 
     def _failed(self, error: Exception) -> None:
         """Log a request's exception and close the connection. Must be called from the `except` block."""
         if isinstance(error, ProtocolError):
-            self._refuse(error)
+            self._reject(error)
         else:
             self._fail()
         error.__traceback__ = None  # break the reference cycle with the request
 
-    def _refuse(self, error: ProtocolError) -> None:
-        self._listener.complaints.add(
-            "bad request", "Closing connection from %s: %s", self._peer.host, str(error)[:300]
-        )
+    def _reject(self, error: ProtocolError) -> None:
+        self._listener.warnings.add("bad request", "Closing connection from %s: %s", self._peer.host, str(error)[:300])
         self.close()
 
     def _fail(self) -> None:
-        self._listener.complaints.add(
+        self._listener.warnings.add(
             "failed request",
             "Closing connection from %s: unexpected error while handling a request",
             self._peer.host,
@@ -499,7 +501,7 @@ class Connection(asyncio.BufferedProtocol):
         arrived = self._arrived
         return len(arrived) < MAX_QUEUED_REQUESTS and sum(map(len, arrived)) < MAX_QUEUED_BYTES
 
-    def _read_on(self) -> None:
+    def _update_reading(self) -> None:
         transport = self._transport
         if transport is None or self.closing:
             return
@@ -507,10 +509,12 @@ class Connection(asyncio.BufferedProtocol):
             if not self._arrived and not self._replies:
                 self.close()
             return
-        wanted = not self._outbox.is_full and self._funded and (not self._arrived or self._may_queue_more())
-        if wanted == self._reading:
+        should_read = (
+            not self._send_buffer.is_full and self._has_memory and (not self._arrived or self._may_queue_more())
+        )
+        if should_read == self._reading:
             return
-        if wanted:
+        if should_read:
             self._reading = True
             transport.resume_reading()
         else:
@@ -518,29 +522,29 @@ class Connection(asyncio.BufferedProtocol):
 
     def _stop_reading(self) -> None:
         self._reading = False
-        if self.seat >= 0:
-            self._leave_crowd()
+        if self.poller_descriptor >= 0:
+            self._leave_poller()
         elif self._transport is not None:
             self._transport.pause_reading()
 
     # Cooperation with the heartbeat poller.
 
-    def let_others_read(self) -> int:
+    def detach_socket(self) -> int:
         """Pause the transport and return a duplicate socket descriptor that the caller owns, or -1 if not possible."""
         transport = self._transport
         if transport is None or self.closing or self._has_ended or not self._reading:
             return -1
-        descriptor = another_descriptor(transport)
+        descriptor = duplicate_socket_descriptor(transport)
         if descriptor >= 0:
             transport.pause_reading()
         return descriptor
 
-    def read_for_itself(self) -> None:
+    def resume_own_reading(self) -> None:
         """Leave the heartbeat poller and resume reading through the transport, unless reading is paused."""
-        self._leave_crowd()
+        self._leave_poller()
         if self._reading and self._transport is not None and not self._transport.is_closing():
             self._transport.resume_reading()
 
-    def _leave_crowd(self) -> None:
-        if self.seat >= 0 and self._listener.crowd is not None:
-            self._listener.crowd.leave(self)
+    def _leave_poller(self) -> None:
+        if self.poller_descriptor >= 0 and self._listener.heartbeat_poller is not None:
+            self._listener.heartbeat_poller.remove(self)

@@ -20,7 +20,7 @@ from blumfeld.config.values import ConfigError, parse
 if TYPE_CHECKING:
     from blumfeld.broker.network.connection import Connection
     from blumfeld.broker.network.connection_rates import ConnectionRates
-    from blumfeld.broker.network.tls_transport import Encrypted
+    from blumfeld.broker.network.tls_transport import TlsTransport
     from blumfeld.cluster.metadata.security import QuotaEntity
     from blumfeld.config.sources import Config
     from blumfeld.env.net import Network
@@ -31,10 +31,10 @@ _TOTAL = "max.connections"
 _PER_HOST = "max.connections.per.ip"
 _OVERRIDES = "max.connections.per.ip.overrides"
 _RATE = "max.connection.creation.rate"
-_LONGEST_COUNT = 12
+_MAX_COUNT_DIGITS = 12
 
 
-class Admission:
+class ConnectionLimits:
     """The connection counts and limits of one broker or controller, across its listeners.
 
     Args:
@@ -44,9 +44,9 @@ class Admission:
 
     def __init__(self, config: Config, protected: str | None = None) -> None:
         self._protected = protected
-        self._admitted: dict[Connection | Encrypted, tuple[str, str]] = {}
-        self._of_listener: Counter[str] = Counter()
-        self._of_host: Counter[str] = Counter()
+        self._admitted: dict[Connection | TlsTransport, tuple[str, str]] = {}
+        self._count_by_listener: Counter[str] = Counter()
+        self._count_by_host: Counter[str] = Counter()
         self._addresses: dict[str, set[str]] = {}
         queued = config.int("queued.max.request.bytes")
         self.budget = RequestBudget(queued) if queued > 0 else None
@@ -61,29 +61,29 @@ class Admission:
     def configure(self, config: Config) -> None:
         """Apply new limits to future connections. Raise ConfigError if they are invalid."""
         overrides = _overrides(config.str(_OVERRIDES), config.origin(_OVERRIDES))
-        self._max_of_listener = _listener_limits(config, _TOTAL)
-        self._hold_to_rates(config)
+        self._max_by_listener = _listener_limits(config, _TOTAL)
+        self._configure_rates(config)
         self._max_total = config.int(_TOTAL)
         self._max_per_host = config.int(_PER_HOST)
         self._overrides = overrides
-        self._max_of_host = {
+        self._max_by_host = {
             address: limit for host, limit in overrides for address in self._addresses.get(host, {host})
         }
 
-    def _hold_to_rates(self, config: Config) -> None:
-        rate, of_listeners = config.int(_RATE), _listener_limits(config, _RATE)
+    def _configure_rates(self, config: Config) -> None:
+        rate, by_listener = config.int(_RATE), _listener_limits(config, _RATE)
         limit = None if rate == BROKER_OPTIONS[_RATE].default else rate
-        if self.rates is None and (limit is not None or of_listeners):
+        if self.rates is None and (limit is not None or by_listener):
             self.rates = self._make_rates(config)
         if self.rates is not None:
-            self.rates.configure(limit, of_listeners)
+            self.rates.configure(limit, by_listener)
 
-    def follow(self, quotas: Mapping[QuotaEntity, Mapping[str, float]], config: Config) -> None:
+    def update_quotas(self, quotas: Mapping[QuotaEntity, Mapping[str, float]], config: Config) -> None:
         """Apply the per-IP connection rate quotas."""
         if self.rates is None and any(kind == "ip" for entity in quotas for kind, _ in entity):
             self.rates = self._make_rates(config)
         if self.rates is not None:
-            self.rates.follow(quotas)
+            self.rates.update_quotas(quotas)
 
     def _make_rates(self, config: Config) -> ConnectionRates:
         from blumfeld.broker.network.connection_rates import ConnectionRates
@@ -97,7 +97,7 @@ class Admission:
         except ConfigError as error:
             _log.warning("%s; keeping the previous connection limits", error)
 
-    async def look_up(self, config: Config, network: Network) -> None:
+    async def resolve_overrides(self, config: Config, network: Network) -> None:
         """Resolve the host names in the per-IP overrides. Raise ConfigError if one does not resolve.
 
         This runs once at startup, so a host name added dynamically takes effect after the next restart.
@@ -106,25 +106,25 @@ class Admission:
             self._addresses[host] = await _addresses(host, config.origin(_OVERRIDES), network)
         self.configure(config)
 
-    def admit(self, connection: Connection | Encrypted, listener: str, host: str) -> str | None:
+    def admit(self, connection: Connection | TlsTransport, listener: str, host: str) -> str | None:
         """Count a new connection and return None, or return the name of the limit that rejects it."""
-        of_listener = self._max_of_listener.get(listener.lower())
-        if of_listener is not None and self._of_listener[listener] >= of_listener:
+        listener_limit = self._max_by_listener.get(listener.lower())
+        if listener_limit is not None and self._count_by_listener[listener] >= listener_limit:
             return f"{LISTENER_PREFIX}{listener.lower()}.{_TOTAL}"
-        if self._of_host[host] >= self._max_of_host.get(host, self._max_per_host):
+        if self._count_by_host[host] >= self._max_by_host.get(host, self._max_per_host):
             return _PER_HOST
         if len(self._admitted) >= self._max_total and not self._make_room(listener):
             return _TOTAL
         self._admitted[connection] = (listener, host)
-        self._of_listener[listener] += 1
-        self._of_host[host] += 1
+        self._count_by_listener[listener] += 1
+        self._count_by_host[host] += 1
         return None
 
-    def forget(self, connection: Connection | Encrypted) -> None:
+    def remove(self, connection: Connection | TlsTransport) -> None:
         """Stop counting a connection. Do nothing if it was not admitted."""
-        place = self._admitted.pop(connection, None)
-        if place is not None:
-            for counter, name in zip((self._of_listener, self._of_host), place, strict=True):
+        key = self._admitted.pop(connection, None)
+        if key is not None:
+            for counter, name in zip((self._count_by_listener, self._count_by_host), key, strict=True):
                 counter[name] -= 1
                 if not counter[name]:
                     del counter[name]
@@ -133,12 +133,12 @@ class Admission:
         """Close the least recently used client connection to admit an inter-broker one. Return whether that worked."""
         if listener != self._protected:
             return False
-        others = [connection for connection, place in self._admitted.items() if place[0] != listener]
+        others = [connection for connection, key in self._admitted.items() if key[0] != listener]
         if not others:
             return False
-        quietest = min(others, key=lambda connection: connection.last_activity)
-        self.forget(quietest)
-        quietest.abort()
+        least_recent = min(others, key=lambda connection: connection.last_activity)
+        self.remove(least_recent)
+        least_recent.abort()
         return True
 
 
@@ -158,7 +158,7 @@ def _overrides(text: str, origin: str) -> list[tuple[str, int]]:
     limits = []
     for entry in filter(None, (part.strip() for part in text.split(","))):
         host, _, count = entry.rpartition(":")
-        if not host or not count.strip().isdecimal() or len(count) > _LONGEST_COUNT:
+        if not host or not count.strip().isdecimal() or len(count) > _MAX_COUNT_DIGITS:
             raise ConfigError(
                 _OVERRIDES, text, origin, f"a comma-separated list of address:count entries, not {entry!r}"
             )

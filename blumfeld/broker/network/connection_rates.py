@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.security.principal import address
+from blumfeld.security.principal import canonical_address
 from blumfeld.security.quotas.limits import IP, Entity
 from blumfeld.security.quotas.meters import Meters
 from blumfeld.security.quotas.rates import MS, Rate, Window
@@ -21,10 +21,10 @@ from blumfeld.security.quotas.rates import MS, Rate, Window
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
-OF_BROKER: Final = "max.connection.creation.rate"
-OF_ADDRESS: Final = "connection_creation_rate"
-LONGEST_WAIT_MS: Final = 10_000
-_LEAST: Final = 1e-3
+BROKER_RATE: Final = "max.connection.creation.rate"
+IP_RATE: Final = "connection_creation_rate"
+MAX_DELAY_MS: Final = 10_000
+_MIN_RATE: Final = 1e-3
 """The rate used in place of 0, to avoid a division by zero."""
 
 
@@ -40,56 +40,56 @@ class ConnectionRates:
         self._window = Window(config.int("quota.window.num"), config.int("quota.window.size.seconds") * MS)
         self._protected = protected
         self._all = Rate(self._window)
-        self._of_listener: Meters[str, Rate] = Meters(lambda: Rate(self._window))
-        self._of_address: Meters[str, Rate] = Meters(lambda: Rate(self._window))
+        self._by_listener: Meters[str, Rate] = Meters(lambda: Rate(self._window))
+        self._by_address: Meters[str, Rate] = Meters(lambda: Rate(self._window))
         self._free_at_ms: dict[str, int] = {}
         self._limits: Mapping[str, float] = {}
         self._limit: float | None = None
         self._quotas: dict[str | None, float] = {}
 
-    def configure(self, limit: int | None, of_listeners: Mapping[str, int]) -> None:
+    def configure(self, limit: int | None, by_listener: Mapping[str, int]) -> None:
         """Set the broker-wide limit (None for unlimited) and the per-listener limits."""
-        self._limit, self._limits = limit, of_listeners
+        self._limit, self._limits = limit, by_listener
 
-    def follow(self, quotas: Mapping[Entity, Mapping[str, float]]) -> None:
+    def update_quotas(self, quotas: Mapping[Entity, Mapping[str, float]]) -> None:
         """Replace the per-IP quotas."""
         found: dict[str | None, float] = {}
         for entity, rates in quotas.items():
             names = dict(entity)
-            if IP in names and OF_ADDRESS in rates:
+            if IP in names and IP_RATE in rates:
                 name = names[IP]
-                found[None if name is None else address(name) or name] = rates[OF_ADDRESS]
+                found[None if name is None else canonical_address(name) or name] = rates[IP_RATE]
         self._quotas = found
 
-    def broken_by(self, listener: str, host: str, now: float) -> str | None:
+    def exceeded_limit(self, listener: str, host: str, now: float) -> str | None:
         """Return the name of the rate limit that rejects a new connection, or None."""
         now_ms = int(now * MS)
-        if self._quotas and self._is_too_much(address(host) or host, now_ms):
-            return OF_ADDRESS
-        return OF_BROKER if self._free_at_ms.get(listener, 0) - now_ms > LONGEST_WAIT_MS else None
+        if self._quotas and self._exceeds_ip_quota(canonical_address(host) or host, now_ms):
+            return IP_RATE
+        return BROKER_RATE if self._free_at_ms.get(listener, 0) - now_ms > MAX_DELAY_MS else None
 
     def wait_s(self, listener: str, now: float) -> float:
         """Record an admitted connection and return the seconds for which it must be muted."""
         now_ms = int(now * MS)
-        comes_at_ms = max(now_ms, self._free_at_ms.get(listener, 0))
+        start_ms = max(now_ms, self._free_at_ms.get(listener, 0))
         wait_ms = 0
         if self._limit is not None and listener != self._protected:
-            wait_ms = self._wait_ms(self._all, self._limit, comes_at_ms)
+            wait_ms = self._wait_ms(self._all, self._limit, start_ms)
         limit = self._limits.get(listener.lower())
         if limit is not None:
-            wait_ms = max(wait_ms, self._wait_ms(self._of_listener.of(listener, now_ms), limit, comes_at_ms))
-        self._free_at_ms[listener] = comes_at_ms + wait_ms
-        return (comes_at_ms + wait_ms - now_ms) / MS
+            wait_ms = max(wait_ms, self._wait_ms(self._by_listener.get_or_create(listener, now_ms), limit, start_ms))
+        self._free_at_ms[listener] = start_ms + wait_ms
+        return (start_ms + wait_ms - now_ms) / MS
 
     def _wait_ms(self, used: Rate, limit: float, now_ms: int) -> int:
         used.record(1, now_ms)
-        return min(used.throttle_ms(max(limit, _LEAST), now_ms), self._window.sample_ms)
+        return min(used.throttle_ms(max(limit, _MIN_RATE), now_ms), self._window.sample_ms)
 
-    def _is_too_much(self, host: str, now_ms: int) -> bool:
+    def _exceeds_ip_quota(self, host: str, now_ms: int) -> bool:
         limit = self._quotas.get(host, self._quotas.get(None))
         if limit is None:
             return False
-        used = self._of_address.of(host, now_ms)
+        used = self._by_address.get_or_create(host, now_ms)
         if not self._wait_ms(used, limit, now_ms):
             return False
         used.record(-1, now_ms)

@@ -28,17 +28,17 @@ if TYPE_CHECKING:
 
 _logger = logging.getLogger("blumfeld.broker.stream")
 
-TURN_BYTES = 1 << 20
+BYTES_PER_ITERATION = 1 << 20
 """The bytes that all senders together write per event loop iteration, subject to a minimum share for each."""
-SMALLEST_SHARE_BYTES = 64 << 10
-PIECE_BYTES = 256 << 10
+MIN_SHARE_BYTES = 64 << 10
+CHUNK_BYTES = 256 << 10
 """The chunk size for file data that must pass through the transport."""
 
 
-class Stream:
+class FileSender:
     """The queue of buffers and file slices for one transport. `on_progress` is called when a stalled write resumes."""
 
-    under_way: ClassVar[int] = 0
+    active_count: ClassVar[int] = 0
     """The number of senders with queued data, which share each event loop iteration."""
 
     __slots__ = (
@@ -47,15 +47,15 @@ class Stream:
         "_is_loading",
         "_is_paused",
         "_loop",
-        "_on_moved",
+        "_on_progress",
         "_parts",
         "_socket",
         "_transport",
     )
 
-    def __init__(self, transport: asyncio.WriteTransport, on_moved: Callable[[], None]) -> None:
+    def __init__(self, transport: asyncio.WriteTransport, on_progress: Callable[[], None]) -> None:
         self._transport = transport
-        self._on_moved = on_moved
+        self._on_progress = on_progress
         self._loop = asyncio.get_running_loop()
         self._socket: DirectSocket | None = None
         self._parts: deque[Buffer | FileSlice] = deque()
@@ -72,7 +72,7 @@ class Stream:
     def put(self, parts: Iterable[Buffer | FileSlice]) -> None:
         """Queue one or more parts for sending."""
         if not self._parts:
-            Stream.under_way += 1
+            FileSender.active_count += 1
             if self._socket is None:
                 self._socket = direct_socket(self._transport, self._loop)
         self._parts += parts
@@ -84,13 +84,13 @@ class Stream:
     def resume(self) -> None:
         """Resume writing after the transport's buffer has drained."""
         self._is_paused = False
-        self._go_on()
+        self._continue_writing()
 
     def close(self) -> None:
         """Discard the queued data and release the socket."""
         if self._parts:
             self._parts.clear()
-            Stream.under_way -= 1
+            FileSender.active_count -= 1
         if self._socket is not None:
             self._socket.close()
             self._socket = None
@@ -102,7 +102,7 @@ class Stream:
         except BlockingIOError:
             is_loaded = True
         except SliceLost as error:
-            self._break_off(error)
+            self._abort(error)
             return
         except OSError:  # the client has disconnected
             self.close()
@@ -113,12 +113,12 @@ class Stream:
         elif self._parts:
             self._wait()
         elif self._socket is not None:
-            self._socket.rest()
+            self._socket.unwatch()
 
     def _write_share(self) -> bool:
         """Write one share. Return False if a disk read is needed first; raise BlockingIOError if the socket is full."""
         parts = self._parts
-        share = max(TURN_BYTES // Stream.under_way, SMALLEST_SHARE_BYTES)
+        share = max(BYTES_PER_ITERATION // FileSender.active_count, MIN_SHARE_BYTES)
         while parts and share > 0:
             part = parts[0]
             if isinstance(part, FileSlice):
@@ -130,7 +130,7 @@ class Stream:
             share -= written
             self._advance(written)
         if parts and self._socket is not None:
-            self._socket.expect_much()
+            self._socket.prepare_large_send()
         return True
 
     def _advance(self, written: int) -> None:
@@ -140,11 +140,11 @@ class Stream:
             self._parts.popleft()
             self._at = self._in_memory = 0
             if not self._parts:
-                Stream.under_way -= 1
+                FileSender.active_count -= 1
 
     def _write_buffer(self, part: Buffer) -> int:
         if self._socket is None:
-            self._check_room()
+            self._check_writable()
             self._transport.write(part)
             return len(part)
         if self._transport.get_write_buffer_size():
@@ -154,8 +154,8 @@ class Stream:
     def _write_slice(self, part: FileSlice, size: int) -> int:
         at = self._at
         if self._socket is None:
-            self._check_room()
-            data = part.read(at, min(size, PIECE_BYTES))
+            self._check_writable()
+            data = part.read(at, min(size, CHUNK_BYTES))
             if data is None:
                 return 0
             self._transport.write(data)
@@ -168,20 +168,20 @@ class Stream:
             self._in_memory = at + size
         return part.send_to(self._socket.descriptor, at, min(size, self._in_memory - at))
 
-    def _check_room(self) -> None:
+    def _check_writable(self) -> None:
         if self._is_paused:
             raise BlockingIOError
 
     def _wait(self) -> None:
         if self._socket is not None:
-            self._socket.wait(self._go_on)
+            self._socket.watch(self._continue_writing)
         elif not self._is_paused:
-            self._loop.call_soon(self._go_on)
+            self._loop.call_soon(self._continue_writing)
 
-    def _go_on(self) -> None:
+    def _continue_writing(self) -> None:
         if self._parts and not self._is_loading:
             self.write()
-            self._on_moved()
+            self._on_progress()
 
     def _load(self) -> None:
         """Read the next chunk of the current file slice in a worker thread."""
@@ -189,8 +189,8 @@ class Stream:
         assert isinstance(part, FileSlice)
         self._is_loading = True
         if self._socket is not None:
-            self._socket.rest()
-        size = min(len(part) - self._at, PIECE_BYTES if self._socket is None else TURN_BYTES)
+            self._socket.unwatch()
+        size = min(len(part) - self._at, CHUNK_BYTES if self._socket is None else BYTES_PER_ITERATION)
         loading = run_in_thread(part.load, self._at, size)
         loading.add_done_callback(lambda done: self._loaded(part, done))
 
@@ -200,7 +200,7 @@ class Stream:
             data = done.result()
             part.check()
         except SliceLost as error:
-            self._break_off(error)
+            self._abort(error)
             return
         if not self._parts:
             return
@@ -209,9 +209,9 @@ class Stream:
             self._advance(len(data))
         else:
             self._in_memory = self._at + len(data)
-        self._go_on()
+        self._continue_writing()
 
-    def _break_off(self, error: SliceLost) -> None:
+    def _abort(self, error: SliceLost) -> None:
         if self._parts:
             _logger.info("Closing a connection because the records being sent are no longer available: %s", error)
             self.close()

@@ -27,9 +27,9 @@ from blumfeld.protocol.keys import ApiKey
 if TYPE_CHECKING:
     from blumfeld.broker.network.connection import Connection
 
-REST_S: Final = 0.05
+POLL_DELAY_S: Final = 0.05
 """The delay between polls. Heartbeats are cheaper in batches because the CPU caches stay warm."""
-IN_A_ROW: Final = 3
+REQUIRED_HEARTBEATS: Final = 3
 """The consecutive heartbeats needed to rejoin the poller. Kafka consumers heartbeat every 3 s and commit every 5 s."""
 
 HEARTBEATS: Final = frozenset(
@@ -38,16 +38,16 @@ HEARTBEATS: Final = frozenset(
 REBALANCING: Final = frozenset((ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP))
 
 
-class Crowd:
+class HeartbeatPoller:
     """The batched poller for the group member connections of one listener."""
 
     def __init__(self, descriptors: DescriptorSet) -> None:
         self._descriptors = descriptors
         self._loop = asyncio.get_running_loop()
         self._connections: dict[int, Connection] = {}
-        self._is_calm = True  # the last poll found only heartbeats
-        self._next_look: asyncio.TimerHandle | None = None
-        descriptors.wait(self._look)
+        self._only_heartbeats = True  # the last poll found only heartbeats
+        self._poll_timer: asyncio.TimerHandle | None = None
+        descriptors.watch(self._poll)
 
     def __len__(self) -> int:
         return len(self._connections)
@@ -55,62 +55,62 @@ class Crowd:
     def on_request(self, connection: Connection, key: int) -> None:
         """Add or remove a connection, depending on the API key of its next request."""
         if key in HEARTBEATS:
-            connection.heartbeats_awaited = max(connection.heartbeats_awaited - 1, 0)
-            if connection.seat < 0 and not connection.heartbeats_awaited:
-                self._take_in(connection)
+            connection.heartbeats_required = max(connection.heartbeats_required - 1, 0)
+            if connection.poller_descriptor < 0 and not connection.heartbeats_required:
+                self._add(connection)
         elif key in REBALANCING:
-            self._is_calm = False
-            if connection.seat < 0:
-                self._take_in(connection)
-        elif connection.seat >= 0:
-            self._is_calm = False
-            connection.heartbeats_awaited = IN_A_ROW
-            connection.read_for_itself()
-        elif connection.heartbeats_awaited:
-            connection.heartbeats_awaited = IN_A_ROW
+            self._only_heartbeats = False
+            if connection.poller_descriptor < 0:
+                self._add(connection)
+        elif connection.poller_descriptor >= 0:
+            self._only_heartbeats = False
+            connection.heartbeats_required = REQUIRED_HEARTBEATS
+            connection.resume_own_reading()
+        elif connection.heartbeats_required:
+            connection.heartbeats_required = REQUIRED_HEARTBEATS
 
-    def leave(self, connection: Connection) -> None:
+    def remove(self, connection: Connection) -> None:
         """Remove a connection from the poller and close its duplicate descriptor."""
-        seat, connection.seat = connection.seat, -1
-        del self._connections[seat]
-        self._descriptors.remove(seat)
+        descriptor, connection.poller_descriptor = connection.poller_descriptor, -1
+        del self._connections[descriptor]
+        self._descriptors.remove(descriptor)
 
     def close(self) -> None:
         """Return all connections to their transports and stop polling."""
-        if self._next_look is not None:
-            self._next_look.cancel()
+        if self._poll_timer is not None:
+            self._poll_timer.cancel()
         for connection in list(self._connections.values()):
-            connection.read_for_itself()
+            connection.resume_own_reading()
         self._descriptors.close()
 
-    def _take_in(self, connection: Connection) -> None:
-        seat = connection.let_others_read()
-        if seat >= 0:
-            self._connections[seat] = connection
-            connection.seat = seat
+    def _add(self, connection: Connection) -> None:
+        descriptor = connection.detach_socket()
+        if descriptor >= 0:
+            self._connections[descriptor] = connection
+            connection.poller_descriptor = descriptor
             try:
-                self._descriptors.add(seat)
+                self._descriptors.add(descriptor)
             except OSError:  # the system's epoll limit was reached
-                connection.read_for_itself()
+                connection.resume_own_reading()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         ready = self._descriptors.ready(budgets.HEARTBEAT_CONNECTIONS)
         if not ready:
-            self._next_look = None
-            self._descriptors.wait(self._look)
+            self._poll_timer = None
+            self._descriptors.watch(self._poll)
             return
-        self._descriptors.rest()
-        self._is_calm = len(ready) < budgets.HEARTBEAT_CONNECTIONS
+        self._descriptors.unwatch()
+        self._only_heartbeats = len(ready) < budgets.HEARTBEAT_CONNECTIONS
         try:
-            for seat in ready:
-                connection = self._connections.get(seat)
+            for descriptor in ready:
+                connection = self._connections.get(descriptor)
                 if connection is None:
                     continue
                 if connection.closing:
-                    self.leave(connection)
+                    self.remove(connection)
                     continue
                 try:
-                    size = read_into(seat, (connection.get_buffer(-1),))
+                    size = read_into(descriptor, (connection.get_buffer(-1),))
                 except BlockingIOError:
                     continue
                 except OSError:
@@ -118,9 +118,9 @@ class Crowd:
                 if size:
                     connection.buffer_updated(size)
                 else:
-                    connection.read_for_itself()
+                    connection.resume_own_reading()
         finally:
-            if self._is_calm:
+            if self._only_heartbeats:
                 # Poll once more to clear the drained sockets from epoll's ready list, which keeps arrival order.
                 self._descriptors.ready(budgets.HEARTBEAT_CONNECTIONS)
-            self._next_look = self._loop.call_later(REST_S if self._is_calm else 0, self._look)
+            self._poll_timer = self._loop.call_later(POLL_DELAY_S if self._only_heartbeats else 0, self._poll)

@@ -11,7 +11,7 @@ from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import decode_unsigned_varint
 
-LONG_BYTES: Final = 64 << 10
+LARGE_REQUEST_BYTES: Final = 64 << 10
 """The size above which a request is decoded in a thread. A Produce request must also have many partitions."""
 MANY_PARTITIONS: Final = 1000
 
@@ -21,7 +21,7 @@ _ACKS_AND_TIMEOUT_BYTES: Final = 6
 _UUID_BYTES: Final = 16
 
 
-def takes_long(key: int, version: int, body: memoryview) -> bool:
+def is_slow_to_decode(key: int, version: int, body: memoryview) -> bool:
     """Return whether decoding a body larger than `LARGE_REQUEST_BYTES` would stall the event loop."""
     if key != ApiKey.PRODUCE:
         return True

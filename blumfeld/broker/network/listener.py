@@ -15,18 +15,18 @@ from typing import TYPE_CHECKING
 
 from blumfeld.broker.dispatch import Dispatcher, Peer
 from blumfeld.broker.network.connection import Connection
-from blumfeld.broker.network.connection_limits import Admission
-from blumfeld.broker.network.rate_limited_log import Complaints
-from blumfeld.concurrency.scheduler import Turns
+from blumfeld.broker.network.connection_limits import ConnectionLimits
+from blumfeld.broker.network.rate_limited_log import RateLimitedLog
+from blumfeld.concurrency.scheduler import Scheduler
 from blumfeld.concurrency.time_slicing import yield_to_loop
-from blumfeld.env.descriptors import are_scarce
-from blumfeld.env.net import SYSTEMS_CHOICE
+from blumfeld.env.descriptors import is_reserved_descriptor
+from blumfeld.env.net import SYSTEM_DEFAULT
 from blumfeld.security.principal import ANONYMOUS
 
 if TYPE_CHECKING:
-    from blumfeld.broker.network.heartbeat_poller import Crowd
-    from blumfeld.broker.network.tls_listener import Encryption
-    from blumfeld.broker.network.tls_transport import Encrypted
+    from blumfeld.broker.network.heartbeat_poller import HeartbeatPoller
+    from blumfeld.broker.network.tls_listener import TlsListener
+    from blumfeld.broker.network.tls_transport import TlsTransport
     from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
     from blumfeld.env.net import Listener as Socket
@@ -36,7 +36,7 @@ RECEIVE_BUFFER_BYTES = 256 << 10
 WRITE_BUFFER_HIGH_BYTES = 1 << 20
 IDLE_SWEEPS_PER_INTERVAL = 4
 DRAIN_POLL_S = 0.01
-CROWDED = 100
+POLLER_MIN_CONNECTIONS = 100
 """The connection count at which the heartbeat poller starts."""
 BACKLOG = 1024
 """The default listen backlog.
@@ -63,9 +63,9 @@ class Listener:
         dispatcher: Dispatcher,
         on_closed: Callable[[int], None] | None = None,
         *,
-        admission: Admission | None = None,
+        admission: ConnectionLimits | None = None,
         connect: Callable[[Listener], Connection] = Connection,
-        encryption: Encryption | None = None,
+        encryption: TlsListener | None = None,
     ) -> None:
         """Create a listener that is not yet bound.
 
@@ -79,22 +79,22 @@ class Listener:
         self.is_holding = False
         """True while the node is not ready. Connections are accepted and requests are queued but not started."""
         self.dispatcher = dispatcher
-        self.complaints = Complaints(env.clock)
+        self.warnings = RateLimitedLog(env.clock)
         self.max_frame_bytes = config.int("socket.request.max.bytes")
         self.receive_view = memoryview(bytearray(RECEIVE_BUFFER_BYTES))
         self.monotonic = env.clock.monotonic
-        self.turns = Turns(env.clock.monotonic, env.threads.expect_much)
+        self.scheduler = Scheduler(env.clock.monotonic, env.threads.tune_for_load)
         self._env = env
         self._on_closed = on_closed
         self._connect = connect
-        self._admission = admission if admission is not None else Admission(config)
+        self._admission = admission if admission is not None else ConnectionLimits(config)
         self.encryption = encryption
         self.budget = self._admission.budget
-        self.crowd: Crowd | None = None
+        self.heartbeat_poller: HeartbeatPoller | None = None
         self._has_descriptors = True  # the poller needs one extra descriptor per connection
         given = config.is_given(_BACKLOG_OPTION)
         self._backlog = config.int(_BACKLOG_OPTION) if given else BACKLOG
-        self._receive_buffer = SYSTEMS_CHOICE if encryption is None else config.int(_RECEIVE_BUFFER_OPTION)
+        self._receive_buffer = SYSTEM_DEFAULT if encryption is None else config.int(_RECEIVE_BUFFER_OPTION)
         self._max_idle_s = config.int("connections.max.idle.ms") / 1000
         self._connections: dict[Connection, None] = {}  # in order of arrival
         self._next_id = 0
@@ -119,7 +119,7 @@ class Listener:
 
     async def start(self, host: str, port: int) -> None:
         """Bind and start accepting connections. Port 0 selects a free port. Raise OSError if binding fails."""
-        make = self._connection if self.encryption is None else self.encryption.around(self, self._connection)
+        make = self._connection if self.encryption is None else self.encryption.protocol_factory(self, self._connection)
         self._socket = await self._env.network.listen(
             host, port, make, backlog=self._backlog, receive_buffer=self._receive_buffer
         )
@@ -146,7 +146,7 @@ class Listener:
         if self.encryption is not None:
             self.encryption.stop()
         await self._drain(grace_s)
-        self._end_crowd()
+        self._stop_poller()
         for connection in list(self._connections):
             connection.close()
         await yield_to_loop()
@@ -161,7 +161,7 @@ class Listener:
     def admit(self, connection: Connection, transport: asyncio.Transport) -> Peer | None:
         """Register a new connection and return its peer, or return None if a limit rejects it."""
         transport.set_write_buffer_limits(high=WRITE_BUFFER_HIGH_BYTES)
-        if not self.lets_in(connection, transport):
+        if not self.acquire_slot(connection, transport):
             return None
         if self._admission.rates is not None:
             connection.mute(self._admission.rates.wait_s(self.name, self.monotonic()))
@@ -169,8 +169,8 @@ class Listener:
         local = transport.get_extra_info("sockname") or ("", 0)
         self._next_id += 1
         self._connections[connection] = None
-        if len(self._connections) >= CROWDED and self.crowd is None and self._has_descriptors:
-            self._expect_crowd(transport)
+        if len(self._connections) >= POLLER_MIN_CONNECTIONS and self.heartbeat_poller is None and self._has_descriptors:
+            self._start_poller(transport)
         if self._sweep is None and self._max_idle_s > 0:
             self._schedule_sweep()
         principal = transport.get_extra_info("principal", ANONYMOUS)
@@ -185,60 +185,60 @@ class Listener:
             port=int(remote[1]),
         )
 
-    def _expect_crowd(self, transport: asyncio.Transport) -> None:
+    def _start_poller(self, transport: asyncio.Transport) -> None:
         if self.encryption is None and transport.get_extra_info("socket") is not None:
-            from blumfeld.env.descriptor_set import descriptor_set
+            from blumfeld.env.descriptor_set import create_descriptor_set
 
-            descriptors = descriptor_set(asyncio.get_running_loop())
+            descriptors = create_descriptor_set(asyncio.get_running_loop())
             if descriptors is not None:
-                from blumfeld.broker.network.heartbeat_poller import Crowd
+                from blumfeld.broker.network.heartbeat_poller import HeartbeatPoller
 
-                self.crowd = Crowd(descriptors)
+                self.heartbeat_poller = HeartbeatPoller(descriptors)
 
-    def _disperse(self) -> bool:
+    def _disable_poller(self) -> bool:
         """Disable the heartbeat poller permanently to free its descriptors. Return whether any were freed."""
-        crowd = self.crowd
-        if crowd is None or not len(crowd):
+        heartbeat_poller = self.heartbeat_poller
+        if heartbeat_poller is None or not len(heartbeat_poller):
             return False
         self._has_descriptors = False
-        crowd.close()
-        self.crowd = None
+        heartbeat_poller.close()
+        self.heartbeat_poller = None
         return True
 
-    def _end_crowd(self) -> None:
-        if self.crowd is not None:
-            self.crowd.close()
-            self.crowd = None
+    def _stop_poller(self) -> None:
+        if self.heartbeat_poller is not None:
+            self.heartbeat_poller.close()
+            self.heartbeat_poller = None
 
-    def lets_in(self, connection: Connection | Encrypted, transport: asyncio.Transport) -> bool:
+    def acquire_slot(self, connection: Connection | TlsTransport, transport: asyncio.Transport) -> bool:
         """Count a connection against the limits until `release_slot` is called. Return False if a limit rejects it."""
         host = str((transport.get_extra_info("peername") or ("", 0))[0])
         socket = transport.get_extra_info("socket")
-        if socket is not None and are_scarce(socket.fileno()) and not self._disperse():
+        if socket is not None and is_reserved_descriptor(socket.fileno()) and not self._disable_poller():
             limit: str | None = "the limit of open files (ulimit -n)"
         else:
             rates = self._admission.rates
             # a TLS connection was rate-checked before its handshake
             is_new = transport.get_extra_info("principal") is None
-            if rates is not None and is_new and (broken := rates.broken_by(self.name, host, self.monotonic())):
-                limit = broken
+            if rates is not None and is_new and (exceeded := rates.exceeded_limit(self.name, host, self.monotonic())):
+                limit = exceeded
             else:
                 limit = self._admission.admit(connection, self.name, host)
         if limit is not None:
-            self.complaints.add("too many connections", "Rejecting connection from %s: %s reached", host, limit)
+            self.warnings.add("too many connections", "Rejecting connection from %s: %s reached", host, limit)
         return limit is None
 
-    def lets_out(self, connection: Connection | Encrypted) -> None:
+    def release_slot(self, connection: Connection | TlsTransport) -> None:
         """Stop counting a connection against the limits. Do nothing if it was not admitted."""
-        self._admission.forget(connection)
+        self._admission.remove(connection)
 
-    def forget(self, connection: Connection) -> None:
+    def remove_connection(self, connection: Connection) -> None:
         """Unregister a closed connection."""
-        self.lets_out(connection)
+        self.release_slot(connection)
         if connection in self._connections:
             del self._connections[connection]
-            if self.crowd is not None and 2 * len(self._connections) < CROWDED:
-                self._end_crowd()
+            if self.heartbeat_poller is not None and 2 * len(self._connections) < POLLER_MIN_CONNECTIONS:
+                self._stop_poller()
             if self._on_closed is not None and connection.peer is not None:
                 self._on_closed(connection.peer.connection_id)
 

@@ -18,7 +18,7 @@ INTERVAL_S = 10.0
 BURST = 10
 
 
-class Complaints:
+class RateLimitedLog:
     """A logger that limits the rate of each kind of warning."""
 
     def __init__(self, clock: Clock) -> None:

@@ -13,10 +13,10 @@ from __future__ import annotations
 from typing import Protocol
 
 
-class Waiting(Protocol):
+class MemoryWaiter(Protocol):
     """A connection that can wait for request memory."""
 
-    def funded(self) -> None:
+    def on_memory_granted(self) -> None:
         """Handle the grant of the requested memory."""
         ...
 
@@ -27,16 +27,16 @@ class RequestBudget:
     def __init__(self, max_bytes: int) -> None:
         self.max_bytes = max_bytes
         self.used_bytes = 0
-        self._waiting: dict[Waiting, int] = {}
+        self._waiting: dict[MemoryWaiter, int] = {}
 
     def __len__(self) -> int:
         """Return the number of waiting connections."""
         return len(self._waiting)
 
-    def take(self, who: Waiting, size: int) -> bool:
+    def reserve(self, waiter: MemoryWaiter, size: int) -> bool:
         """Reserve memory for a frame and return True, or return False and call `on_memory_granted` later."""
         if self._waiting or self.used_bytes >= self.max_bytes:
-            self._waiting[who] = size
+            self._waiting[waiter] = size
             return False
         self.used_bytes += size
         return True
@@ -45,15 +45,15 @@ class RequestBudget:
         """Count a frame that has already been received."""
         self.used_bytes += size
 
-    def give_back(self, size: int) -> None:
+    def release(self, size: int) -> None:
         """Release a frame's memory and grant it to waiting connections."""
         self.used_bytes -= size
         assert self.used_bytes >= 0, "released more bytes than were reserved"
         while self._waiting and self.used_bytes < self.max_bytes:
-            who = next(iter(self._waiting))
-            self.used_bytes += self._waiting.pop(who)
-            who.funded()
+            waiter = next(iter(self._waiting))
+            self.used_bytes += self._waiting.pop(waiter)
+            waiter.on_memory_granted()
 
-    def leave(self, who: Waiting) -> None:
+    def remove_waiter(self, waiter: MemoryWaiter) -> None:
         """Remove a connection from the wait queue."""
-        self._waiting.pop(who, None)
+        self._waiting.pop(waiter, None)

@@ -12,13 +12,13 @@ from typing import Final
 from blumfeld.protocol.keys import ApiKey
 
 QUICK_S: Final = 0.0005
-PATIENCE: Final = 4
+SLOW_REQUESTS_THRESHOLD: Final = 4
 """The number of consecutive slow requests after which a fast API is marked as slow."""
 SHORT_BYTES: Final = 1000
 """The size up to which a request without history counts as fast. A fetch of 30 partitions is larger."""
 
 
-class Habits:
+class RequestCostPredictor:
     """The request cost history of one connection."""
 
     __slots__ = ("_long", "_long_turns", "_quick")
@@ -34,13 +34,13 @@ class Habits:
         """Return whether a request with this API key and size will probably be fast."""
         return bool(self._quick >> key & 1) or (size <= SHORT_BYTES and not self._long >> key & 1)
 
-    def took(self, key: int, time_s: float) -> None:
+    def record(self, key: int, time_s: float) -> None:
         """Record the duration of a scheduler turn that ended with this API key."""
         if time_s < QUICK_S:
             self._quick |= 1 << key
             self._long_turns = 0
         else:
             self._long_turns += 1
-            if self._long_turns >= PATIENCE or not self._quick >> key & 1:
+            if self._long_turns >= SLOW_REQUESTS_THRESHOLD or not self._quick >> key & 1:
                 self._quick &= ~(1 << key)
                 self._long |= 1 << key

@@ -26,19 +26,19 @@ from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.frame import SIZE, decode_request_header, encode_response
 from blumfeld.protocol.keys import ApiKey, response_class
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
-from blumfeld.protocol.messages.sasl_handshake import WHICH_ONES, SaslHandshakeRequest, SaslHandshakeResponse
-from blumfeld.security.sasl.exchange import LoginRefused, Step
+from blumfeld.protocol.messages.sasl_handshake import PROBE_MECHANISM, SaslHandshakeRequest, SaslHandshakeResponse
+from blumfeld.security.sasl.exchange import AuthenticationError, Step
 
 if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Peer
-    from blumfeld.broker.network.sasl_listener import Logins
+    from blumfeld.broker.network.sasl_listener import SaslListener
     from blumfeld.protocol.messages.header import RequestHeader
     from blumfeld.protocol.primitives import Buffer
     from blumfeld.protocol.schema import Request, Response
     from blumfeld.security.principal import Principal
     from blumfeld.security.sasl.exchange import ServerExchange
 
-LARGEST_GREETING: Final = 16 << 10
+MAX_HANDSHAKE_BYTES: Final = 16 << 10
 """The size limit for ApiVersions and SaslHandshake requests. Tokens may be larger."""
 _KEY_AND_VERSION = Struct(">hh")
 _ERROR_CODE = slice(8, 10)  # in an ApiVersions response, after the size and correlation ID
@@ -50,18 +50,18 @@ class Session(NamedTuple):
 
     principal: Principal
     mechanism: str
-    ends_at: float | None
+    expires_at: float | None
 
 
 class State(Enum):
-    FIRST = auto()
+    INITIAL = auto()
     NEGOTIATED = auto()
     TOKENS = auto()
-    IN = auto()
-    OUT = auto()
+    COMPLETE = auto()
+    FAILED = auto()
 
 
-class Login:
+class SaslAuthenticator:
     """One SASL authentication or re-authentication.
 
     Args:
@@ -73,142 +73,142 @@ class Login:
 
     def __init__(
         self,
-        logins: Logins,
+        sasl: SaslListener,
         peer: Peer,
-        answer: Callable[[bytearray], list[Buffer] | Awaitable[list[Buffer]]],
-        before: Session | None = None,
+        handle_api_versions: Callable[[bytearray], list[Buffer] | Awaitable[list[Buffer]]],
+        previous: Session | None = None,
     ) -> None:
-        self._logins = logins
+        self._sasl = sasl
         self._peer = peer
-        self._answer = answer
-        self._before = before
-        self._state = State.FIRST if before is None else State.NEGOTIATED
+        self._handle_api_versions = handle_api_versions
+        self._previous = previous
+        self._state = State.INITIAL if previous is None else State.NEGOTIATED
         self._client = ""
         self._mechanism = ""
         self._exchange: ServerExchange | None = None
-        self._is_bare = False
+        self._uses_raw_tokens = False
         self.session: Session | None = None
         """The resulting session, set when authentication succeeds."""
 
     @property
     def has_failed(self) -> bool:
         """True if authentication failed, so the connection must close after its responses are written."""
-        return self._state is State.OUT
+        return self._state is State.FAILED
 
     def check_size(self, size: int, first: bytes) -> None:
         """Raise ProtocolError if a frame is too large for the current state. `first` holds its first bytes."""
-        most = self._logins.max_bytes if self._state is State.TOKENS else min(LARGEST_GREETING, self._logins.max_bytes)
-        if 0 <= size <= most:
+        limit = self._sasl.max_bytes if self._state is State.TOKENS else min(MAX_HANDSHAKE_BYTES, self._sasl.max_bytes)
+        if 0 <= size <= limit:
             return
-        if self._state is State.FIRST and first.startswith(_TLS_HANDSHAKE):
+        if self._state is State.INITIAL and first.startswith(_TLS_HANDSHAKE):
             raise ProtocolError(
-                f"the client uses TLS, but listener {self._logins.listener} does not; set "
-                f"security.protocol={self._logins.security_protocol} on the client"
+                f"the client uses TLS, but listener {self._sasl.listener} does not; set "
+                f"security.protocol={self._sasl.security_protocol} on the client"
             )
         raise ProtocolError(
             f"the client sent a message of {size} bytes before authenticating, but the limit is "
-            f"{most}{' (sasl.server.max.receive.size)' if most == self._logins.max_bytes else ''}"
+            f"{limit}{' (sasl.server.max.receive.size)' if limit == self._sasl.max_bytes else ''}"
         )
 
-    def broken_off(self, why: str) -> None:
+    def log_failure(self, reason: str) -> None:
         """Log why the connection is closed without a response."""
-        self._logins.failed(self._peer.host, self._client, self._mechanism, why)
+        self._sasl.log_failure(self._peer.host, self._client, self._mechanism, reason)
 
-    def take(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
+    def handle_frame(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
         """Process a frame and return the encoded response. Raise ProtocolError to close without a response."""
         if self._state is State.TOKENS:
-            return self._take_bare(bytes(frame)) if self._is_bare else self._take_token(frame)
-        if self._state is State.OUT:
+            return self._handle_raw_token(bytes(frame)) if self._uses_raw_tokens else self._handle_token(frame)
+        if self._state is State.FAILED:
             raise ProtocolError("the client kept sending after authentication failed")
         if len(frame) < _KEY_AND_VERSION.size:
             raise ProtocolError("the client's first message is too short to be a request")
         key, version = _KEY_AND_VERSION.unpack_from(frame)
         with suppress(ProtocolError):
             self._client = decode_request_header(frame)[0].client_id or ""
-        if key == ApiKey.API_VERSIONS and self._state is State.FIRST:
-            answer = self._answer(frame)
-            return self._negotiated(answer) if isinstance(answer, list) else self._wait_for_versions(answer)
-        if key != ApiKey.SASL_HANDSHAKE or not _is_known(SaslHandshakeRequest, version):
+        if key == ApiKey.API_VERSIONS and self._state is State.INITIAL:
+            response = self._handle_api_versions(frame)
+            return self._negotiated(response) if isinstance(response, list) else self._wait_for_versions(response)
+        if key != ApiKey.SASL_HANDSHAKE or not _is_supported(SaslHandshakeRequest, version):
             raise ProtocolError(self._not_a_handshake(key))
         header, body = decode_request_header(frame)
-        return self._shake_hands(header, SaslHandshakeRequest.decode(body, version))
+        return self._handle_handshake(header, SaslHandshakeRequest.decode(body, version))
 
-    async def _wait_for_versions(self, answer: Awaitable[list[Buffer]]) -> list[Buffer]:
-        return self._negotiated(await answer)
+    async def _wait_for_versions(self, response: Awaitable[list[Buffer]]) -> list[Buffer]:
+        return self._negotiated(await response)
 
-    def _negotiated(self, answer: list[Buffer]) -> list[Buffer]:
-        if b"".join(answer)[_ERROR_CODE] == b"\0\0":
+    def _negotiated(self, response: list[Buffer]) -> list[Buffer]:
+        if b"".join(response)[_ERROR_CODE] == b"\0\0":
             self._state = State.NEGOTIATED
-        return answer
+        return response
 
     def _not_a_handshake(self, key: int) -> str:
         try:
-            what = ApiKey(key).title
+            api_name = ApiKey(key).title
         except ValueError:
             return "the client's first message is not a Kafka request"
         return (
-            f"the client sent {what} before authenticating; clients of listener {self._logins.listener} "
-            f"need security.protocol={self._logins.security_protocol} and sasl.mechanism={self._enabled}"
+            f"the client sent {api_name} before authenticating; clients of listener {self._sasl.listener} "
+            f"need security.protocol={self._sasl.security_protocol} and sasl.mechanism={self._enabled}"
         )
 
     @property
     def _enabled(self) -> str:
-        return " or ".join(self._logins.mechanisms)
+        return " or ".join(self._sasl.mechanisms)
 
     # The handshake.
 
-    def _shake_hands(
+    def _handle_handshake(
         self, header: RequestHeader, request: SaslHandshakeRequest
     ) -> list[Buffer] | Awaitable[list[Buffer]]:
         mechanism = request.mechanism
-        begin = self._logins.mechanisms.get(mechanism)
-        response = SaslHandshakeResponse(error_code=ErrorCode.NONE, mechanisms=list(self._logins.mechanisms))
+        begin = self._sasl.mechanisms.get(mechanism)
+        response = SaslHandshakeResponse(error_code=ErrorCode.NONE, mechanisms=list(self._sasl.mechanisms))
         if begin is None:
             response.error_code = ErrorCode.UNSUPPORTED_SASL_MECHANISM
-            if mechanism == WHICH_ONES:
-                return self._late(header, response)
-            why = (
+            if mechanism == PROBE_MECHANISM:
+                return self._delayed_failure(header, response)
+            reason = (
                 f"the client requested mechanism {mechanism[:50]!r}, but must use {self._enabled} "
                 "(sasl.enabled.mechanisms)"
             )
-            return self._refuse(header, response, why)
+            return self._reject(header, response, reason)
         self._mechanism = mechanism
-        self._is_bare = header.request_api_version == 0
+        self._uses_raw_tokens = header.request_api_version == 0
         self._state = State.TOKENS
-        if self._before is None or self._before.mechanism == mechanism:
+        if self._previous is None or self._previous.mechanism == mechanism:
             self._exchange = begin()
         return encode_response(header.correlation_id, header.request_api_version, response)
 
     # The token exchange.
 
-    def _take_token(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
+    def _handle_token(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
         header, body = decode_request_header(frame)
         key, version = header.request_api_key, header.request_api_version
         if key != ApiKey.SASL_AUTHENTICATE:
-            if not _is_known(response_class(ApiKey(key)), version):
+            if not _is_supported(response_class(ApiKey(key)), version):
                 raise ProtocolError(f"{ApiKey(key).title} version {version} is not supported")
             response = response_class(ApiKey(key))()
             if hasattr(response, "error_code"):
                 response.error_code = ErrorCode.ILLEGAL_SASL_STATE
-            return self._refuse(header, response, f"the client sent {ApiKey(key).title} during authentication")
-        if not _is_known(SaslAuthenticateRequest, version):
+            return self._reject(header, response, f"the client sent {ApiKey(key).title} during authentication")
+        if not _is_supported(SaslAuthenticateRequest, version):
             raise ProtocolError(f"SaslAuthenticate version {version} is not supported")
         token = bytes(SaslAuthenticateRequest.decode(body, version).auth_bytes)
         try:
-            step = self._exchanging().step(token)
+            step = self._current_exchange().step(token)
             if isinstance(step, Step):
-                return self._told(header, step)
-        except LoginRefused as refusal:
-            return self._refuse_login(header, refusal)
-        return self._wait_for_told(header, step)
+                return self._token_response(header, step)
+        except AuthenticationError as error:
+            return self._authentication_failed(header, error)
+        return self._token_response_async(header, step)
 
-    async def _wait_for_told(self, header: RequestHeader, step: Awaitable[Step]) -> list[Buffer]:
+    async def _token_response_async(self, header: RequestHeader, step: Awaitable[Step]) -> list[Buffer]:
         try:
-            return self._told(header, await step)
-        except LoginRefused as refusal:
-            return await self._refuse_login(header, refusal)
+            return self._token_response(header, await step)
+        except AuthenticationError as error:
+            return await self._authentication_failed(header, error)
 
-    def _told(self, header: RequestHeader, step: Step) -> list[Buffer]:
+    def _token_response(self, header: RequestHeader, step: Step) -> list[Buffer]:
         response = SaslAuthenticateResponse(
             error_code=ErrorCode.NONE,
             error_message=None,
@@ -217,81 +217,84 @@ class Login:
         )
         return encode_response(header.correlation_id, header.request_api_version, response)
 
-    def _refuse_login(self, header: RequestHeader, refusal: LoginRefused) -> Awaitable[list[Buffer]]:
-        during = "authentication" if self._before is None else "re-authentication"
-        usual = (
+    def _authentication_failed(self, header: RequestHeader, error: AuthenticationError) -> Awaitable[list[Buffer]]:
+        during = "authentication" if self._previous is None else "re-authentication"
+        default_message = (
             f"Authentication failed during {during} due to invalid credentials with SASL mechanism {self._mechanism}"
         )
         response = SaslAuthenticateResponse(
             error_code=ErrorCode.SASL_AUTHENTICATION_FAILED,
-            error_message=refusal.told or usual,
+            error_message=error.client_message or default_message,
             auth_bytes=b"",
         )
-        return self._refuse(header, response, refusal.why)
+        return self._reject(header, response, error.reason)
 
-    def _take_bare(self, token: bytes) -> list[Buffer] | Awaitable[list[Buffer]]:
+    def _handle_raw_token(self, token: bytes) -> list[Buffer] | Awaitable[list[Buffer]]:
         """Process a raw token after a version 0 handshake. This format cannot carry an error response."""
         try:
-            step = self._exchanging().step(token)
+            step = self._current_exchange().step(token)
             if isinstance(step, Step):
-                return self._told_bare(step)
-        except LoginRefused as refusal:
-            return self._refuse(None, None, refusal.why)
-        return self._wait_for_told_bare(step)
+                return self._raw_response(step)
+        except AuthenticationError as error:
+            return self._reject(None, None, error.reason)
+        return self._raw_response_async(step)
 
-    async def _wait_for_told_bare(self, step: Awaitable[Step]) -> list[Buffer]:
+    async def _raw_response_async(self, step: Awaitable[Step]) -> list[Buffer]:
         try:
-            return self._told_bare(await step)
-        except LoginRefused as refusal:
-            return await self._refuse(None, None, refusal.why)
+            return self._raw_response(await step)
+        except AuthenticationError as error:
+            return await self._reject(None, None, error.reason)
 
-    def _told_bare(self, step: Step) -> list[Buffer]:
+    def _raw_response(self, step: Step) -> list[Buffer]:
         self._finish(step)
         return [SIZE.pack(len(step.reply)) + step.reply]
 
     # Completion and failure.
 
-    def _exchanging(self) -> ServerExchange:
+    def _current_exchange(self) -> ServerExchange:
         if self._exchange is None:
-            assert self._before is not None
+            assert self._previous is not None
             raise ProtocolError(
-                f"the client re-authenticated with {self._mechanism} instead of {self._before.mechanism}"
+                f"the client re-authenticated with {self._mechanism} instead of {self._previous.mechanism}"
             )
         return self._exchange
 
     def _finish(self, step: Step) -> int:
         """Create the session if the step completes authentication. Return the lifetime in ms to report, or 0."""
-        if step.trouble is not None:
-            self._logins.failed(self._peer.host, self._client, self._mechanism, step.trouble)
+        if step.failure_reason is not None:
+            self._sasl.log_failure(self._peer.host, self._client, self._mechanism, step.failure_reason)
         if step.principal is None:
             return 0
-        before = self._before
-        if before is not None and before.principal != step.principal:
-            told = f"Cannot change principals during re-authentication from {before.principal}: {step.principal}"
-            raise LoginRefused(
-                f"the client authenticated as {before.principal} but re-authenticated as {step.principal}", told
+        previous = self._previous
+        if previous is not None and previous.principal != step.principal:
+            client_message = (
+                f"Cannot change principals during re-authentication from {previous.principal}: {step.principal}"
             )
-        lifetime_ms = self._logins.lifetime_ms(self._mechanism, step.ends_at_ms)
-        ends_at = None if lifetime_ms is None else self._logins.clock.monotonic() + lifetime_ms / 1000
-        self.session = Session(step.principal, self._mechanism, ends_at)
-        self._state = State.IN
+            raise AuthenticationError(
+                f"the client authenticated as {previous.principal} but re-authenticated as {step.principal}",
+                client_message,
+            )
+        lifetime_ms = self._sasl.lifetime_ms(self._mechanism, step.expires_at_ms)
+        expires_at = None if lifetime_ms is None else self._sasl.clock.monotonic() + lifetime_ms / 1000
+        self.session = Session(step.principal, self._mechanism, expires_at)
+        self._state = State.COMPLETE
         return lifetime_ms or 0
 
-    def _refuse(self, header: RequestHeader | None, response: Response | None, why: str) -> Awaitable[list[Buffer]]:
-        client = self._peer.introduction
+    def _reject(self, header: RequestHeader | None, response: Response | None, reason: str) -> Awaitable[list[Buffer]]:
+        client = self._peer.client_information
         if client.software:
-            why += f" (client software: {client.software[:50]} {client.version[:50]})"
-        self._logins.failed(self._peer.host, self._client, self._mechanism, why)
+            reason += f" (client software: {client.software[:50]} {client.version[:50]})"
+        self._sasl.log_failure(self._peer.host, self._client, self._mechanism, reason)
         self._exchange = None
-        return self._late(header, response)
+        return self._delayed_failure(header, response)
 
-    async def _late(self, header: RequestHeader | None, response: Response | None) -> list[Buffer]:
-        await asyncio.sleep(self._logins.failure_delay_s)
-        self._state = State.OUT
+    async def _delayed_failure(self, header: RequestHeader | None, response: Response | None) -> list[Buffer]:
+        await asyncio.sleep(self._sasl.failure_delay_s)
+        self._state = State.FAILED
         if header is None or response is None:
             return []
         return encode_response(header.correlation_id, header.request_api_version, response)
 
 
-def _is_known(message: type[Request | Response], version: int) -> bool:
+def _is_supported(message: type[Request | Response], version: int) -> bool:
     return message.VERSIONS.low <= version <= message.VERSIONS.high

@@ -15,113 +15,113 @@ from collections.abc import Awaitable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, cast
 
-from blumfeld.broker.dispatch import Started
+from blumfeld.broker.dispatch import PendingResponse
 from blumfeld.broker.network.connection import SIZE_BYTES, Connection
-from blumfeld.broker.network.sasl_authenticator import Login
+from blumfeld.broker.network.sasl_authenticator import SaslAuthenticator
 from blumfeld.broker.network.sasl_listener import LARGE_BYTES
 from blumfeld.concurrency.scheduler import OTHERS
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
-    from blumfeld.broker.dispatch import Answer
+    from blumfeld.broker.dispatch import AnyResponse
     from blumfeld.broker.network.listener import Listener
     from blumfeld.broker.network.sasl_authenticator import Session
-    from blumfeld.broker.network.sasl_listener import Logins
+    from blumfeld.broker.network.sasl_listener import SaslListener
     from blumfeld.protocol.primitives import Buffer
 
-LOGINS_APART_S: Final = 1.0
+MIN_REAUTH_INTERVAL_S: Final = 1.0
 """The minimum time between re-authentications, as in Apache Kafka."""
 _HANDSHAKE: Final = int(ApiKey.SASL_HANDSHAKE).to_bytes(2, "big")
 
 
-class _Told(Started):
+class _PendingSaslResponse(PendingResponse):
     """A pending SASL response that is already encoded when it completes."""
 
-    __slots__ = ("_telling",)
+    __slots__ = ("_encoded",)
 
-    def __init__(self, telling: Awaitable[list[Buffer]]) -> None:
-        super().__init__(0, 0, lets_others_start=False)
-        self._telling: asyncio.Future[list[Buffer]] = asyncio.ensure_future(telling)
-        self._future = cast("asyncio.Future[Answer | None]", self._telling)
+    def __init__(self, awaitable: Awaitable[list[Buffer]]) -> None:
+        super().__init__(0, 0, allows_pipelining=False)
+        self._encoded: asyncio.Future[list[Buffer]] = asyncio.ensure_future(awaitable)
+        self._future = cast("asyncio.Future[AnyResponse | None]", self._encoded)
 
     def take(self) -> list[Buffer]:
-        return self._telling.result()
+        return self._encoded.result()
 
 
-async def _coming(answer: Started) -> list[Buffer]:
+async def _await_response(response: PendingResponse) -> list[Buffer]:
     """Wait for an ApiVersions response that an injected fault has delayed."""
     arrived = asyncio.Event()
-    answer.when_done(arrived.set)
+    response.when_done(arrived.set)
     await arrived.wait()
-    return answer.take()
+    return response.take()
 
 
-class LoginConnection(Connection):
+class SaslConnection(Connection):
     """The asyncio protocol of one connection to a SASL listener."""
 
-    __slots__ = ("_again_at", "_login", "_logins", "_session", "_unread")
+    __slots__ = ("_authenticator", "_last_reauth_at", "_sasl", "_session", "_unread")
 
-    def __init__(self, listener: Listener, logins: Logins) -> None:
+    def __init__(self, listener: Listener, sasl: SaslListener) -> None:
         super().__init__(listener)
-        self._logins = logins
-        self._login: Login | None = None  # set only during authentication
+        self._sasl = sasl
+        self._authenticator: SaslAuthenticator | None = None  # set only during authentication
         self._session: Session
         self._unread = bytearray()  # unprocessed bytes received during authentication
-        self._again_at = -LOGINS_APART_S
+        self._last_reauth_at = -MIN_REAUTH_INTERVAL_S
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         if not self.closing:
-            self._login = Login(self._logins, self._peer, self._answer_versions)
-            self._logins.begun(self)
+            self._authenticator = SaslAuthenticator(self._sasl, self._peer, self._handle_api_versions)
+            self._sasl.add_pending(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._logins.ended(self)
-        if self._login is not None:
+        self._sasl.remove_pending(self)
+        if self._authenticator is not None:
             self._arrived.clear()  # never run requests of an unauthenticated client
             self._unread.clear()
         super().connection_lost(exc)
-        self._login = None  # break the reference cycle with the authenticator
+        self._authenticator = None  # break the reference cycle with the authenticator
 
     @property
-    def errand(self) -> int:
-        return OTHERS if self._login is not None else super().errand
+    def queue_class(self) -> int:
+        return OTHERS if self._authenticator is not None else super().queue_class
 
-    def _answer_versions(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
-        answer = self._listener.dispatcher.start(self._peer, frame)
-        assert answer is not None, "ApiVersions always has a response"
-        return answer if isinstance(answer, list) else _coming(answer)
+    def _handle_api_versions(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
+        response = self._listener.dispatcher.start(self._peer, frame)
+        assert response is not None, "ApiVersions always has a response"
+        return response if isinstance(response, list) else _await_response(response)
 
     # Framing.
 
-    def _cut(self, received: memoryview) -> None:
-        if self._login is None:
-            super()._cut(received)
-        elif not (self.closing or self._login.has_failed):
+    def _split_frames(self, received: memoryview) -> None:
+        if self._authenticator is None:
+            super()._split_frames(received)
+        elif not (self.closing or self._authenticator.has_failed):
             self._unread += received
             if len(self._unread) > LARGE_BYTES:
-                self._logins.says_much(self)
-            self._cut_next()
+                self._sasl.mark_large(self)
+            self._next_frame()
 
-    def _cut_next(self) -> None:
+    def _next_frame(self) -> None:
         """Queue the next SASL frame once the previous one is answered, or all buffered frames after authentication."""
-        unread, login = self._unread, self._login
-        if login is None:
+        unread, authenticator = self._unread, self._authenticator
+        if authenticator is None:
             self._unread = bytearray()
-            super()._cut(memoryview(unread))
+            super()._split_frames(memoryview(unread))
             return
         if self._arrived or self._replies:
-            if len(unread) > self._logins.max_bytes:
-                self._refuse(ProtocolError("the client sent too much data without waiting for authentication"))
+            if len(unread) > self._sasl.max_bytes:
+                self._reject(ProtocolError("the client sent too much data without waiting for authentication"))
             return
         if len(unread) < SIZE_BYTES:
             return
         size = int.from_bytes(unread[:SIZE_BYTES], "big", signed=True)
         try:
-            login.check_size(size, bytes(unread[:SIZE_BYTES]))
+            authenticator.check_size(size, bytes(unread[:SIZE_BYTES]))
         except ProtocolError as error:
-            self._refuse(error)
+            self._reject(error)
             return
         if len(unread) >= SIZE_BYTES + size:
             self._arrived.append(unread[SIZE_BYTES : SIZE_BYTES + size])
@@ -130,63 +130,63 @@ class LoginConnection(Connection):
     # Requests.
 
     def _start(self, frame: bytearray) -> None:
-        if self._login is None and self._session.ends_at is not None:
-            self._look_at_time(frame, self._session, self._session.ends_at)
+        if self._authenticator is None and self._session.expires_at is not None:
+            self._check_session(frame, self._session, self._session.expires_at)
             if self.closing:
                 return
-        if self._login is None:
+        if self._authenticator is None:
             super()._start(frame)
             return
         try:
-            answer = self._login.take(frame)
+            response = self._authenticator.handle_frame(frame)
         except ProtocolError as error:
-            self._refuse(error)
+            self._reject(error)
         except Exception:  # noqa: BLE001  a bug closes only this connection
             self._fail()
         else:
-            if isinstance(answer, list):
-                self._outbox.put(answer)
-                self._go_on(self._login)
+            if isinstance(response, list):
+                self._send_buffer.put(response)
+                self._after_response(self._authenticator)
             else:
-                told = _Told(answer)
-                self._replies.append(told)
-                told.when_done(self._completed)
+                pending = _PendingSaslResponse(response)
+                self._replies.append(pending)
+                pending.when_done(self._completed)
 
-    def _refuse(self, error: ProtocolError) -> None:
-        if self._login is None:
-            super()._refuse(error)
+    def _reject(self, error: ProtocolError) -> None:
+        if self._authenticator is None:
+            super()._reject(error)
         else:
-            self._login.broken_off(str(error)[:300])
+            self._authenticator.log_failure(str(error)[:300])
             self.close()
 
-    def _look_at_time(self, frame: bytearray, session: Session, ends_at: float) -> None:
+    def _check_session(self, frame: bytearray, session: Session, expires_at: float) -> None:
         """Start re-authentication on a SaslHandshake, or close the connection if its session has expired."""
         now = self._listener.monotonic()
-        if frame.startswith(_HANDSHAKE) and now - self._again_at >= LOGINS_APART_S:
-            self._again_at = now
+        if frame.startswith(_HANDSHAKE) and now - self._last_reauth_at >= MIN_REAUTH_INTERVAL_S:
+            self._last_reauth_at = now
             self._unread += self._partial
             self._partial = b""
-            self._login = Login(self._logins, self._peer, self._answer_versions, session)
-        elif now > ends_at:
-            self._refuse(
+            self._authenticator = SaslAuthenticator(self._sasl, self._peer, self._handle_api_versions, session)
+        elif now > expires_at:
+            self._reject(
                 ProtocolError(
                     "the SASL session expired and the client did not re-authenticate (connections.max.reauth.ms)"
                 )
             )
 
-    def _take_due(self) -> None:
-        super()._take_due()
-        if self._login is not None and not self._replies and not self.closing:
-            self._go_on(self._login)
+    def _send_completed(self) -> None:
+        super()._send_completed()
+        if self._authenticator is not None and not self._replies and not self.closing:
+            self._after_response(self._authenticator)
 
-    def _go_on(self, login: Login) -> None:
+    def _after_response(self, authenticator: SaslAuthenticator) -> None:
         """Handle success or failure after a SASL response is queued, then process the next frame."""
-        if login.has_failed:
+        if authenticator.has_failed:
             self._later(self.close)  # kafka-python misses a response that is followed by an immediate close
             return
-        if login.session is not None:
-            self._session = login.session
-            self._peer = replace(self._peer, principal=login.session.principal)
-            self._login = None
-            self._logins.ended(self)
-        self._cut_next()
+        if authenticator.session is not None:
+            self._session = authenticator.session
+            self._peer = replace(self._peer, principal=authenticator.session.principal)
+            self._authenticator = None
+            self._sasl.remove_pending(self)
+        self._next_frame()

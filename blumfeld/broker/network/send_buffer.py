@@ -19,17 +19,17 @@ from typing import TYPE_CHECKING
 from blumfeld.storage.segment.file_slice import FileSlice
 
 if TYPE_CHECKING:
-    from blumfeld.broker.network.file_sender import Stream
+    from blumfeld.broker.network.file_sender import FileSender
     from blumfeld.protocol.primitives import Buffer
 
-TOGETHER_BYTES = 64 << 10
+FLUSH_THRESHOLD_BYTES = 64 << 10
 
 
-def _nobody() -> None:
+def _no_op() -> None:
     """Do nothing. This replaces the callback after the connection closes."""
 
 
-class Outbox:
+class SendBuffer:
     """The response buffer of one connection, written by `flush` or soon after `flush_soon`.
 
     `on_writable` is called when a client that had stopped reading consumes data again.
@@ -37,45 +37,45 @@ class Outbox:
 
     __slots__ = (
         "_bytes",
+        "_file_sender",
         "_is_closing",
         "_is_paused",
         "_is_scheduled",
-        "_on_room",
+        "_on_writable",
         "_parts",
-        "_stream",
-        "_to_tell",
+        "_sent_callbacks",
         "_transport",
         "is_full",
     )
 
-    def __init__(self, transport: asyncio.WriteTransport, on_room: Callable[[], None]) -> None:
+    def __init__(self, transport: asyncio.WriteTransport, on_writable: Callable[[], None]) -> None:
         self._transport = transport
-        self._on_room = on_room
+        self._on_writable = on_writable
         self._parts: list[Buffer] = []
         self._bytes = 0
         self._is_scheduled = False
         self._is_paused = False
         self._is_closing = False
-        self._stream: Stream | None = None
-        self._to_tell: tuple[Callable[[], None], ...] = ()
+        self._file_sender: FileSender | None = None
+        self._sent_callbacks: tuple[Callable[[], None], ...] = ()
         self.is_full = False
         """True while the client is not consuming responses, so no further requests should start."""
 
-    def tell_when_sent(self, call: Callable[[], None]) -> None:
+    def call_when_sent(self, call: Callable[[], None]) -> None:
         """Call `call` once the next response has been written and the transport accepts more data."""
-        self._to_tell += (call,)
+        self._sent_callbacks += (call,)
 
     def put(self, parts: list[Buffer]) -> None:
         """Add one response. This may write immediately, which can make the transport call `pause_writing`."""
         self._parts += parts
         for part in parts:
             self._bytes += len(part)
-        if self._bytes >= TOGETHER_BYTES:
+        if self._bytes >= FLUSH_THRESHOLD_BYTES:
             self.flush()
 
     def send(self, parts: list[Buffer]) -> None:
         """Write one response immediately, after any buffered ones."""
-        if self._parts or self._to_tell or self._stream is not None or len(parts) > 1:
+        if self._parts or self._sent_callbacks or self._file_sender is not None or len(parts) > 1:
             self.put(parts)
             self.flush()
         elif not self._transport.is_closing():
@@ -86,7 +86,9 @@ class Outbox:
         self._is_scheduled = False
         if self._parts:
             parts, self._parts = self._parts, []
-            is_plain = self._stream is None and self._bytes < TOGETHER_BYTES  # a file slice is never smaller than this
+            is_plain = (
+                self._file_sender is None and self._bytes < FLUSH_THRESHOLD_BYTES
+            )  # a file slice is never smaller than this
             self._bytes = 0
             if self._transport.is_closing():
                 return
@@ -94,12 +96,12 @@ class Outbox:
                 self._write_to_stream(parts)
             else:
                 self._transport.writelines(parts)
-        if self._to_tell:
-            self._tell()
+        if self._sent_callbacks:
+            self._run_sent_callbacks()
 
-    def _tell(self) -> None:
+    def _run_sent_callbacks(self) -> None:
         if not self.is_full:
-            calls, self._to_tell = self._to_tell, ()
+            calls, self._sent_callbacks = self._sent_callbacks, ()
             for call in calls:
                 call()
 
@@ -112,29 +114,29 @@ class Outbox:
     def pause(self) -> None:
         """Mark the buffer as full because the transport has paused writing."""
         self.is_full = self._is_paused = True
-        if self._stream is not None:
-            self._stream.pause()
+        if self._file_sender is not None:
+            self._file_sender.pause()
 
     def resume(self) -> None:
         """Resume writing after the transport's buffer has drained."""
         self._is_paused = False
         was_streaming = self._is_streaming
-        if self._stream is not None:
-            self._stream.resume()
+        if self._file_sender is not None:
+            self._file_sender.resume()
         if not was_streaming:
             self.is_full = False
-            self._tell()
-            self._on_room()
+            self._run_sent_callbacks()
+            self._on_writable()
 
     def clear(self) -> None:
         """Discard all buffered data after the connection has closed."""
         self._parts = []
-        self._to_tell = ()
+        self._sent_callbacks = ()
         self._bytes = 0
-        self._on_room = _nobody  # break the reference cycle with the connection
-        if self._stream is not None:
-            self._stream.close()
-            self._stream = None
+        self._on_writable = _no_op  # break the reference cycle with the connection
+        if self._file_sender is not None:
+            self._file_sender.close()
+            self._file_sender = None
 
     def close(self) -> None:
         """Close the transport after all data is written."""
@@ -145,27 +147,27 @@ class Outbox:
 
     @property
     def _is_streaming(self) -> bool:
-        return self._stream is not None and not self._stream.is_empty
+        return self._file_sender is not None and not self._file_sender.is_empty
 
     def _write_to_stream(self, parts: list[Buffer]) -> None:
-        if self._stream is None:
-            from blumfeld.broker.network.file_sender import Stream
+        if self._file_sender is None:
+            from blumfeld.broker.network.file_sender import FileSender
 
-            self._stream = Stream(self._transport, self._stream_moved)
-        elif not self._stream.is_empty:
-            self._stream.put(parts)
+            self._file_sender = FileSender(self._transport, self._on_sender_progress)
+        elif not self._file_sender.is_empty:
+            self._file_sender.put(parts)
             return
         self.is_full = True
-        self._stream.put(parts)
-        self._stream.write()
-        self._look_after_stream()
+        self._file_sender.put(parts)
+        self._file_sender.write()
+        self._update_after_sender()
 
-    def _stream_moved(self) -> None:
-        self._look_after_stream()
-        self._tell()
-        self._on_room()
+    def _on_sender_progress(self) -> None:
+        self._update_after_sender()
+        self._run_sent_callbacks()
+        self._on_writable()
 
-    def _look_after_stream(self) -> None:
+    def _update_after_sender(self) -> None:
         if not self._is_streaming:
             self.is_full = self._is_paused
             if self._is_closing:

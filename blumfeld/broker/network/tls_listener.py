@@ -15,13 +15,13 @@ import ssl
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from blumfeld.broker.network.tls_transport import Encrypted
+from blumfeld.broker.network.tls_transport import TlsTransport
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.config.values import ConfigError
 from blumfeld.security.principal import ANONYMOUS
 from blumfeld.security.tls.credentials import Credentials
-from blumfeld.security.tls.failures import HANDSHAKE, client_failure, plain_client
-from blumfeld.security.tls.users import NoRule
+from blumfeld.security.tls.failures import HANDSHAKE, client_failure, plaintext_client_failure
+from blumfeld.security.tls.users import NoMatchingRuleError
 
 if TYPE_CHECKING:
     from blumfeld.broker.network.connection import Connection
@@ -41,7 +41,7 @@ RECEIVE_BUFFER_BYTES: Final = 256 << 10
 _KIND: Final = "TLS handshake"
 
 
-class Encryption:
+class TlsListener:
     """The TLS credentials and pending handshakes of one listener. The constructor may raise ConfigError.
 
     Args:
@@ -59,12 +59,12 @@ class Encryption:
         self._is_sasl = is_sasl
         self._config = config
         self.credentials = Credentials(config, name, is_sasl=is_sasl)
-        self._seen = self.credentials.stamps
+        self._fingerprints = self.credentials.fingerprints
         self._listener: Listener
         self._thread = ThreadPool(env.threads, "tls")
-        self._unfinished: dict[Encrypted, asyncio.TimerHandle] = {}  # oldest first
-        self._look_at_certificate()
-        if self.credentials.leaves_clients_unasked:
+        self._pending: dict[TlsTransport, asyncio.TimerHandle] = {}  # oldest first
+        self._check_validity()
+        if self.credentials.ignores_client_auth:
             prefixed = f"listener.name.{name.lower()}.ssl.client.auth"
             _log.warning(
                 "Listener %s does not request client certificates. A SASL_SSL listener requests them only if %s is set",
@@ -72,25 +72,25 @@ class Encryption:
                 prefixed,
             )
 
-    def around(self, listener: Listener, make: Callable[[], Connection]) -> Callable[[], Encrypted]:
+    def protocol_factory(self, listener: Listener, make: Callable[[], Connection]) -> Callable[[], TlsTransport]:
         """Return a factory for TLS transports that each wrap a connection created by `make`."""
         self._listener = listener
-        return lambda: Encrypted(self, make)
+        return lambda: TlsTransport(self, make)
 
     def stop(self) -> None:
         """Abort all pending handshakes."""
-        for connection in list(self._unfinished):
+        for connection in list(self._pending):
             connection.abort()
 
     # Credentials.
 
     def configure(self, config: Config) -> None:
         """Reload the credentials for new connections if the listener's TLS properties changed."""
-        if self.credentials.differ_in(config):
+        if self.credentials.is_changed_by(config):
             self._config = config
-            self._thread.do(self._renew)
+            self._thread.do(self._reload)
 
-    def _renew(self) -> None:
+    def _reload(self) -> None:
         """Reload the credentials. This runs in the handshake thread, so later handshakes use the result."""
         try:
             self.credentials = Credentials(self._config, self._name, is_sasl=self._is_sasl)
@@ -100,71 +100,71 @@ class Encryption:
             )
             return
         _log.info("Listener %s reloaded its certificate: %s", self._name, self.credentials.certificate.subject)
-        self._look_at_certificate()
+        self._check_validity()
 
-    def _look_at_certificate(self) -> None:
-        trouble = self.credentials.why_not_valid(self._env.clock.time_ms())
-        if trouble is not None:
-            _log.warning("The certificate of listener %s %s", self._name, trouble)
+    def _check_validity(self) -> None:
+        problem = self.credentials.validity_error(self._env.clock.time_ms())
+        if problem is not None:
+            _log.warning("The certificate of listener %s %s", self._name, problem)
 
-    def _look_at_files(self) -> None:
-        stamps = self.credentials.stamps_now()
-        if stamps != self._seen:
-            self._seen = stamps
-            self._thread.do(self._renew)
+    def _check_files(self) -> None:
+        fingerprints = self.credentials.current_fingerprints()
+        if fingerprints != self._fingerprints:
+            self._fingerprints = fingerprints
+            self._thread.do(self._reload)
 
     # Handshakes.
 
-    def begin(self, connection: Encrypted, transport: asyncio.Transport) -> bool:
+    def begin(self, connection: TlsTransport, transport: asyncio.Transport) -> bool:
         """Admit a new connection for a handshake. Return False if a connection limit rejects it."""
-        if not self._listener.lets_in(connection, transport):
+        if not self._listener.acquire_slot(connection, transport):
             return False
-        if len(self._unfinished) >= MAX_HANDSHAKES:
-            oldest = next(iter(self._unfinished))
+        if len(self._pending) >= MAX_HANDSHAKES:
+            oldest = next(iter(self._pending))
             self.finish(oldest)  # connection_lost comes later, and more clients may connect before it
             oldest.abort()
-        self._unfinished[connection] = asyncio.get_running_loop().call_later(HANDSHAKE_S, self._give_up, connection)
-        self._look_at_files()
+        self._pending[connection] = asyncio.get_running_loop().call_later(HANDSHAKE_S, self._on_timeout, connection)
+        self._check_files()
         return True
 
-    def finish(self, connection: Encrypted) -> None:
+    def finish(self, connection: TlsTransport) -> None:
         """Stop tracking a handshake that completed or was closed. Do nothing if it was not tracked."""
-        timer = self._unfinished.pop(connection, None)
+        timer = self._pending.pop(connection, None)
         if timer is not None:
             timer.cancel()
-            self._listener.lets_out(connection)
+            self._listener.release_slot(connection)
 
-    def _give_up(self, connection: Encrypted) -> None:
-        self.complain(connection, f"the handshake timed out after {HANDSHAKE_S:g} s")
+    def _on_timeout(self, connection: TlsTransport) -> None:
+        self.warn(connection, f"the handshake timed out after {HANDSHAKE_S:g} s")
         connection.abort()
 
-    def work(self, step: Callable[[], T], done: Callable[[asyncio.Future[T]], None]) -> None:
+    def run_handshake_step(self, step: Callable[[], T], done: Callable[[asyncio.Future[T]], None]) -> None:
         """Run a handshake step in the listener's handshake thread, which runs one step at a time."""
         self._thread.do(step).add_done_callback(done)
 
-    def is_tls(self, connection: Encrypted, first: memoryview) -> bool:
+    def is_tls(self, connection: TlsTransport, first: memoryview) -> bool:
         """Return whether a connection's first bytes are a TLS handshake, and log a warning if not."""
         if first[0] == HANDSHAKE:
             return True
-        self.complain(connection, plain_client(bytes(first[:8])))
+        self.warn(connection, plaintext_client_failure(bytes(first[:8])))
         return False
 
-    def refuse(self, connection: Encrypted, error: BaseException) -> None:
+    def log_handshake_failure(self, connection: TlsTransport, error: BaseException) -> None:
         """Log the cause of a failed handshake."""
-        self.complain(connection, client_failure(error))
+        self.warn(connection, client_failure(error))
 
-    def complain(self, connection: Encrypted, why: str) -> None:
+    def warn(self, connection: TlsTransport, reason: str) -> None:
         """Log a rate-limited warning that explains why a connection is closed."""
         host = connection.get_extra_info("peername", ("?",))[0]
-        self._listener.complaints.add(_KIND, "Closing connection from %s to listener %s: %s", host, self._name, why)
+        self._listener.warnings.add(_KIND, "Closing connection from %s to listener %s: %s", host, self._name, reason)
 
-    def principal_of(self, connection: Encrypted, tls: ssl.SSLObject) -> Principal | None:
+    def principal_of(self, connection: TlsTransport, tls: ssl.SSLObject) -> Principal | None:
         """Return a client's principal after the handshake, or log a warning and return None if mapping fails."""
-        users = self.credentials.users
-        if users is None:
+        mapper = self.credentials.principal_mapper
+        if mapper is None:
             return ANONYMOUS
         try:
-            return users.of(tls.getpeercert(binary_form=True))
-        except (NoRule, ValueError) as error:
-            self.complain(connection, str(error))
+            return mapper.from_certificate(tls.getpeercert(binary_form=True))
+        except (NoMatchingRuleError, ValueError) as error:
+            self.warn(connection, str(error))
             return None

@@ -18,42 +18,42 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from blumfeld.security.principal import ANONYMOUS
-from blumfeld.security.tls.failures import BROKEN_OFF
+from blumfeld.security.tls.failures import HANDSHAKE_ABORTED
 
 if TYPE_CHECKING:
     from blumfeld.broker.network.connection import Connection
-    from blumfeld.broker.network.tls_listener import Encryption
+    from blumfeld.broker.network.tls_listener import TlsListener
     from blumfeld.protocol.primitives import Buffer
 
-PIECE_BYTES: Final = 64 << 10
+CHUNK_BYTES: Final = 64 << 10
 """The most received data passed to OpenSSL at once, because its buffers never shrink."""
-MOST_UNSENT_BYTES: Final = 256 << 10
+MAX_UNSENT_BYTES: Final = 256 << 10
 """The write buffer limit. Unlike on plain TCP, unsent TLS data is held in this process's memory."""
 RECORD_BYTES: Final = 16 << 10
 """The maximum plaintext size of a TLS record."""
-MOST_NOTICES_BYTES: Final = 16 << 10
+MAX_CONTROL_BYTES: Final = 16 << 10
 """The limit on unsent TLS control messages, equal to about 600 key updates requested by the client."""
-NOTHING: Final = memoryview(b"")
+EMPTY: Final = memoryview(b"")
 
 
-class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
+class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
     """The protocol of an accepted TLS socket and the transport of the `Connection` above it."""
 
-    def __init__(self, encryption: Encryption, make: Callable[[], Connection]) -> None:
+    def __init__(self, encryption: TlsListener, make: Callable[[], Connection]) -> None:
         super().__init__()
         self._encryption = encryption
         self._make = make
         self._socket: asyncio.Transport
-        self._above: Connection | None = None
+        self._connection: Connection | None = None
         self._tls: ssl.SSLObject | None = None
         self._read: Callable[[], bytes]  # returns the next record, or empty bytes after close_notify
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        self._decrypted = NOTHING  # plaintext not delivered yet
+        self._decrypted = EMPTY  # plaintext not delivered yet
         self._is_paused = False
         self._is_closing = False
         self._has_ended = False
-        self._has_shown = False  # the server's handshake data has been sent
+        self._has_sent_handshake = False  # the server's handshake data has been sent
         self.principal = ANONYMOUS
         self.last_activity = encryption.monotonic()
 
@@ -69,43 +69,43 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
 
     def buffer_updated(self, nbytes: int) -> None:
         received = self._encryption.receive_view[:nbytes]
-        if self._above is None:
-            self._shake_hands(received)
+        if self._connection is None:
+            self._continue_handshake(received)
             return
         if self._has_ended:
             return  # OpenSSL would buffer this data without ever reading it
-        for at in range(0, nbytes, PIECE_BYTES):
-            self._incoming.write(received[at : at + PIECE_BYTES])
+        for at in range(0, nbytes, CHUNK_BYTES):
+            self._incoming.write(received[at : at + CHUNK_BYTES])
             self._deliver()
-        if self._outgoing.pending > MOST_NOTICES_BYTES:
+        if self._outgoing.pending > MAX_CONTROL_BYTES:
             self.abort()
 
     def eof_received(self) -> bool:
-        if self._above is None:
-            if self._has_shown and not self._is_closing:
-                self._encryption.complain(self, BROKEN_OFF)
+        if self._connection is None:
+            if self._has_sent_handshake and not self._is_closing:
+                self._encryption.warn(self, HANDSHAKE_ABORTED)
             return False
-        return self._above.eof_received()
+        return self._connection.eof_received()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_closing = True
-        above, self._above = self._above, None
-        if above is None:
+        connection, self._connection = self._connection, None
+        if connection is None:
             self._encryption.finish(self)
         else:
-            above.connection_lost(exc)
+            connection.connection_lost(exc)
 
     def pause_writing(self) -> None:
-        if self._above is not None:
-            self._above.pause_writing()
+        if self._connection is not None:
+            self._connection.pause_writing()
 
     def resume_writing(self) -> None:
-        if self._above is not None:
-            self._above.resume_writing()
+        if self._connection is not None:
+            self._connection.resume_writing()
 
     # The handshake.
 
-    def _shake_hands(self, received: memoryview) -> None:
+    def _continue_handshake(self, received: memoryview) -> None:
         """Feed handshake data to OpenSSL and continue in a thread, because signing can take milliseconds."""
         if self._is_closing:
             return
@@ -114,7 +114,7 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
             return
         self._incoming.write(received)
         self._socket.pause_reading()
-        self._encryption.work(self._step, self._stepped)
+        self._encryption.run_handshake_step(self._step, self._on_step_done)
 
     def _step(self) -> bool:
         """Run one handshake step in the worker thread and return whether the handshake is done. May raise SSLError."""
@@ -126,10 +126,10 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
             return False
         return True
 
-    def _stepped(self, done: asyncio.Future[bool]) -> None:
+    def _on_step_done(self, done: asyncio.Future[bool]) -> None:
         error = done.exception()
         if error is not None:
-            self._encryption.refuse(self, error)
+            self._encryption.log_handshake_failure(self, error)
         if self._is_closing:
             return
         self._flush()
@@ -152,15 +152,15 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
             return
         self.principal = principal
         self._encryption.finish(self)
-        self._above = above = self._make()
-        above.connection_made(self)
+        self._connection = connection = self._make()
+        connection.connection_made(self)
         self._deliver()
 
     # Receiving.
 
     def _deliver(self) -> None:
         """Decrypt received data and pass it to the connection until the connection pauses reading."""
-        while (above := self._above) and not (self._is_paused or self._is_closing):
+        while (connection := self._connection) and not (self._is_paused or self._is_closing):
             if not self._decrypted:
                 if not self._incoming.pending:
                     return
@@ -170,9 +170,9 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
                     self.abort()
                     return
             if self._decrypted:
-                above.buffer_updated(self._fill(above.get_buffer(-1)))
+                connection.buffer_updated(self._fill(connection.get_buffer(-1)))
             if self._has_ended and not self._decrypted:
-                if not above.eof_received():
+                if not connection.eof_received():
                     self.close()
                 return
 
@@ -198,7 +198,7 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
             self._decrypted = decrypted[size:]
             return size
         buffer[: len(decrypted)] = decrypted
-        self._decrypted = NOTHING
+        self._decrypted = EMPTY
         return len(decrypted)
 
     # The transport interface, called by the connection.
@@ -241,7 +241,7 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
         return not self._is_paused
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        self._socket.set_write_buffer_limits(MOST_UNSENT_BYTES if high is None else min(high, MOST_UNSENT_BYTES), low)
+        self._socket.set_write_buffer_limits(MAX_UNSENT_BYTES if high is None else min(high, MAX_UNSENT_BYTES), low)
 
     def get_write_buffer_size(self) -> int:
         return self._socket.get_write_buffer_size()
@@ -265,7 +265,7 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
 
     def _flush(self) -> None:
         if self._outgoing.pending:
-            self._has_shown = True
+            self._has_sent_handshake = True
             self._socket.write(self._outgoing.read())
 
     def _close_socket(self) -> None:

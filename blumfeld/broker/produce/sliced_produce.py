@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Generator, Iterator, Sequence
 from copy import copy
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from blumfeld.broker.context import InTurn
-from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
@@ -23,32 +23,32 @@ if TYPE_CHECKING:
 
 Reply: TypeAlias = ProduceResponse | Awaitable[ProduceResponse | None] | None
 
-AS_ONE: Final = 30
+MAX_INLINE_COST: Final = 30
 """The highest cost, in partitions of about 15 µs each, of a request that is appended in one step."""
-BYTES_AS_ONE: Final = 16 << 10
+BYTES_PER_COST_UNIT: Final = 16 << 10
 """The number of bytes that cost as much as one partition."""
 
 
-def is_wide(request: ProduceRequest) -> bool:
+def is_large(request: ProduceRequest) -> bool:
     """Return whether a request is too large to append in one step."""
-    return sum(_cost(data) for topic in request.topic_data for data in topic.partition_data) > AS_ONE
+    return sum(_cost(data) for topic in request.topic_data for data in topic.partition_data) > MAX_INLINE_COST
 
 
 def _cost(data: ProduceRequest.Topic.Partition) -> int:
-    return 1 if data.records is None else 1 + len(data.records) // BYTES_AS_ONE
+    return 1 if data.records is None else 1 + len(data.records) // BYTES_PER_COST_UNIT
 
 
 def produce_in_parts(
     broker: Broker, request: ProduceRequest, produce: Callable[[ProduceRequest], Reply]
-) -> InTurn[ProduceResponse | None]:
+) -> OrderedResponse[ProduceResponse | None]:
     """Start calling `produce` on each part of the request, and respond when all parts have completed."""
-    return InTurn(_answer(broker.pace.result_of(_produce_all(request, produce))))
+    return OrderedResponse(_await_parts(broker.pace.result_of(_produce_all(request, produce))))
 
 
-async def _answer(replies: list[Reply] | asyncio.Future[list[Reply]]) -> ProduceResponse | None:
+async def _await_parts(replies: list[Reply] | asyncio.Future[list[Reply]]) -> ProduceResponse | None:
     if isinstance(replies, asyncio.Future):
         replies = await asyncio.shield(replies)
-    return _merged([await awaited(reply) for reply in replies])
+    return _merged([await maybe_await(reply) for reply in replies])
 
 
 def _produce_all(
@@ -71,19 +71,19 @@ def _produce_all(
 
 def _parts(topics: Sequence[ProduceRequest.Topic]) -> Iterator[list[ProduceRequest.Topic]]:
     """Split the partitions, in order, into parts that are each appended in one step."""
-    together: list[ProduceRequest.Topic] = []
+    part_topics: list[ProduceRequest.Topic] = []
     cost = 0
     for topic in topics:
         first = 0
         for number, data in enumerate(topic.partition_data):
             if cost >= budgets.PRODUCE_PARTITIONS:
                 if number > first:
-                    together.append(_piece(topic, first, number))
-                yield together
-                together, cost, first = [], 0, number
+                    part_topics.append(_piece(topic, first, number))
+                yield part_topics
+                part_topics, cost, first = [], 0, number
             cost += _cost(data)
-        together.append(_piece(topic, first, None) if first else topic)
-    yield together
+        part_topics.append(_piece(topic, first, None) if first else topic)
+    yield part_topics
 
 
 def _piece(topic: ProduceRequest.Topic, first: int, end: int | None) -> ProduceRequest.Topic:

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.context import InTurn
+from blumfeld.broker.context import OrderedResponse
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.results import AppendResult
 
@@ -29,7 +29,7 @@ ADDING_VERSION: Final = 12
 ABORTABLE_VERSION: Final = 11
 """The first Produce version whose clients understand TRANSACTION_ABORTABLE."""
 
-SMALLEST_BATCH: Final = 61
+MIN_BATCH_BYTES: Final = 61
 MAGIC: Final = 16
 ATTRIBUTES: Final = 22
 TRANSACTIONAL: Final = 0x10
@@ -37,7 +37,7 @@ _producer_at = Struct(">qhi").unpack_from
 _PRODUCER: Final = 43
 """The position of the producer ID, epoch and base sequence in a batch header."""
 
-AWAY: Final = frozenset(
+COORDINATOR_UNAVAILABLE_ERRORS: Final = frozenset(
     {
         ErrorCode.NETWORK_EXCEPTION,
         ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
@@ -48,38 +48,38 @@ AWAY: Final = frozenset(
 """The errors of an unavailable coordinator. Old producers do not retry them but do retry NOT_ENOUGH_REPLICAS."""
 
 Append = Callable[
-    ["Broker", "Context", "ProduceRequest", "Confirmed"], "ProduceResponse | Awaitable[ProduceResponse] | None"
+    ["Broker", "Context", "ProduceRequest", "VerificationResult"], "ProduceResponse | Awaitable[ProduceResponse] | None"
 ]
 
 
-class Confirmed:
+class VerificationResult:
     """The verification outcome of a transactional request: verification guards and errors by partition."""
 
-    __slots__ = ("guards", "refusal", "refused")
+    __slots__ = ("guards", "rejected", "request_error")
 
-    def __init__(self, refusal: ErrorCode = ErrorCode.NONE) -> None:
+    def __init__(self, request_error: ErrorCode = ErrorCode.NONE) -> None:
         self.guards: dict[Partition, Verification] = {}
-        self.refused: dict[Partition, AppendResult] = {}
-        self.refusal = refusal
+        self.rejected: dict[Partition, AppendResult] = {}
+        self.request_error = request_error
         """An error that applies to all transactional batches of the request."""
 
-    def refuse(self, errors: Errors, version: int) -> None:
+    def record_errors(self, errors: Errors, version: int) -> None:
         """Record the coordinator's errors for the partitions being verified."""
         for partition in self.guards:
             error = errors[partition.topic, partition.index]
             if error is not ErrorCode.NONE:
-                self.refused[partition] = _refusal(error, version)
+                self.rejected[partition] = _producer_error(error, version)
 
     def append(self, partition: Partition, records: Records, acks: int, now: float, now_ms: int) -> AppendResult:
         """Call `Partition.append_as_leader` unless the partition failed verification."""
-        if self.refusal is not ErrorCode.NONE and is_transactional(records):
-            return AppendResult(self.refusal)
-        return self.refused.get(partition) or partition.append_as_leader(
+        if self.request_error is not ErrorCode.NONE and is_transactional(records):
+            return AppendResult(self.request_error)
+        return self.rejected.get(partition) or partition.append_as_leader(
             records, acks=acks, now=now, now_ms=now_ms, verification=self.guards.get(partition)
         )
 
 
-def append_confirmed(
+def verify_and_append(
     broker: Broker, context: Context, request: ProduceRequest, append: Append
 ) -> ProduceResponse | Awaitable[ProduceResponse | None] | None:
     """Verify the request's partitions with the coordinator if necessary, then call `append`.
@@ -87,37 +87,37 @@ def append_confirmed(
     The call is synchronous if the transaction has already written to every partition or a local coordinator confirms
     immediately. Otherwise later requests on the connection wait too, which preserves the producer's batch order.
     """
-    confirmed = Confirmed()
-    producers = _find_first_writes(broker, context, request, confirmed)
+    verified = VerificationResult()
+    producers = _find_first_writes(broker, context, request, verified)
     if len(producers) > 1:
-        confirmed.refusal = ErrorCode.INVALID_PRODUCER_ID_MAPPING
-    elif confirmed.guards:
+        verified.request_error = ErrorCode.INVALID_PRODUCER_ID_MAPPING
+    elif verified.guards:
         assert request.transactional_id is not None
         producer_id, epoch = producers.pop()
-        errors = broker.verifier.confirm(
+        errors = broker.verifier.verify(
             request.transactional_id,
             producer_id,
             epoch,
-            [(partition.topic, partition.index) for partition in confirmed.guards],
+            [(partition.topic, partition.index) for partition in verified.guards],
             add=context.api_version >= ADDING_VERSION,
         )
         if not isinstance(errors, Mapping):
-            return InTurn(_append_later(broker, context, request, append, confirmed, errors))
-        confirmed.refuse(errors, context.api_version)
-    return append(broker, context, request, confirmed)
+            return OrderedResponse(_append_later(broker, context, request, append, verified, errors))
+        verified.record_errors(errors, context.api_version)
+    return append(broker, context, request, verified)
 
 
 def _find_first_writes(
-    broker: Broker, context: Context, request: ProduceRequest, confirmed: Confirmed
+    broker: Broker, context: Context, request: ProduceRequest, verified: VerificationResult
 ) -> set[tuple[int, int]]:
     """Start verification of each partition that needs it. Return the request's (producer ID, epoch) pairs."""
     replicas, now_ms = broker.replicas, broker.env.clock.time_ms()
     by_id, adds = context.api_version >= TOPIC_ID_VERSION, context.api_version >= ADDING_VERSION
     producers = set()
     for topic in request.topic_data:
-        here = replicas.partitions_of_id(topic.topic_id) if by_id else replicas.partitions_of(topic.name)
+        local_partitions = replicas.partitions_of_id(topic.topic_id) if by_id else replicas.partitions_of(topic.name)
         for data in topic.partition_data:
-            partition, records = here.get(data.index), data.records
+            partition, records = local_partitions.get(data.index), data.records
             if partition is None or records is None or not is_transactional(records):
                 continue
             producer_id, epoch, sequence = _producer_at(records, _PRODUCER)
@@ -126,13 +126,13 @@ def _find_first_writes(
                 guard = partition.start_verification(producer_id, epoch, sequence, now_ms, bumped=adds)
                 # on an error, the append itself rejects the batch
                 if guard is not None and not isinstance(guard, ErrorCode):
-                    confirmed.guards[partition] = guard
+                    verified.guards[partition] = guard
     return producers
 
 
 def is_transactional(records: Records) -> bool:
     """Return whether a record batch is transactional."""
-    return len(records) >= SMALLEST_BATCH and records[MAGIC] == 2 and records[ATTRIBUTES] & TRANSACTIONAL != 0
+    return len(records) >= MIN_BATCH_BYTES and records[MAGIC] == 2 and records[ATTRIBUTES] & TRANSACTIONAL != 0
 
 
 async def _append_later(
@@ -140,21 +140,23 @@ async def _append_later(
     context: Context,
     request: ProduceRequest,
     append: Append,
-    confirmed: Confirmed,
+    verified: VerificationResult,
     errors: Awaitable[Errors],
 ) -> ProduceResponse | None:
-    confirmed.refuse(await errors, context.api_version)
-    reply = append(broker, context, request, confirmed)
+    verified.record_errors(await errors, context.api_version)
+    reply = append(broker, context, request, verified)
     return await reply if inspect.isawaitable(reply) else reply
 
 
-def _refusal(error: ErrorCode, version: int) -> AppendResult:
+def _producer_error(error: ErrorCode, version: int) -> AppendResult:
     """Map a coordinator error to one that a producer of this version handles correctly."""
     if error is ErrorCode.TRANSACTION_ABORTABLE and version < ABORTABLE_VERSION:
         error = ErrorCode.INVALID_TXN_STATE
     if error is ErrorCode.INVALID_TXN_STATE:
         return AppendResult(error, message="Partition was not added to the transaction")
-    if error in AWAY or (error is ErrorCode.CONCURRENT_TRANSACTIONS and version < ADDING_VERSION):
+    if error in COORDINATOR_UNAVAILABLE_ERRORS or (
+        error is ErrorCode.CONCURRENT_TRANSACTIONS and version < ADDING_VERSION
+    ):
         return AppendResult(
             ErrorCode.NOT_ENOUGH_REPLICAS,
             message=f"Unable to verify that the partition was added to the transaction: {error.name}",

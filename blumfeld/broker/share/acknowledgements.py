@@ -9,16 +9,16 @@ import asyncio
 from collections.abc import Callable, Generator, Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from blumfeld.broker.share.delivery_state import RENEW, Word
-from blumfeld.broker.share.share_partition import Answer
+from blumfeld.broker.share.delivery_state import RENEW, Acknowledgement
+from blumfeld.broker.share.share_partition import AcknowledgeResult
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.broker.share.share_partition_manager import Sharing
+    from blumfeld.broker.share.share_partition_manager import SharePartitionManager
     from blumfeld.broker.share.share_session_cache import MemberKey, TopicPartition
 
 RENEWAL_VERSION = 2
-Answers: TypeAlias = "dict[TopicPartition, Answer]"
+AcknowledgeResults: TypeAlias = "dict[TopicPartition, AcknowledgeResult]"
 
 
 class Batch(Protocol):
@@ -30,39 +30,41 @@ class Batch(Protocol):
 
 
 def acknowledge(
-    sharing: Sharing,
+    manager: SharePartitionManager,
     member: MemberKey,
-    said: Iterable[tuple[TopicPartition, Sequence[Batch]]],
+    batches_by_partition: Iterable[tuple[TopicPartition, Sequence[Batch]]],
     *,
     version: int,
     may_renew: bool,
     may_read: Callable[[bytes], bool] | None,
-) -> Generator[None, None, Answers]:
+) -> Generator[None, None, AcknowledgeResults]:
     """Apply a member's acknowledgements, yielding after each partition, and return the results by partition.
 
     `may_read` tells whether the member may read a topic ID. None allows all topics.
     """
-    answers: Answers = {}
-    for (topic_id, index), batches in said:
+    results: AcknowledgeResults = {}
+    for (topic_id, index), batches in batches_by_partition:
         if not batches:
             continue
-        if not _make_sense(batches, RENEW if version >= RENEWAL_VERSION and may_renew else RENEW - 1):
-            answers[topic_id, index] = ErrorCode.INVALID_REQUEST
+        if not _are_valid(batches, RENEW if version >= RENEWAL_VERSION and may_renew else RENEW - 1):
+            results[topic_id, index] = ErrorCode.INVALID_REQUEST
             continue
         if may_read is not None and not may_read(topic_id):
-            answers[topic_id, index] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+            results[topic_id, index] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
             continue
-        shared = sharing.find(member.group_id, topic_id, index)
-        if isinstance(shared, ErrorCode):
-            answers[topic_id, index] = shared
+        share_partition = manager.find(member.group_id, topic_id, index)
+        if isinstance(share_partition, ErrorCode):
+            results[topic_id, index] = share_partition
             continue
-        words = [Word(batch.first_offset, batch.last_offset, batch.acknowledge_types) for batch in batches]
-        answers[topic_id, index] = shared.acknowledge(member.member_id, words)
+        acknowledgements = [
+            Acknowledgement(batch.first_offset, batch.last_offset, batch.acknowledge_types) for batch in batches
+        ]
+        results[topic_id, index] = share_partition.acknowledge(member.member_id, acknowledgements)
         yield
-    return answers
+    return results
 
 
-def _make_sense(batches: Iterable[Batch], highest_kind: int) -> bool:
+def _are_valid(batches: Iterable[Batch], highest_kind: int) -> bool:
     """Return whether the batches are in offset order and have one valid type, or one per record."""
     end = -1
     for batch in batches:
@@ -75,9 +77,9 @@ def _make_sense(batches: Iterable[Batch], highest_kind: int) -> bool:
     return True
 
 
-async def settled(answers: Answers) -> dict[TopicPartition, ErrorCode]:
+async def await_results(results: AcknowledgeResults) -> dict[TopicPartition, ErrorCode]:
     """Wait for all pending acknowledgement results and return their error codes."""
     return {
-        partition: await answer if isinstance(answer, asyncio.Future) else answer
-        for partition, answer in answers.items()
+        partition: await result if isinstance(result, asyncio.Future) else result
+        for partition, result in results.items()
     }

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.broker.share.in_flight_records import RecordState, Run
 
 if TYPE_CHECKING:
-    from blumfeld.broker.share.delivery_state import Deliveries
-    from blumfeld.broker.share.limits import Limits
+    from blumfeld.broker.share.delivery_state import DeliveryState
+    from blumfeld.broker.share.limits import ShareGroupLimits
 
-FEWEST_TO_SINGLE_OUT: Final = 3
+MIN_LIMIT_FOR_ISOLATION: Final = 3
 """The lowest delivery count limit for which the last attempt delivers records individually."""
 
 
-class Wanted(NamedTuple):
+class AcquireRequest(NamedTuple):
     """The parameters of a member's request to acquire records."""
 
     member: str
@@ -32,7 +32,7 @@ class Wanted(NamedTuple):
     """True if `max_records` must be enforced even within a log batch."""
 
 
-class Found(NamedTuple):
+class LogBatches(NamedTuple):
     """The offset ranges of the log batches that were read from `offset`."""
 
     offset: int
@@ -50,83 +50,85 @@ class Acquired(NamedTuple):
     deliveries: int
 
 
-def acquire(deliveries: Deliveries, found: Found, wanted: Wanted, limits: Limits, now_ms: int) -> list[Acquired]:
+def acquire(
+    deliveries: DeliveryState, found: LogBatches, request: AcquireRequest, limits: ShareGroupLimits, now_ms: int
+) -> list[Acquired]:
     """Acquire records for a member. The result is empty if all records are held by others or were aborted."""
     first, last = found.batches[0][0], found.batches[-1][1]
     if found.offset < first:
-        deliveries.note_gap(found.offset, first - 1)
-    room = min(wanted.max_records, limits.max_in_flight - deliveries.in_flight)
-    if room <= 0:
+        deliveries.archive_gap(found.offset, first - 1)
+    remaining = min(request.max_records, limits.max_in_flight - deliveries.in_flight)
+    if remaining <= 0:
         last = min(last, deliveries.end - 1)
-        room = min(wanted.max_records, last - found.offset + 1)
-    if room <= 0 or last < deliveries.start:
+        remaining = min(request.max_records, last - found.offset + 1)
+    if remaining <= 0 or last < deliveries.start:
         return []
-    work = _Acquiring(deliveries, found.batches, wanted, limits, now_ms, room)
-    work.again(max(first, deliveries.start), last)
-    if work.room > 0 and last >= deliveries.end:
-        work.anew(deliveries.end, last)
-    acquired = work.acquired
+    acquisition = _Acquisition(deliveries, found.batches, request, limits, now_ms, remaining)
+    acquisition.redeliver(max(first, deliveries.start), last)
+    if acquisition.remaining > 0 and last >= deliveries.end:
+        acquisition.acquire_new(deliveries.end, last)
+    acquired = acquisition.acquired
     if found.aborted and acquired:
         for aborted in found.aborted:
             deliveries.archive(*aborted)
         acquired = list(_without(acquired, found.aborted))
     if acquired:
-        deliveries.runs.tidy(acquired[0].first, acquired[-1].last)
+        deliveries.runs.merge_adjacent(acquired[0].first, acquired[-1].last)
     deliveries.advance()
     return acquired
 
 
-class _Acquiring:
+class _Acquisition:
     """The state of one acquisition. `remaining` is the number of records that it may still acquire."""
 
     def __init__(
         self,
-        deliveries: Deliveries,
+        deliveries: DeliveryState,
         batches: Sequence[tuple[int, int]],
-        wanted: Wanted,
-        limits: Limits,
+        request: AcquireRequest,
+        limits: ShareGroupLimits,
         now_ms: int,
-        room: int,
+        remaining: int,
     ) -> None:
         self.acquired: list[Acquired] = []
-        self.room = room
+        self.remaining = remaining
         self._deliveries = deliveries
         self._batches = batches
-        self._wanted = wanted
+        self._request = request
         self._limits = limits
         self._until_ms = now_ms + limits.lock_duration_ms
 
-    def again(self, first: int, last: int) -> None:
+    def redeliver(self, first: int, last: int) -> None:
         """Acquire the available in-flight records, grouped by the batches of their first delivery."""
-        known = [run for run in self._deliveries.runs.around(first, last) if run.state is RecordState.AVAILABLE]
-        for batch, together in groupby(known, lambda run: run.batch):
-            runs = list(together)
-            if self.room <= 0:
+        known = [run for run in self._deliveries.runs.overlapping(first, last) if run.state is RecordState.AVAILABLE]
+        for batch, batch_runs in groupby(known, lambda run: run.batch):
+            runs = list(batch_runs)
+            if self.remaining <= 0:
                 return
             if batch is None:
                 for run in runs:
-                    if self.room > 0:
-                        self.anew(max(run.first, first), min(run.last, last))
+                    if self.remaining > 0:
+                        self.acquire_new(max(run.first, first), min(run.last, last))
             elif max(run.deliveries for run in runs) < self._limits.halving_from:
                 self._take_all(runs, first, last)
             elif self.acquired:
-                self.room = 0  # suspected poison records are delivered separately
+                self.remaining = 0  # suspected poison records are delivered separately
             else:
-                self._take_some(runs, first, last, batch[1] - batch[0] + 1)
-                self.room = 0
+                self._take_reduced(runs, first, last, batch[1] - batch[0] + 1)
+                self.remaining = 0
 
-    def anew(self, first: int, last: int) -> None:
+    def acquire_new(self, first: int, last: int) -> None:
         """Acquire records that have never been delivered."""
-        wanted, deliveries = self._wanted, self._deliveries
+        request, deliveries = self._request, self._deliveries
         end = last
-        if self.room < last - first + 1:
-            end = min(self._batch_end(first + self.room - 1), last)
+        if self.remaining < last - first + 1:
+            end = min(self._batch_end(first + self.remaining - 1), last)
         if end >= deliveries.end:
             deliveries.extend(end)
-        if wanted.is_strict:
+        if request.is_strict:
             for run in deliveries.runs.within(first, end):
                 run.batch = (first, end)
-            self._take(first, min(end, first + self.room - 1))
+            self._take(first, min(end, first + self.remaining - 1))
             return
         for part_first, part_last in self._parts(first, end):
             for run in deliveries.runs.within(part_first, part_last):
@@ -142,11 +144,11 @@ class _Acquiring:
 
     def _parts(self, first: int, last: int) -> Iterable[tuple[int, int]]:
         """Split a range at log batch boundaries into parts of about `batch_size` records."""
-        if last - first + 1 > self._wanted.batch_size:
+        if last - first + 1 > self._request.batch_size:
             for base, _ in self._batches:
                 if base > last:
                     break
-                if base - first >= self._wanted.batch_size:
+                if base - first >= self._request.batch_size:
                     yield first, base - 1
                     first = base
         yield first, last
@@ -154,44 +156,46 @@ class _Acquiring:
     def _take_all(self, runs: Iterable[Run], first: int, last: int) -> None:
         for run in runs:
             low, high = max(run.first, first), min(run.last, last)
-            if self._wanted.is_strict:
-                high = min(high, low + self.room - 1)
+            if self._request.is_strict:
+                high = min(high, low + self.remaining - 1)
             if low <= high:
                 self._take(low, high)
 
-    def _take_some(self, runs: Iterable[Run], first: int, last: int, size: int) -> None:
+    def _take_reduced(self, runs: Iterable[Run], first: int, last: int, size: int) -> None:
         """Acquire a half, a quarter and so on of a batch of `size` records, or one record on its last attempt."""
         limits = self._limits
-        most: int | None = None
+        limit: int | None = None
         taken = 0
         for run in runs:
             low, high = max(run.first, first), min(run.last, last)
-            is_last_time = limits.max_deliveries >= FEWEST_TO_SINGLE_OUT and run.deliveries == limits.max_deliveries - 1
+            is_last_time = (
+                limits.max_deliveries >= MIN_LIMIT_FOR_ISOLATION and run.deliveries == limits.max_deliveries - 1
+            )
             if is_last_time and taken:
                 return
-            if run.deliveries >= limits.halving_from and most is None:
-                most = max(1, size >> (run.deliveries - limits.halving_from + 1))
+            if run.deliveries >= limits.halving_from and limit is None:
+                limit = max(1, size >> (run.deliveries - limits.halving_from + 1))
             if is_last_time:
                 high = low
-            if most is not None:
-                high = min(high, low + most - taken - 1)
-            if self._wanted.is_strict:
-                high = min(high, low + self.room - 1)
+            if limit is not None:
+                high = min(high, low + limit - taken - 1)
+            if self._request.is_strict:
+                high = min(high, low + self.remaining - 1)
             if low <= high:
                 self._take(low, high)
                 taken += high - low + 1
-            if is_last_time or taken == most or self.room <= 0:
+            if is_last_time or taken == limit or self.remaining <= 0:
                 return
 
     def _take(self, first: int, last: int) -> None:
         for run in self._deliveries.runs.within(first, last):
-            self._deliveries.lock(run, self._wanted.member, self._until_ms)
+            self._deliveries.lock(run, self._request.member, self._until_ms)
             before = self.acquired[-1] if self.acquired else None
             if before is not None and before.last + 1 == run.first and self._belong_together(before, run):
                 self.acquired[-1] = before._replace(last=run.last)
             else:
                 self.acquired.append(Acquired(run.first, run.last, run.deliveries))
-        self.room -= last - first + 1
+        self.remaining -= last - first + 1
 
     def _belong_together(self, before: Acquired, run: Run) -> bool:
         return before.deliveries == run.deliveries and run.batch is not None and run.batch[0] <= before.first

@@ -12,16 +12,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from blumfeld.broker.share.share_partition_manager import Sharing
+    from blumfeld.broker.share.share_partition_manager import SharePartitionManager
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
     from blumfeld.cluster.metadata.delta import MetadataDelta
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
     from blumfeld.config.sources import Config
-    from blumfeld.coordinator.end_offsets import PartitionEnds
+    from blumfeld.coordinator.end_offsets import PartitionOffsets
     from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
     from blumfeld.coordinator.group.share_group_service import ShareGroupCoordinator
-    from blumfeld.coordinator.share.persister import ShareStates
+    from blumfeld.coordinator.share.persister import SharePersister
     from blumfeld.coordinator.share.share_coordinator import ShareCoordinator
     from blumfeld.coordinator.share.state import ShareKey
     from blumfeld.env.environment import Env
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 SHARES_TOPIC: Final = "__share_group_state"
 
 
-class Shares:
+class ShareComponents:
     """The lazily created share group components. `listener` is the name of the inter-broker listener."""
 
     def __init__(
@@ -48,10 +48,10 @@ class Shares:
         self._group_coordinator = groups
         self._listener = listener
         self._coordinator: ShareCoordinator | None = None
-        self._states: ShareStates | None = None
-        self._sharing: Sharing | None = None
+        self._states: SharePersister | None = None
+        self._sharing: SharePartitionManager | None = None
         self._groups: ShareGroupCoordinator | None = None
-        self._ends: PartitionEnds | None = None
+        self._ends: PartitionOffsets | None = None
 
     @property
     def coordinator(self) -> ShareCoordinator:
@@ -62,19 +62,19 @@ class Shares:
         return self._coordinator
 
     @property
-    def states(self) -> ShareStates:
+    def states(self) -> SharePersister:
         if self._states is None:
-            from blumfeld.coordinator.share.persister import ShareStates
+            from blumfeld.coordinator.share.persister import SharePersister
 
-            self._states = ShareStates(self._env, self._config, self._replicas, self.coordinator, self._listener)
+            self._states = SharePersister(self._env, self._config, self._replicas, self.coordinator, self._listener)
         return self._states
 
     @property
-    def sharing(self) -> Sharing:
+    def sharing(self) -> SharePartitionManager:
         if self._sharing is None:
-            from blumfeld.broker.share.share_partition_manager import Sharing
+            from blumfeld.broker.share.share_partition_manager import SharePartitionManager
 
-            self._sharing = Sharing(self._env.clock, self._config, self._replicas, self.states)
+            self._sharing = SharePartitionManager(self._env.clock, self._config, self._replicas, self.states)
         return self._sharing
 
     @property
@@ -86,16 +86,16 @@ class Shares:
         return self._groups
 
     @property
-    def ends(self) -> PartitionEnds:
+    def ends(self) -> PartitionOffsets:
         if self._ends is None:
-            from blumfeld.coordinator.end_offsets import PartitionEnds
+            from blumfeld.coordinator.end_offsets import PartitionOffsets
 
-            self._ends = PartitionEnds(self._env, self._config, self._replicas, self._listener)
+            self._ends = PartitionOffsets(self._env, self._config, self._replicas, self._listener)
         return self._ends
 
-    def delivering(self, key: ShareKey) -> int | None:
+    def acquired_count(self, key: ShareKey) -> int | None:
         """Return the number of acquired records of a share-partition, or None if it is not active on this broker."""
-        return None if self._sharing is None else self._sharing.delivering(key)
+        return None if self._sharing is None else self._sharing.acquired_count(key)
 
     @property
     def is_loading(self) -> bool:

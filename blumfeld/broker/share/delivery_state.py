@@ -28,11 +28,11 @@ from blumfeld.broker.share.in_flight_records import TERMINAL, RecordState, Run, 
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.broker.share.limits import Limits
+    from blumfeld.broker.share.limits import ShareGroupLimits
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 """The acknowledge types of the protocol."""
-_BECOMES: Final = {
+_STATE_BY_ACKNOWLEDGE_TYPE: Final = {
     GAP: RecordState.ARCHIVED,
     ACCEPT: RecordState.ACKNOWLEDGED,
     RELEASE: RecordState.AVAILABLE,
@@ -40,7 +40,7 @@ _BECOMES: Final = {
 }
 
 
-class Saved(NamedTuple):
+class StateBatch(NamedTuple):
     """A range of records with one state and delivery count, as it is persisted."""
 
     first: int
@@ -49,15 +49,15 @@ class Saved(NamedTuple):
     deliveries: int
 
 
-class Change(NamedTuple):
+class StateUpdate(NamedTuple):
     """The contents of one write to the share coordinator."""
 
     start_offset: int
     complete_count: int
-    batches: list[Saved]
+    batches: list[StateBatch]
 
 
-class Word(NamedTuple):
+class Acknowledgement(NamedTuple):
     """An acknowledgement of the offsets from `first` to `last`, with one type for all records or one per record."""
 
     first: int
@@ -65,7 +65,7 @@ class Word(NamedTuple):
     kinds: Sequence[int]
 
 
-class Deliveries:
+class DeliveryState:
     """The state of the in-flight records of one share-partition.
 
     Args:
@@ -73,23 +73,23 @@ class Deliveries:
         saved: The state batches from the share coordinator, from `start` on.
     """
 
-    def __init__(self, start: int, saved: Iterable[Saved] = ()) -> None:
+    def __init__(self, start: int, saved: Iterable[StateBatch] = ()) -> None:
         self.start = start
         self.end = start
         """The offset after the last in-flight record."""
         self.runs = Runs()
         self.next_lock_ms: int | None = None
         """The time of the next lock expiry check, which is no later than the earliest expiry."""
-        self._waiting: list[Saved] = []
+        self._waiting: list[StateBatch] = []
         """The acknowledgements to include in the next write."""
-        self._expired: list[Saved] = []
+        self._expired: list[StateBatch] = []
         """The lock expiries to include in the next write. They have already taken effect."""
-        self._under_way: list[Saved] | None = None
-        self._expired_under_way: list[Saved] = []
-        self._kept_start = start
+        self._writing: list[StateBatch] | None = None
+        self._expired_writing: list[StateBatch] = []
+        self._persisted_start = start
         """The last start offset that was persisted."""
-        self._start_under_way = start
-        self._owes_start = False
+        self._start_writing = start
+        self._must_persist_start = False
         """True if a member acknowledged records below a start offset that is not persisted yet."""
         for first, last, state, deliveries in saved:
             if first > self.end:
@@ -118,7 +118,7 @@ class Deliveries:
         """The number of in-flight records that will not be delivered again."""
         return sum(len(run) for run in self.runs if run.is_complete)
 
-    def next_offset(self, limits: Limits) -> int | None:
+    def next_offset(self, limits: ShareGroupLimits) -> int | None:
         """Return the offset to read for the next fetch, or None if the in-flight limit is reached."""
         for run in self.runs:
             if run.state is RecordState.AVAILABLE:
@@ -127,19 +127,21 @@ class Deliveries:
 
     # Acknowledgements.
 
-    def acknowledge(self, member: str, words: Iterable[Word], limits: Limits, now_ms: int) -> ErrorCode:
+    def acknowledge(
+        self, member: str, acknowledgements: Iterable[Acknowledgement], limits: ShareGroupLimits, now_ms: int
+    ) -> ErrorCode:
         """Apply a member's acknowledgements atomically, or return an error. `take_change` returns them for writing."""
         parts: list[tuple[int, int, int]] = []
         is_late = False
-        for word in words:
-            is_late = is_late or self._kept_start < min(word.last + 1, self.start)
-            if word.last < self.start:
+        for acknowledgement in acknowledgements:
+            is_late = is_late or self._persisted_start < min(acknowledgement.last + 1, self.start)
+            if acknowledgement.last < self.start:
                 continue
             if not self.runs:
                 return ErrorCode.INVALID_RECORD_STATE
-            if word.last >= self.end:
+            if acknowledgement.last >= self.end:
                 return ErrorCode.INVALID_REQUEST
-            for first, last, kind in _parts(word):
+            for first, last, kind in _parts(acknowledgement):
                 first = max(first, self.start)
                 if first > last:
                     continue
@@ -147,7 +149,7 @@ class Deliveries:
                     return ErrorCode.INVALID_RECORD_STATE
                 if parts and first <= parts[-1][1]:
                     return ErrorCode.INVALID_RECORD_STATE  # overlaps an earlier acknowledgement in this request
-                for run in self.runs.around(first, last):
+                for run in self.runs.overlapping(first, last):
                     if run.state is not RecordState.ACQUIRED or run.change is not None or run.member != member:
                         return ErrorCode.INVALID_RECORD_STATE
                 parts.append((first, last, kind))
@@ -158,26 +160,26 @@ class Deliveries:
                 if kind == RENEW:
                     self._lock(run, now_ms + limits.lock_duration_ms)
                 else:
-                    self._begin_change(run, _BECOMES[kind], limits)
+                    self._begin_change(run, _STATE_BY_ACKNOWLEDGE_TYPE[kind], limits)
         if parts:
-            self.runs.tidy(parts[0][0], parts[-1][1])
-        self._owes_start = self._owes_start or is_late
+            self.runs.merge_adjacent(parts[0][0], parts[-1][1])
+        self._must_persist_start = self._must_persist_start or is_late
         return ErrorCode.NONE
 
-    def release(self, member: str, limits: Limits) -> None:
+    def release(self, member: str, limits: ShareGroupLimits) -> None:
         """Release all records that a departed member holds."""
         for run in self.runs:
             if run.member == member and run.state is RecordState.ACQUIRED and run.change is None:
                 self._begin_change(run, RecordState.AVAILABLE, limits)
-        self.runs.tidy(self.start, self.end)
+        self.runs.merge_adjacent(self.start, self.end)
 
-    def _begin_change(self, run: Run, state: RecordState, limits: Limits) -> None:
+    def _begin_change(self, run: Run, state: RecordState, limits: ShareGroupLimits) -> None:
         run.change = _after_delivery(run, state, limits)
-        self._waiting.append(Saved(run.first, run.last, run.change, run.deliveries))
+        self._waiting.append(StateBatch(run.first, run.last, run.change, run.deliveries))
 
     # Acquisition locks.
 
-    def expire(self, limits: Limits, now_ms: int) -> bool:
+    def expire(self, limits: ShareGroupLimits, now_ms: int) -> bool:
         """Release the records whose locks have expired, and return whether there were any."""
         self.next_lock_ms, expired = None, False
         for run in self.runs:
@@ -188,10 +190,10 @@ class Deliveries:
                 continue
             expired = True
             state = _after_delivery(run, RecordState.AVAILABLE, limits)
-            self._expired.append(Saved(run.first, run.last, state, run.deliveries))
+            self._expired.append(StateBatch(run.first, run.last, state, run.deliveries))
             run.set(state)
         if expired:
-            self.runs.tidy(self.start, self.end)
+            self.runs.merge_adjacent(self.start, self.end)
             self.advance()
         return expired
 
@@ -207,31 +209,31 @@ class Deliveries:
     @property
     def has_changes(self) -> bool:
         """True if any change is waiting to be written."""
-        return bool(self._waiting or self._expired or self._owes_start)
+        return bool(self._waiting or self._expired or self._must_persist_start)
 
     @property
-    def has_words(self) -> bool:
+    def has_acknowledgements(self) -> bool:
         """True if a waiting change takes effect only after it is written."""
         return bool(self._waiting)
 
-    def take_change(self) -> Change | None:
+    def take_change(self) -> StateUpdate | None:
         """Start a write and return its contents, or return None if there are no changes or a write is in flight."""
-        if self._under_way is not None or not self.has_changes:
+        if self._writing is not None or not self.has_changes:
             return None
-        change = Change(self.start, self.complete_count, self._expired + self._waiting)
-        self._under_way, self._expired_under_way = self._waiting, self._expired
-        self._waiting, self._expired, self._owes_start = [], [], False
-        self._start_under_way = self.start
+        change = StateUpdate(self.start, self.complete_count, self._expired + self._waiting)
+        self._writing, self._expired_writing = self._waiting, self._expired
+        self._waiting, self._expired, self._must_persist_start = [], [], False
+        self._start_writing = self.start
         return change
 
-    def written(self, limits: Limits, now_ms: int, *, succeeded: bool) -> None:
+    def complete_write(self, limits: ShareGroupLimits, now_ms: int, *, succeeded: bool) -> None:
         """Complete the write in flight: apply its changes if it succeeded, otherwise roll them back."""
-        assert self._under_way is not None
-        saved, self._under_way = self._under_way, None
+        assert self._writing is not None
+        saved, self._writing = self._writing, None
         if succeeded:
-            self._kept_start = self._start_under_way
+            self._persisted_start = self._start_writing
         else:
-            self._expired = [batch for batch in self._expired_under_way if batch.last >= self.start] + self._expired
+            self._expired = [batch for batch in self._expired_writing if batch.last >= self.start] + self._expired
         for batch in saved:
             if batch.last < self.start:
                 continue
@@ -244,12 +246,12 @@ class Deliveries:
                     self._note_lock(run.locked_until_ms)
                 else:
                     run.set(_after_delivery(run, RecordState.AVAILABLE, limits))
-        self.runs.tidy(self.start, self.end)
+        self.runs.merge_adjacent(self.start, self.end)
         self.advance()
 
     # Changes in the log.
 
-    def begin_at(self, log_start: int) -> None:
+    def advance_to_log_start(self, log_start: int) -> None:
         """Advance to a new log start offset and drop the records before it."""
         if log_start > self.start:
             self.runs.drop_before(log_start)
@@ -257,7 +259,7 @@ class Deliveries:
             self.end = max(self.end, log_start)
             self.advance()
 
-    def note_gap(self, first: int, last: int) -> None:
+    def archive_gap(self, first: int, last: int) -> None:
         """Archive the available records in an offset range that no longer exists in the log."""
         if first >= self.end and not self.runs:
             self.start = self.end = max(last + 1, self.end)
@@ -267,7 +269,7 @@ class Deliveries:
         for run in self.runs.within(max(first, self.start), last):
             if run.state is RecordState.AVAILABLE:
                 run.set(RecordState.ARCHIVED)
-        self.runs.tidy(first, last)
+        self.runs.merge_adjacent(first, last)
         self.advance()
 
     def extend(self, last: int) -> None:
@@ -280,7 +282,7 @@ class Deliveries:
         for run in self.runs.within(max(first, self.start), last):
             if run.change is None and run.state not in TERMINAL:
                 run.set(RecordState.ARCHIVED)
-        self.runs.tidy(first, last)
+        self.runs.merge_adjacent(first, last)
 
     def lock(self, run: Run, member: str, until_ms: int) -> None:
         """Lock a run for a member and increment its delivery count."""
@@ -299,18 +301,18 @@ class Deliveries:
         self.runs.drop_before(self.start)
 
 
-def _after_delivery(run: Run, state: RecordState, limits: Limits) -> RecordState:
+def _after_delivery(run: Run, state: RecordState, limits: ShareGroupLimits) -> RecordState:
     """Return the state after a delivery. A record released after its last attempt is archived."""
-    given_up = state is RecordState.AVAILABLE and run.deliveries >= limits.max_deliveries
-    return RecordState.ARCHIVED if given_up else state
+    is_exhausted = state is RecordState.AVAILABLE and run.deliveries >= limits.max_deliveries
+    return RecordState.ARCHIVED if is_exhausted else state
 
 
-def _parts(word: Word) -> Iterable[tuple[int, int, int]]:
+def _parts(acknowledgement: Acknowledgement) -> Iterable[tuple[int, int, int]]:
     """Split an acknowledgement into (first, last, type) ranges that each have a single type."""
-    if len(word.kinds) == 1:
-        return [(word.first, word.last, word.kinds[0])]
-    parts, first = [], word.first
-    for kind, same in groupby(word.kinds):
+    if len(acknowledgement.kinds) == 1:
+        return [(acknowledgement.first, acknowledgement.last, acknowledgement.kinds[0])]
+    parts, first = [], acknowledgement.first
+    for kind, same in groupby(acknowledgement.kinds):
         count = sum(1 for _ in same)
         parts.append((first, first + count - 1, kind))
         first += count

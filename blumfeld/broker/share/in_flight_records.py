@@ -21,7 +21,7 @@ class RecordState(IntEnum):
 
 
 TERMINAL: Final = frozenset({RecordState.ACKNOWLEDGED, RecordState.ARCHIVED})
-NOBODY: Final = ""
+NO_MEMBER: Final = ""
 
 
 class Run:
@@ -36,7 +36,7 @@ class Run:
         state: RecordState,
         deliveries: int = 0,
         *,
-        member: str = NOBODY,
+        member: str = NO_MEMBER,
         locked_until_ms: int = 0,
         change: RecordState | None = None,
         batch: tuple[int, int] | None = None,
@@ -67,7 +67,7 @@ class Run:
     def set(self, state: RecordState) -> None:
         """Set the state and clear the lock. A terminal state also clears the delivery count and batch."""
         self.state = state
-        self.member, self.locked_until_ms, self.change = NOBODY, 0, None
+        self.member, self.locked_until_ms, self.change = NO_MEMBER, 0, None
         if state in TERMINAL:
             self.deliveries, self.batch = 0, None
 
@@ -84,7 +84,7 @@ class Run:
             batch=self.batch,
         )
 
-    def is_like(self, other: Run) -> bool:
+    def can_merge(self, other: Run) -> bool:
         """Return whether two runs are equal apart from their offsets."""
         return (
             self.state is other.state
@@ -119,7 +119,7 @@ class Runs:
     def append(self, run: Run) -> None:
         """Append a run, merging it with the last run if possible."""
         assert not self._runs or self._runs[-1].last + 1 == run.first
-        if self._runs and self._runs[-1].is_like(run):
+        if self._runs and self._runs[-1].can_merge(run):
             self._runs[-1].last = run.last
         else:
             self._runs.append(run)
@@ -129,7 +129,7 @@ class Runs:
         low = self._boundary(first)
         return self._runs[low : self._boundary(last + 1)]
 
-    def around(self, first: int, last: int) -> Iterator[Run]:
+    def overlapping(self, first: int, last: int) -> Iterator[Run]:
         """Yield the runs that overlap an offset range, without splitting them."""
         runs = self._runs
         for index in range(self._find(first), len(runs)):
@@ -137,14 +137,14 @@ class Runs:
                 break
             yield runs[index]
 
-    def tidy(self, first: int, last: int) -> None:
+    def merge_adjacent(self, first: int, last: int) -> None:
         """Merge equal adjacent runs in an offset range and at its boundaries."""
         runs = self._runs
         low = max(bisect_left(runs, first, key=_last) - 1, 0)
         high = min(bisect_left(runs, last, key=_last) + 2, len(runs))
         joined = runs[low : low + 1]
         for run in runs[low + 1 : high]:
-            if joined[-1].is_like(run):
+            if joined[-1].can_merge(run):
                 joined[-1].last = run.last
             else:
                 joined.append(run)

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
-MOST_TO_HALVE: Final = 2
+MIN_HALVING_DELIVERIES: Final = 2
 """The lowest delivery count at which records are redelivered in smaller groups to isolate a poison record."""
 
 
-class Limits(NamedTuple):
+class ShareGroupLimits(NamedTuple):
     """The settings of a share group. The defaults are Apache Kafka's."""
 
     lock_duration_ms: int = 30_000
@@ -25,12 +25,12 @@ class Limits(NamedTuple):
     """The initial offset strategy: `latest`, `earliest` or `by_duration:<duration>`."""
 
     @classmethod
-    def of(cls, config: Config, configs: Mapping[str, str]) -> Limits:
+    def of(cls, config: Config, configs: Mapping[str, str]) -> ShareGroupLimits:
         """Build the settings from the broker's `config` and the group's own `configs`."""
 
         def number(name: str, default: str) -> int:
-            own = configs.get(name)
-            return config.int(default) if own is None else int(own)
+            override = configs.get(name)
+            return config.int(default) if override is None else int(override)
 
         return cls(
             lock_duration_ms=number("share.record.lock.duration.ms", "group.share.record.lock.duration.ms"),
@@ -44,4 +44,4 @@ class Limits(NamedTuple):
     @property
     def halving_from(self) -> int:
         """The delivery count from which records are redelivered in smaller groups."""
-        return max(MOST_TO_HALVE, -(-self.max_deliveries // 2))
+        return max(MIN_HALVING_DELIVERIES, -(-self.max_deliveries // 2))

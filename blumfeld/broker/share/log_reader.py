@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.broker.share.acquisition import Found
+from blumfeld.broker.share.acquisition import LogBatches
 from blumfeld.protocol.batch import CONTROL_FLAG, HEADER, PREFIX_SIZE, TRANSACTIONAL_FLAG
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ class Batches(NamedTuple):
     """Log data with the offset range and byte position of each batch in it."""
 
     records: Buffer
-    found: Found
+    found: LogBatches
     positions: list[int]
 
     def with_records(self, first: int, last: int) -> Buffer:
@@ -61,4 +61,4 @@ def batches_in(records: Buffer, offset: int, last_wanted: int, aborted: Sequence
         if is_data and any(a.producer_id == producer_id and a.first_offset <= base <= a.last_offset for a in aborted):
             hidden.append((base, base + delta))
         position += PREFIX_SIZE + length
-    return Batches(records, Found(offset, batches, hidden), positions) if batches else None
+    return Batches(records, LogBatches(offset, batches, hidden), positions) if batches else None

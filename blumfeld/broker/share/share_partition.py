@@ -18,8 +18,8 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from blumfeld.broker.share.delivery_state import Deliveries, Saved, Word
-from blumfeld.broker.share.limits import Limits
+from blumfeld.broker.share.delivery_state import Acknowledgement, DeliveryState, StateBatch
+from blumfeld.broker.share.limits import ShareGroupLimits
 from blumfeld.cluster.replica.partition_listeners import Signal
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.config.durations import milliseconds
@@ -29,19 +29,19 @@ from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupSt
 
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
-    from blumfeld.coordinator.share.machine import Read, Written
-    from blumfeld.coordinator.share.persister import ShareStates
+    from blumfeld.coordinator.share.machine import ReadResult, WriteResult
+    from blumfeld.coordinator.share.persister import SharePersister
     from blumfeld.coordinator.share.state import ShareKey
     from blumfeld.env.clock import Clock
-    from blumfeld.storage.log.results import LookUpResult
+    from blumfeld.storage.log.results import LookupResult
 
 _Change: TypeAlias = WriteShareGroupStateRequest.Topic.Partition
-Answer: TypeAlias = ErrorCode | asyncio.Future[ErrorCode]
+AcknowledgeResult: TypeAlias = ErrorCode | asyncio.Future[ErrorCode]
 
-NOWHERE: Final = -1
+NO_START_OFFSET: Final = -1
 """The start offset of a share-partition that the group has not consumed yet."""
 BY_DURATION: Final = "by_duration:"
-OUTDATED: Final = frozenset(
+STALE_STATE_ERRORS: Final = frozenset(
     {
         ErrorCode.FENCED_LEADER_EPOCH,
         ErrorCode.FENCED_STATE_EPOCH,
@@ -53,7 +53,7 @@ OUTDATED: Final = frozenset(
 """The write errors that mean the local state is stale and must be reloaded."""
 
 
-class SharedPartition:
+class SharePartition:
     """One partition of one share group, on the partition's leader.
 
     Args:
@@ -71,20 +71,20 @@ class SharedPartition:
         self,
         key: ShareKey,
         partition: Partition,
-        states: ShareStates,
+        states: SharePersister,
         clock: Clock,
-        limits: Callable[[], Limits],
+        limits: Callable[[], ShareGroupLimits],
         *,
         wake: Callable[[Signal], None],
-        on_closed: Callable[[SharedPartition], None],
-        on_lock: Callable[[SharedPartition, int], None],
-        on_idle: Callable[[SharedPartition], None],
+        on_closed: Callable[[SharePartition], None],
+        on_lock: Callable[[SharePartition, int], None],
+        on_idle: Callable[[SharePartition], None],
     ) -> None:
         self.key = key
         self.partition = partition
         self.signal = Signal(f"{key.text} shared")
         """The purgatory key that fires when records become available or the share-partition closes."""
-        self.deliveries: Deliveries | None = None
+        self.deliveries: DeliveryState | None = None
         """The delivery state, or None while loading and after closing."""
         self.error = ErrorCode.NONE
         """The reason why the share-partition closed, or NONE while it is open."""
@@ -100,8 +100,8 @@ class SharedPartition:
         self._on_lock = on_lock
         self._on_idle = on_idle
         self._is_writing = False
-        self._told_lock: int | None = None
-        self._asking: list[RequestTicket[ErrorCode]] = []
+        self._scheduled_expiry_ms: int | None = None
+        self._queued: list[RequestTicket[ErrorCode]] = []
         """The requests whose acknowledgements go into the next write."""
         self._waiting: list[RequestTicket[ErrorCode]] = []
         """The requests whose acknowledgements are in the current write."""
@@ -112,12 +112,12 @@ class SharedPartition:
         """Start loading the state from the share coordinator. `signal` fires when it is ready."""
         self._when(self._states.read(self.key, self._leader_epoch), self._loaded)
 
-    def _loaded(self, state: Read) -> None:
+    def _loaded(self, state: ReadResult) -> None:
         if state.error_code:
-            self.close(_for_members(ErrorCode(state.error_code)))
+            self.close(_member_error(ErrorCode(state.error_code)))
             return
         self._state_epoch = state.state_epoch
-        if state.start_offset != NOWHERE:
+        if state.start_offset != NO_START_OFFSET:
             self._begin(state.start_offset, state)
             return
         reset, log = self._limits().reset, self.partition.log
@@ -125,45 +125,45 @@ class SharedPartition:
             since_ms = max(self._clock.time_ms() - milliseconds(reset.removeprefix(BY_DURATION)), 0)
             self._find(log.offset_for_timestamp(since_ms))
         else:
-            self._begin_here(log.log_start_offset if reset == "earliest" else log.high_watermark)
+            self._initialize_start(log.log_start_offset if reset == "earliest" else log.high_watermark)
 
-    def _find(self, result: LookUpResult) -> None:
-        if result.cold is not None:
-            self._when(run_in_thread(result.cold), self._find)
+    def _find(self, result: LookupResult) -> None:
+        if result.blocking_read is not None:
+            self._when(run_in_thread(result.blocking_read), self._find)
         elif result.error is not ErrorCode.NONE:
             self.close(result.error)
         else:
             end = self.partition.high_watermark
-            self._begin_here(end if result.found is None else min(result.found.offset, end))
+            self._initialize_start(end if result.found is None else min(result.found.offset, end))
 
-    def _begin_here(self, start: int) -> None:
+    def _initialize_start(self, start: int) -> None:
         """Persist the group's initial start offset for this partition, then start delivering."""
 
-        def written(answer: Written) -> None:
-            if answer.error_code:
-                self.close(_for_members(ErrorCode(answer.error_code)))
+        def written(result: WriteResult) -> None:
+            if result.error_code:
+                self.close(_member_error(ErrorCode(result.error_code)))
             else:
                 self._begin(start, None)
 
         self._when(self._states.write(self.key, self._change(start, 0, ())), written)
 
-    def _begin(self, start: int, state: Read | None) -> None:
+    def _begin(self, start: int, state: ReadResult | None) -> None:
         batches = () if state is None else state.state_batches
-        saved = [Saved(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in batches]
-        self.deliveries = Deliveries(start, saved)
-        self.deliveries.begin_at(self.partition.log_start_offset)
+        saved = [StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in batches]
+        self.deliveries = DeliveryState(start, saved)
+        self.deliveries.advance_to_log_start(self.partition.log_start_offset)
         self._wake(self.signal)
-        self._is_at_rest()
+        self._notify_if_idle()
 
     # Member requests.
 
-    def acknowledge(self, member: str, words: Iterable[Word]) -> Answer:
+    def acknowledge(self, member: str, acknowledgements: Iterable[Acknowledgement]) -> AcknowledgeResult:
         """Apply a member's acknowledgements. The result is NONE once they are persisted, or an error."""
         if self.deliveries is None:
             return self.error or ErrorCode.INVALID_RECORD_STATE
-        error = self.deliveries.acknowledge(member, words, self._limits(), self.now_ms)
-        self.note_lock()
-        return error or self._write_for_somebody()
+        error = self.deliveries.acknowledge(member, acknowledgements, self._limits(), self.now_ms)
+        self.schedule_lock_expiry()
+        return error or self._write_and_wait()
 
     def load_records(self, work: Callable[[], object]) -> None:
         """Read uncached records in a worker thread to bring them into the page cache."""
@@ -171,7 +171,7 @@ class SharedPartition:
         def done(_: object) -> None:
             self.is_reading = False
             self._wake(self.signal)
-            self._is_at_rest()
+            self._notify_if_idle()
 
         self.is_reading = True
         self._when(run_in_thread(work), done)
@@ -184,25 +184,25 @@ class SharedPartition:
 
     def expire(self) -> None:
         """Release the records whose acquisition locks have expired."""
-        self._told_lock = None
+        self._scheduled_expiry_ms = None
         if self.deliveries is not None:
             if self.deliveries.expire(self._limits(), self.now_ms):
                 self._write()
                 self._wake(self.signal)
-            self.note_lock()
+            self.schedule_lock_expiry()
 
-    def note_lock(self) -> None:
+    def schedule_lock_expiry(self) -> None:
         """Schedule a call to `expire` for the earliest acquisition lock."""
         due = None if self.deliveries is None else self.deliveries.next_lock_ms
-        if due is not None and (self._told_lock is None or due < self._told_lock):
-            self._told_lock = due
+        if due is not None and (self._scheduled_expiry_ms is None or due < self._scheduled_expiry_ms):
+            self._scheduled_expiry_ms = due
             self._on_lock(self, due)
 
-    def _is_at_rest(self) -> None:
+    def _notify_if_idle(self) -> None:
         if self.deliveries is not None and not (self._is_writing or self.is_reading):
             self._on_idle(self)
 
-    def lead_on(self) -> None:
+    def update_leader_epoch(self) -> None:
         """Adopt a new leader epoch, or close if an epoch was skipped, because another broker may have led in it."""
         if self.partition.leader_epoch > self._leader_epoch + 1:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -213,20 +213,20 @@ class SharedPartition:
         if self.error:
             return
         self.error, self.deliveries = error, None
-        for ticket in (*self._waiting, *self._asking):
-            ticket.answer(error)
-        self._waiting, self._asking = [], []
+        for ticket in (*self._waiting, *self._queued):
+            ticket.respond(error)
+        self._waiting, self._queued = [], []
         self._on_closed(self)
         self._wake(self.signal)
 
     # Persistence.
 
-    def _write_for_somebody(self) -> Answer:
+    def _write_and_wait(self) -> AcknowledgeResult:
         assert self.deliveries is not None
         if not self.deliveries.has_changes:
             return ErrorCode.NONE
         ticket: RequestTicket[ErrorCode] = RequestTicket(lambda error: error)
-        self._asking.append(ticket)
+        self._queued.append(ticket)
         self._write()
         return ticket.reply()
 
@@ -235,31 +235,31 @@ class SharedPartition:
         assert self.deliveries is not None
         change = self.deliveries.take_change()
         if change is None:
-            self._is_at_rest()
+            self._notify_if_idle()
             return
-        self._waiting, self._asking = self._asking, []
+        self._waiting, self._queued = self._queued, []
         self._is_writing = True
         part = self._change(change.start_offset, change.complete_count, change.batches)
         self._when(self._states.write(self.key, part), self._written)
 
-    def _written(self, answer: Written) -> None:
+    def _written(self, result: WriteResult) -> None:
         self._is_writing = False
         if self.deliveries is None:
             return
-        error = ErrorCode(answer.error_code)
-        if error in OUTDATED:
-            self.close(_for_members(error))
+        error = ErrorCode(result.error_code)
+        if error in STALE_STATE_ERRORS:
+            self.close(_member_error(error))
             return
         waiting, self._waiting = self._waiting, []
-        self.deliveries.written(self._limits(), self.now_ms, succeeded=not error)
-        self.note_lock()
+        self.deliveries.complete_write(self._limits(), self.now_ms, succeeded=not error)
+        self.schedule_lock_expiry()
         for ticket in waiting:
-            ticket.answer(_for_members(error))
+            ticket.respond(_member_error(error))
         self._wake(self.signal)
-        if not error or self._asking or self.deliveries.has_words:
+        if not error or self._queued or self.deliveries.has_acknowledgements:
             self._write()
 
-    def _change(self, start_offset: int, complete_count: int, batches: Iterable[Saved]) -> _Change:
+    def _change(self, start_offset: int, complete_count: int, batches: Iterable[StateBatch]) -> _Change:
         return _Change(
             partition=self.key.partition,
             state_epoch=self._state_epoch,
@@ -295,12 +295,12 @@ class SharedPartition:
         return int(self._clock.elapsed() * 1000)
 
 
-def _for_members(error: ErrorCode) -> ErrorCode:
+def _member_error(error: ErrorCode) -> ErrorCode:
     """Map a share coordinator error to the error that members receive."""
-    return _MEANING.get(error, error)
+    return _MEMBER_ERRORS.get(error, error)
 
 
-_MEANING = {
+_MEMBER_ERRORS = {
     ErrorCode.NOT_COORDINATOR: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NETWORK_EXCEPTION: ErrorCode.COORDINATOR_NOT_AVAILABLE,

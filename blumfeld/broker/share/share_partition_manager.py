@@ -15,11 +15,11 @@ import asyncio
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, TypeVar
 
-from blumfeld.broker.share.limits import Limits
-from blumfeld.broker.share.share_partition import SharedPartition
-from blumfeld.broker.share.share_session_cache import Connection, MemberKey, ShareSessions
+from blumfeld.broker.share.limits import ShareGroupLimits
+from blumfeld.broker.share.share_partition import SharePartition
+from blumfeld.broker.share.share_session_cache import Connection, MemberKey, ShareSessionCache
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
-from blumfeld.concurrency.time_slicing import Pace
+from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.coordinator.runtime.deadlines import DeadlineQueue
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
     from blumfeld.config.sources import Config
-    from blumfeld.coordinator.share.persister import ShareStates
+    from blumfeld.coordinator.share.persister import SharePersister
     from blumfeld.env.clock import Clock
 
 K = TypeVar("K")
 
 
-class Sharing:
+class SharePartitionManager:
     """The share-partitions and share sessions of one broker.
 
     Args:
@@ -44,50 +44,50 @@ class Sharing:
         states: The persister for share-partition state.
     """
 
-    def __init__(self, clock: Clock, config: Config, replicas: ReplicaManager, states: ShareStates) -> None:
-        self.sessions = ShareSessions(config.int("group.share.max.share.sessions"))
+    def __init__(self, clock: Clock, config: Config, replicas: ReplicaManager, states: SharePersister) -> None:
+        self.sessions = ShareSessionCache(config.int("group.share.max.share.sessions"))
         self._clock = clock
         self._config = config
         self._replicas = replicas
         self._states = states
-        self._shared: dict[ShareKey, SharedPartition] = {}
-        self._by_group: dict[str, dict[SharedPartition, None]] = {}
-        self._by_partition: dict[tuple[str, int], dict[SharedPartition, None]] = {}
+        self._share_partitions: dict[ShareKey, SharePartition] = {}
+        self._by_group: dict[str, dict[SharePartition, None]] = {}
+        self._by_partition: dict[tuple[str, int], dict[SharePartition, None]] = {}
         self._locks = DeadlineQueue()
-        self._pace = Pace(clock.monotonic)
+        self._pace = TimeSlicer(clock.monotonic)
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_ms = 0
-        self._is_over = False
+        self._is_stopped = False
         replicas.subscribe(self)
 
     async def stop(self) -> None:
         """Close all share-partitions, which fails their pending requests."""
-        self._is_over = True
-        for shared in list(self._shared.values()):
-            shared.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        self._is_stopped = True
+        for share_partition in list(self._share_partitions.values()):
+            share_partition.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if self._timer is not None:
             self._timer.cancel()
         await self._pace.stop()
 
-    def limits(self, group_id: str) -> Limits:
+    def limits(self, group_id: str) -> ShareGroupLimits:
         """Return a group's current settings."""
         configs = self._replicas.image.configs.of(ConfigResource(ConfigResourceType.GROUP, group_id))
-        return Limits.of(self._config, configs)
+        return ShareGroupLimits.of(self._config, configs)
 
     # Share-partitions.
 
-    def open(self, group_id: str, topic_id: bytes, index: int) -> SharedPartition | ErrorCode:
+    def open(self, group_id: str, topic_id: bytes, index: int) -> SharePartition | ErrorCode:
         """Return a share-partition, creating it if necessary, or an error. It may still be loading."""
-        if self._is_over:
+        if self._is_stopped:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         key = ShareKey(group_id, topic_id, index)
-        shared = self._shared.get(key)
-        if shared is not None:
-            return shared
+        share_partition = self._share_partitions.get(key)
+        if share_partition is not None:
+            return share_partition
         partition = self._replicas.find(topic_id, index)
         if partition is None or not partition.is_leader:
-            return self._why_not_here(topic_id, index)
-        shared = self._shared[key] = SharedPartition(
+            return self._missing_partition_error(topic_id, index)
+        share_partition = self._share_partitions[key] = SharePartition(
             key,
             partition,
             self._states,
@@ -96,45 +96,49 @@ class Sharing:
             wake=self._replicas.wake,
             on_closed=self._closed,
             on_lock=self._expect_lock,
-            on_idle=self._is_idle,
+            on_idle=self._on_idle,
         )
-        self._by_group.setdefault(group_id, {})[shared] = None
-        self._by_partition.setdefault((partition.topic, index), {})[shared] = None
-        shared.load()
-        return shared if not shared.error else shared.error
+        self._by_group.setdefault(group_id, {})[share_partition] = None
+        self._by_partition.setdefault((partition.topic, index), {})[share_partition] = None
+        share_partition.load()
+        return share_partition if not share_partition.error else share_partition.error
 
-    def find(self, group_id: str, topic_id: bytes, index: int) -> SharedPartition | ErrorCode:
+    def find(self, group_id: str, topic_id: bytes, index: int) -> SharePartition | ErrorCode:
         """Return a share-partition that is already open, or an error."""
-        shared = self._shared.get(ShareKey(group_id, topic_id, index))
-        return self._why_not_here(topic_id, index) if shared is None else shared
+        share_partition = self._share_partitions.get(ShareKey(group_id, topic_id, index))
+        return self._missing_partition_error(topic_id, index) if share_partition is None else share_partition
 
-    def delivering(self, key: ShareKey) -> int | None:
+    def acquired_count(self, key: ShareKey) -> int | None:
         """Return the number of acquired records of a share-partition, or None if it is not open and loaded."""
-        shared = self._shared.get(key)
-        return None if shared is None or shared.deliveries is None else shared.deliveries.locked
+        share_partition = self._share_partitions.get(key)
+        return (
+            None if share_partition is None or share_partition.deliveries is None else share_partition.deliveries.locked
+        )
 
-    def of_group(self, group_id: str) -> list[SharedPartition]:
+    def of_group(self, group_id: str) -> list[SharePartition]:
         """Return a group's open share-partitions."""
         return list(self._by_group.get(group_id, ()))
 
-    def _why_not_here(self, topic_id: bytes, index: int) -> ErrorCode:
+    def _missing_partition_error(self, topic_id: bytes, index: int) -> ErrorCode:
         topic = self._replicas.image.topics.get_by_id(topic_id)
         if topic is None:
             return ErrorCode.UNKNOWN_TOPIC_ID
-        why = self._replicas.why_missing(topic.name, index)
-        here = self._replicas.find(topic_id, index)
-        return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if here is not None and here.is_leader else why
+        error = self._replicas.missing_partition_error(topic.name, index)
+        local = self._replicas.find(topic_id, index)
+        return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if local is not None and local.is_leader else error
 
-    def _closed(self, shared: SharedPartition) -> None:
-        del self._shared[shared.key]
-        _discard(self._by_group, shared.key.group_id, shared)
-        _discard(self._by_partition, (shared.partition.topic, shared.partition.index), shared)
-        self._locks.cancel(shared)
+    def _closed(self, share_partition: SharePartition) -> None:
+        del self._share_partitions[share_partition.key]
+        _discard(self._by_group, share_partition.key.group_id, share_partition)
+        _discard(
+            self._by_partition, (share_partition.partition.topic, share_partition.partition.index), share_partition
+        )
+        self._locks.cancel(share_partition)
 
-    def _is_idle(self, shared: SharedPartition) -> None:
+    def _on_idle(self, share_partition: SharePartition) -> None:
         """Close an idle share-partition if its group has no sessions on this broker."""
-        if not self.sessions.has_members(shared.key.group_id):
-            shared.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        if not self.sessions.has_members(share_partition.key.group_id):
+            share_partition.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     # Departing members.
 
@@ -146,10 +150,10 @@ class Sharing:
         self._pace.do(self._release(key))
 
     def _release(self, key: MemberKey) -> Iterator[None]:
-        for shared in self.of_group(key.group_id):
+        for share_partition in self.of_group(key.group_id):
             if self.sessions.has(key):
                 return  # the member has a new session and may hold new records
-            shared.release(key.member_id)
+            share_partition.release(key.member_id)
             yield
 
     def connection_closed(self, connection: Connection) -> None:
@@ -161,13 +165,13 @@ class Sharing:
 
     def on_elected(self, partition: Partition) -> None:
         """Keep the partition's share-partitions in a new leader epoch, unless an epoch was skipped."""
-        for shared in list(self._by_partition.get((partition.topic, partition.index), ())):
-            shared.lead_on()
+        for share_partition in list(self._by_partition.get((partition.topic, partition.index), ())):
+            share_partition.update_leader_epoch()
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
         """Close the share-partitions of a partition that this broker no longer leads."""
-        for shared in list(self._by_partition.get((topic, index), ())):
-            shared.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        for share_partition in list(self._by_partition.get((topic, index), ())):
+            share_partition.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     # Acquisition locks.
 
@@ -177,16 +181,16 @@ class Sharing:
 
     def _expire(self) -> Iterator[None]:
         now_ms = self._now_ms()
-        while (shared := self._locks.pop(now_ms)) is not None:
-            assert isinstance(shared, SharedPartition)
-            shared.expire()
+        while (share_partition := self._locks.pop(now_ms)) is not None:
+            assert isinstance(share_partition, SharePartition)
+            share_partition.expire()
             yield
         due_ms = self._locks.next_due()
         if due_ms is not None:
             self._set_timer(due_ms)
 
-    def _expect_lock(self, shared: SharedPartition, due_ms: int) -> None:
-        self._locks.schedule(shared, due_ms)
+    def _expect_lock(self, share_partition: SharePartition, due_ms: int) -> None:
+        self._locks.schedule(share_partition, due_ms)
         if self._timer is None or due_ms < self._timer_due_ms:
             self._set_timer(due_ms)
 
@@ -205,8 +209,8 @@ class Sharing:
         return int(self._clock.elapsed() * 1000)
 
 
-def _discard(table: dict[K, dict[SharedPartition, None]], name: K, shared: SharedPartition) -> None:
+def _discard(table: dict[K, dict[SharePartition, None]], name: K, share_partition: SharePartition) -> None:
     found = table[name]
-    del found[shared]
+    del found[share_partition]
     if not found:
         del table[name]

@@ -43,15 +43,15 @@ class ShareSession:
         self.partitions: dict[TopicPartition, None] = {}
 
 
-class ShareSessions:
+class ShareSessionCache:
     """The share sessions of one broker.
 
     Args:
         max_sessions: The value of `group.share.max.share.sessions`.
     """
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_sessions: int) -> None:
+        self._max_sessions = max_sessions
         self._sessions: dict[MemberKey, ShareSession] = {}
         self._members: dict[str, set[MemberKey]] = {}
         self._by_connection: dict[Connection, set[MemberKey]] = {}
@@ -62,14 +62,14 @@ class ShareSessions:
     def open(self, key: MemberKey, connection: Connection) -> ShareSession | ErrorCode:
         """Open a session for a member, replacing any existing one. Return an error if the limit is reached."""
         self.close(key)
-        if len(self._sessions) >= self._most:
+        if len(self._sessions) >= self._max_sessions:
             return ErrorCode.SHARE_SESSION_LIMIT_REACHED
         session = self._sessions[key] = ShareSession(key, connection)
         self._members.setdefault(key.group_id, set()).add(key)
         self._by_connection.setdefault(connection, set()).add(key)
         return session
 
-    def go_on(self, key: MemberKey, epoch: int) -> ShareSession | ErrorCode:
+    def advance(self, key: MemberKey, epoch: int) -> ShareSession | ErrorCode:
         """Validate a request's epoch and advance the session. Return the session or an error."""
         session = self._sessions.get(key)
         if session is None:
@@ -106,7 +106,9 @@ class ShareSessions:
         return group_id in self._members
 
 
-def change(session: ShareSession, added: Iterable[TopicPartition], forgotten: Iterable[TopicPartition]) -> None:
+def update_partitions(
+    session: ShareSession, added: Iterable[TopicPartition], forgotten: Iterable[TopicPartition]
+) -> None:
     """Add partitions to a session and remove the forgotten ones."""
     for partition in added:
         session.partitions.setdefault(partition)

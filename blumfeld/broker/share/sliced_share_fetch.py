@@ -9,45 +9,45 @@ from __future__ import annotations
 from collections.abc import Generator, Hashable
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.share.share_session_cache import FINAL_EPOCH
 from blumfeld.cluster.replica.purgatory import EXPIRED
 
 if TYPE_CHECKING:
-    from blumfeld.broker.api.share_fetch import News, ShareFetching
+    from blumfeld.broker.api.share_fetch import FetchedPartitions, ShareFetchOperation
     from blumfeld.broker.context import Broker
-    from blumfeld.broker.share.acknowledgements import Answers
+    from blumfeld.broker.share.acknowledgements import AcknowledgeResults
     from blumfeld.protocol.frame import EncodedResponse
     from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
 
 
-async def share_fetch_in_turns(
+async def sliced_share_fetch(
     broker: Broker,
     request: ShareFetchRequest,
     version: int,
-    work: ShareFetching,
-    passing: Generator[None, None, Answers],
+    operation: ShareFetchOperation,
+    acknowledging: Generator[None, None, AcknowledgeResults],
 ) -> EncodedResponse:
     """Apply the acknowledgements, then respond when there are records or errors or the wait time expires."""
-    acknowledged = await awaited(broker.pace.result_of(passing))
+    acknowledged = await maybe_await(broker.pace.result_of(acknowledging))
     if request.share_session_epoch == FINAL_EPOCH:
-        work.end_session()
-    news = await _fetch(broker, request, work) if work.wants_records else {}
-    return await broker.answers.encode(await awaited(work.respond(news, acknowledged)), version)
+        operation.end_session()
+    fetched = await _fetch(broker, request, operation) if operation.wants_records else {}
+    return await broker.response_cache.encode(await maybe_await(operation.respond(fetched, acknowledged)), version)
 
 
-async def _fetch(broker: Broker, request: ShareFetchRequest, work: ShareFetching) -> News:
+async def _fetch(broker: Broker, request: ShareFetchRequest, operation: ShareFetchOperation) -> FetchedPartitions:
     monotonic = broker.env.clock.monotonic
-    ends = monotonic() + request.max_wait_ms / 1000
-    news = await awaited(broker.pace.result_of(work.look()))
-    while not news and not work.is_overtaken:
-        moved = broker.purgatory.wait(work.keys(), max(ends - monotonic(), 0) * 1000, _any)
-        news = await awaited(broker.pace.result_of(work.look()))
-        if news:
+    deadline = monotonic() + request.max_wait_ms / 1000
+    fetched = await maybe_await(broker.pace.result_of(operation.acquire_records()))
+    while not fetched and not operation.is_superseded:
+        moved = broker.purgatory.wait(operation.keys(), max(deadline - monotonic(), 0) * 1000, _any)
+        fetched = await maybe_await(broker.pace.result_of(operation.acquire_records()))
+        if fetched:
             moved.cancel()
         elif await moved is EXPIRED:
-            return await awaited(broker.pace.result_of(work.look(is_last=True))) or {}
-    return news or {}
+            return await maybe_await(broker.pace.result_of(operation.acquire_records(is_last=True))) or {}
+    return fetched or {}
 
 
 def _any(key: Hashable) -> Hashable:

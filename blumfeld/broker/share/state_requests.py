@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Generator
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.coordinator.share.state import ShareKey
 
 if TYPE_CHECKING:
@@ -20,8 +20,11 @@ if TYPE_CHECKING:
 R = TypeVar("R", bound="Response")
 
 
-def answer_each(
-    broker: Broker, request: Any, response: Callable[..., R], ask: Callable[[ShareCoordinator, ShareKey, Any], object]
+def handle_each_partition(
+    broker: Broker,
+    request: Any,
+    response: Callable[..., R],
+    operation: Callable[[ShareCoordinator, ShareKey, Any], object],
 ) -> Reply[R]:
     """Call the local share coordinator for each partition of a request and collect the results."""
     if not request.group_id:
@@ -33,26 +36,28 @@ def answer_each(
     def work() -> Generator[None, None, R]:
         topics = []
         for topic in request.topics:
-            answers = []
-            for asked in topic.partitions:
-                answers.append(ask(coordinator, ShareKey(request.group_id, topic.topic_id, asked.partition), asked))
+            results = []
+            for partition in topic.partitions:
+                results.append(
+                    operation(coordinator, ShareKey(request.group_id, topic.topic_id, partition.partition), partition)
+                )
                 yield
-            topics.append(response_topic(topic_id=topic.topic_id, partitions=answers))
+            topics.append(response_topic(topic_id=topic.topic_id, partitions=results))
         return response(results=topics)
 
     reply = broker.pace.result_of(work())
-    if isinstance(reply, Awaitable) or _is_waited_for(reply):
-        return _settled(reply)
+    if isinstance(reply, Awaitable) or _has_pending_results(reply):
+        return _await_results(reply)
     return reply
 
 
-def _is_waited_for(response: Any) -> bool:
-    return any(isinstance(answer, asyncio.Future) for topic in response.results for answer in topic.partitions)
+def _has_pending_results(response: Any) -> bool:
+    return any(isinstance(result, asyncio.Future) for topic in response.results for result in topic.partitions)
 
 
-async def _settled(reply: Reply[R]) -> R:
-    response: Any = await awaited(reply)
+async def _await_results(reply: Reply[R]) -> R:
+    response: Any = await maybe_await(reply)
     for topic in response.results:
-        topic.partitions = [await awaited(answer) for answer in topic.partitions]
+        topic.partitions = [await maybe_await(result) for result in topic.partitions]
     settled: R = response
     return settled

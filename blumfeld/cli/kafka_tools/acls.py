@@ -10,18 +10,18 @@ import click
 
 from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
 from blumfeld.client.admin.acls import (
-    Filter,
+    AclBinding,
+    AclFilter,
     Operation,
     PatternType,
     Permission,
     ResourceType,
-    Rule,
     create_acls,
     delete_acls,
     list_acls,
 )
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.launch.security.acl_options import Wanted
+from blumfeld.launch.security.acl_options import AclSelection
 
 _RESOURCES = ("topic", "group", "transactional-id", "delegation-token", "user-principal")
 _PRINCIPALS = ("allow-principal", "deny-principal", "allow-host", "deny-host")
@@ -54,7 +54,7 @@ def main(arguments: Sequence[str]) -> int:
         if getattr(options, f"{permission}_host") and not getattr(options, f"{permission}_principal"):
             parser.error(f"--{permission}-host requires --{permission}-principal")
     try:
-        wanted = Wanted.of(
+        selection = AclSelection.of(
             vars(options)
             | {
                 "principals": (),
@@ -63,20 +63,20 @@ def main(arguments: Sequence[str]) -> int:
                 "pattern": options.resource_pattern_type,
             }
         )
-        if options.action != "list" and not wanted.resources:
+        if options.action != "list" and not selection.resources:
             parser.error(f"--{options.action} requires a resource, such as --topic, --group or --cluster")
-        has_principal = bool(wanted.allowed or wanted.denied)
-        if not has_principal and (options.action == "add" or wanted.operations or wanted.roles):
+        has_principal = bool(selection.allowed or selection.denied)
+        if not has_principal and (options.action == "add" or selection.operations or selection.roles):
             parser.error("--allow-principal or --deny-principal is required")
         rules = []
         if has_principal:
-            rules = (wanted if options.action == "add" else wanted._replace(pattern="literal")).rules()
+            rules = (selection if options.action == "add" else selection._replace(pattern="literal")).rules()
     except click.UsageError as error:
         parser.error(error.message)
     pattern = PatternType[options.resource_pattern_type.upper()]
     resources = [
-        Filter(kind, name, PatternType.LITERAL if kind is ResourceType.CLUSTER else pattern)
-        for kind, name in dict.fromkeys(wanted.resources)
+        AclFilter(kind, name, PatternType.LITERAL if kind is ResourceType.CLUSTER else pattern)
+        for kind, name in dict.fromkeys(selection.resources)
     ]
 
     async def work(cluster: ClusterClient) -> None:
@@ -92,43 +92,43 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _operation(text: str) -> Operation:
-    operations = {each.name.replace("_", ""): each for each in Operation if each > Operation.ANY}
+    operations = {candidate.name.replace("_", ""): candidate for candidate in Operation if candidate > Operation.ANY}
     operation = operations.get(text.strip().upper().replace("_", ""))
     if operation is None:
         raise ArgumentTypeError(f"{text} is not one of {', '.join(operations)}")
     return operation
 
 
-def _pattern_text(resource: Rule | Filter) -> str:
+def _pattern_text(resource: AclBinding | AclFilter) -> str:
     return (
         f"ResourcePattern(resourceType={ResourceType(resource.resource_type).name}, name={resource.resource_name},"
         f" patternType={PatternType(resource.pattern_type).name})"
     )
 
 
-def _entry_text(rule: Rule) -> str:
+def _entry_text(rule: AclBinding) -> str:
     return (
         f"(principal={rule.principal}, host={rule.host}, operation={Operation(rule.operation).name},"
         f" permissionType={Permission(rule.permission_type).name})"
     )
 
 
-def _entry_lines(rules: Iterable[Rule]) -> str:
+def _entry_lines(rules: Iterable[AclBinding]) -> str:
     return "".join(f"\t{_entry_text(rule)}\n" for rule in rules)
 
 
-def _by_resource(rules: Iterable[Rule]) -> dict[str, list[Rule]]:
-    grouped: dict[str, list[Rule]] = {}
+def _by_resource(rules: Iterable[AclBinding]) -> dict[str, list[AclBinding]]:
+    grouped: dict[str, list[AclBinding]] = {}
     for rule in sorted(set(rules)):
         grouped.setdefault(_pattern_text(rule), []).append(rule)
     return grouped
 
 
-async def _add(cluster: ClusterClient, rules: Sequence[Rule]) -> None:
+async def _add(cluster: ClusterClient, rules: Sequence[AclBinding]) -> None:
     new = []
     for resource, group in _by_resource(rules).items():
         first = group[0]
-        existing = await list_acls(cluster, Filter(first.resource_type, first.resource_name, first.pattern_type))
+        existing = await list_acls(cluster, AclFilter(first.resource_type, first.resource_name, first.pattern_type))
         for rule in group:
             if rule in existing:
                 print(f"Acl (pattern={resource}, entry={_entry_text(rule)}) already exists.")
@@ -141,7 +141,7 @@ async def _add(cluster: ClusterClient, rules: Sequence[Rule]) -> None:
 
 
 async def _remove(
-    cluster: ClusterClient, resources: Sequence[Filter], rules: Sequence[Rule], options: Namespace
+    cluster: ClusterClient, resources: Sequence[AclFilter], rules: Sequence[AclBinding], options: Namespace
 ) -> None:
     """Remove the given entries from each resource, or all of its entries if no principal was given."""
     for resource in resources:
@@ -149,26 +149,26 @@ async def _remove(
         if rules and not entries:
             continue
         if entries:
-            question = f"remove ACLs: \n {_entry_lines(entries)} from resource filter `{_pattern_text(resource)}`"
+            prompt = f"remove ACLs: \n {_entry_lines(entries)} from resource filter `{_pattern_text(resource)}`"
         else:
-            question = f"delete all ACLs for resource filter `{_pattern_text(resource)}`"
-        if options.force or _confirm(f"Are you sure you want to {question}? (y/n)"):
-            filters = [Filter(*rule)._replace(pattern_type=resource.pattern_type) for rule in entries]
+            prompt = f"delete all ACLs for resource filter `{_pattern_text(resource)}`"
+        if options.force or _confirm(f"Are you sure you want to {prompt}? (y/n)"):
+            filters = [AclFilter(*rule)._replace(pattern_type=resource.pattern_type) for rule in entries]
             await delete_acls(cluster, filters or [resource])
 
 
-def _confirm(question: str) -> bool:
-    print(question, flush=True)
-    answer = sys.stdin.readline()
-    if not answer:
+def _confirm(prompt: str) -> bool:
+    print(prompt, flush=True)
+    reply = sys.stdin.readline()
+    if not reply:
         raise ValueError(
             "no ACLs were removed, because standard input ended before the confirmation. Use --force in scripts."
         )
-    return answer.strip().lower() == "y"
+    return reply.strip().lower() == "y"
 
 
-async def _list(cluster: ClusterClient, resources: Sequence[Filter], principals: Sequence[str]) -> None:
-    rules = [rule for resource in resources or [Filter()] for rule in await list_acls(cluster, resource)]
+async def _list(cluster: ClusterClient, resources: Sequence[AclFilter], principals: Sequence[str]) -> None:
+    rules = [rule for resource in resources or [AclFilter()] for rule in await list_acls(cluster, resource)]
     for principal in principals or [""]:
         if principal:
             print(f"ACLs for principal `{principal}`")

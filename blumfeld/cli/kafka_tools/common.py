@@ -16,9 +16,9 @@ TIMEOUT_S = 60.0
 
 def kafka_release() -> str:
     """Return the Apache Kafka release that this version implements, such as `4.3`."""
-    from blumfeld.cluster.metadata.releases import LAST, release_of
+    from blumfeld.cluster.metadata.releases import LATEST_LEVEL, release_of
 
-    return release_of(LAST)
+    return release_of(LATEST_LEVEL)
 
 
 class _PrintVersion(Action):
@@ -92,7 +92,7 @@ def with_hosts(servers: str) -> str:
 
 def connect(options: Namespace, timeout_s: float = TIMEOUT_S, servers: str | None = None) -> ClusterClient:
     """Create a client for `servers`, or for the cluster that the options name. Raises ValueError."""
-    from blumfeld.cli.client_config import access_for, bootstrap_servers_in, read_client_config
+    from blumfeld.cli.client_config import bootstrap_servers_in, build_client_security, read_client_config
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.env.environment import Env
 
@@ -102,7 +102,7 @@ def connect(options: Namespace, timeout_s: float = TIMEOUT_S, servers: str | Non
     servers = servers or options.bootstrap or bootstrap_servers_in(options.client_properties, path)
     if not servers:
         raise ValueError(f"--bootstrap-server is required, because {path} does not set bootstrap.servers")
-    access = access_for(options.client_properties, path)
+    access = build_client_security(options.client_properties, path)
     return ClusterClient(
         Env.real(), with_hosts(servers), client_id="blumfeld-tools", timeout_s=timeout_s, access=access
     )

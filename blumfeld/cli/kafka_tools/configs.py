@@ -8,32 +8,32 @@ from collections.abc import Mapping, Sequence
 
 from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
 from blumfeld.client.admin import quotas, users
-from blumfeld.client.admin.configs import EVERY_BROKER, Configs, Owner, Source
+from blumfeld.client.admin.configs import EVERY_BROKER, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.groups import Groups
 from blumfeld.config.properties import parse_properties
 from blumfeld.launch.text_files import read_text_file
-from blumfeld.security.sasl.scram import FEWEST_ITERATIONS, MOST_ITERATIONS
+from blumfeld.security.sasl.scram import MAX_ITERATIONS, MIN_ITERATIONS
 
 DEFAULT_ENTITY = ""
 _RESOURCES = {
-    "topics": Owner.TOPIC,
-    "brokers": Owner.BROKER,
-    "groups": Owner.GROUP,
-    "broker-loggers": Owner.BROKER_LOGGER,
+    "topics": ConfigResourceType.TOPIC,
+    "brokers": ConfigResourceType.BROKER,
+    "groups": ConfigResourceType.GROUP,
+    "broker-loggers": ConfigResourceType.BROKER_LOGGER,
 }
 _QUOTA_TYPES = {"users": quotas.USER, "clients": quotas.CLIENT_ID, "ips": quotas.IP}
 _QUOTA_LABELS = {quotas.USER: "user-principal", quotas.CLIENT_ID: "client-id", quotas.IP: "ip"}
 _HAVE_DEFAULTS = ("brokers", *_QUOTA_TYPES)
 _SOURCES = {
-    Source.TOPIC: "DYNAMIC_TOPIC_CONFIG",
-    Source.BROKER: "DYNAMIC_BROKER_CONFIG",
-    Source.ALL_BROKERS: "DYNAMIC_DEFAULT_BROKER_CONFIG",
-    Source.FILE: "STATIC_BROKER_CONFIG",
-    Source.DEFAULT: "DEFAULT_CONFIG",
-    Source.LOGGER: "DYNAMIC_BROKER_LOGGER_CONFIG",
-    Source.CLIENT_METRICS: "DYNAMIC_CLIENT_METRICS_CONFIG",
-    Source.GROUP: "DYNAMIC_GROUP_CONFIG",
+    ConfigSource.TOPIC: "DYNAMIC_TOPIC_CONFIG",
+    ConfigSource.BROKER: "DYNAMIC_BROKER_CONFIG",
+    ConfigSource.ALL_BROKERS: "DYNAMIC_DEFAULT_BROKER_CONFIG",
+    ConfigSource.FILE: "STATIC_BROKER_CONFIG",
+    ConfigSource.DEFAULT: "DEFAULT_CONFIG",
+    ConfigSource.LOGGER: "DYNAMIC_BROKER_LOGGER_CONFIG",
+    ConfigSource.CLIENT_METRICS: "DYNAMIC_CLIENT_METRICS_CONFIG",
+    ConfigSource.GROUP: "DYNAMIC_GROUP_CONFIG",
 }
 _ASSIGNMENT = re.compile(r"\s*([\w.$-]+)\s*=\s*(?:\[(.*?)\]\s*|([^,\[\]]*))(?:,|\Z)", re.DOTALL)
 _CREDENTIAL = re.compile(r"(?:iterations=(-1|\d{1,9}),)?password=(.*)", re.DOTALL)
@@ -142,7 +142,7 @@ async def _alter(cluster: ClusterClient, entities: Entities, changes: Mapping[st
             raise ValueError("SCRAM credentials require one named user, and cannot be changed together with quotas")
         await _alter_credentials(cluster, name, changes)
     else:
-        entity = {_QUOTA_TYPES[each]: entity_name or None for each, entity_name in entities.items()}
+        entity = {_QUOTA_TYPES[entity_type]: entity_name or None for entity_type, entity_name in entities.items()}
         rates = {key: None if value is None else _rate(key, value) for key, value in changes.items()}
         await quotas.change_quotas(cluster, entity, rates)
     if name:
@@ -165,9 +165,9 @@ async def _alter_credentials(cluster: ClusterClient, user: str, changes: Mapping
             match = _CREDENTIAL.fullmatch(text)
             if match is None:
                 raise ValueError(f"expected {mechanism}=[password=...] or {mechanism}=[iterations=N,password=...]")
-            iterations = FEWEST_ITERATIONS if match[1] in (None, "-1") else int(match[1])
-            if not FEWEST_ITERATIONS <= iterations <= MOST_ITERATIONS:
-                raise ValueError(f"iterations must be between {FEWEST_ITERATIONS} and {MOST_ITERATIONS}")
+            iterations = MIN_ITERATIONS if match[1] in (None, "-1") else int(match[1])
+            if not MIN_ITERATIONS <= iterations <= MAX_ITERATIONS:
+                raise ValueError(f"iterations must be between {MIN_ITERATIONS} and {MAX_ITERATIONS}")
             passwords[mechanism] = match[2], iterations
     await users.remove_user(cluster, user, [mechanism for mechanism in changes if mechanism not in passwords])
     for mechanism, (password, iterations) in passwords.items():
@@ -188,7 +188,7 @@ async def _describe_resources(cluster: ClusterClient, kind: str, wanted: str | N
     for name in existing if wanted is None else [wanted]:
         settings = []
         if name in existing or show_all or kind == "groups":  # a group can have configs before it exists
-            settings = [s for s in await Configs(cluster).of(_RESOURCES[kind], name) if s.is_own or show_all]
+            settings = [s for s in await Configs(cluster).describe(_RESOURCES[kind], name) if s.is_own or show_all]
         if name not in existing and not settings:
             print(f"The {kind[:-1]} '{name}' doesn't exist and doesn't have dynamic config.")
         elif name == DEFAULT_ENTITY:
@@ -197,7 +197,8 @@ async def _describe_resources(cluster: ClusterClient, kind: str, wanted: str | N
             print(f"{'All' if show_all else 'Dynamic'} configs for {kind[:-1]} {name} are:")
         for setting in settings:
             synonyms = ", ".join(
-                f"{_SOURCES[Source(source)]}:{synonym}={_text(value)}" for source, synonym, value in setting.synonyms
+                f"{_SOURCES[ConfigSource(source)]}:{synonym}={_text(value)}"
+                for source, synonym, value in setting.synonyms
             )
             sensitive = str(setting.is_secret).lower()
             print(f"  {setting.name}={_text(setting.value)} sensitive={sensitive} synonyms={{{synonyms}}}")

@@ -33,14 +33,14 @@ def main(arguments: Sequence[str]) -> int:
         from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
 
         consumer = Consumer(cluster)
-        chosen = None if options.partition is None else [options.partition]
-        positions = await consumer.offsets(options.topic, chosen, EARLIEST if options.from_beginning else LATEST)
+        partitions = None if options.partition is None else [options.partition]
+        positions = await consumer.offsets(options.topic, partitions, EARLIEST if options.from_beginning else LATEST)
         records = aiter(consumer.records(options.topic, positions))
-        patience_s = None if options.timeout_ms is None else options.timeout_ms / 1000
+        timeout_s = None if options.timeout_ms is None else options.timeout_ms / 1000
         count = 0
         try:
             while count != options.max_messages:
-                record = await asyncio.wait_for(anext(records), patience_s)
+                record = await asyncio.wait_for(anext(records), timeout_s)
                 key = b"" if separator is None else (b"null" if record.key is None else record.key) + separator
                 sys.stdout.buffer.write(key + (b"null" if record.value is None else record.value) + b"\n")
                 sys.stdout.flush()

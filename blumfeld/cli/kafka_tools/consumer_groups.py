@@ -16,11 +16,11 @@ from blumfeld.client.admin.group_offsets import (
     AsCommitted,
     AtOffset,
     AtTime,
-    Destination,
+    GroupNotEmpty,
     GroupOffsets,
-    HasMembers,
+    ResetTarget,
     ShiftedBy,
-    places,
+    parse_topic_partitions,
 )
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
@@ -48,7 +48,7 @@ def main(arguments: Sequence[str]) -> int:
     groups.add_argument("--group", action="append", default=[])
     groups.add_argument("--all-groups", action="store_true")
     topics = parser.add_mutually_exclusive_group()
-    topics.add_argument("--topic", action="append", default=[], type=places, metavar="TOPIC[:0,1]")
+    topics.add_argument("--topic", action="append", default=[], type=parse_topic_partitions, metavar="TOPIC[:0,1]")
     topics.add_argument("--all-topics", action="store_true")
     views = parser.add_mutually_exclusive_group()
     views.add_argument("--offsets", action="store_true")
@@ -60,7 +60,7 @@ def main(arguments: Sequence[str]) -> int:
         targets.add_argument(f"--{name}", action="store_const", const=True)
     targets.add_argument("--to-offset", type=int)
     targets.add_argument("--shift-by", type=int)
-    targets.add_argument("--to-datetime", type=times.moment, metavar="YYYY-MM-DDTHH:mm:SS.sss")
+    targets.add_argument("--to-datetime", type=times.parse_timestamp_ms, metavar="YYYY-MM-DDTHH:mm:SS.sss")
     targets.add_argument("--by-duration", type=duration, metavar="PnDTnHnMnS")
     modes = parser.add_mutually_exclusive_group()
     modes.add_argument("--execute", action="store_true")
@@ -208,7 +208,7 @@ async def _print_state(cluster: ClusterClient, group: Group) -> None:
     _print_table(["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "#MEMBERS"], (15, 25, 20, 20), [row])
 
 
-def _destination(options: Namespace, now_ms: int) -> Destination:
+def _destination(options: Namespace, now_ms: int) -> ResetTarget:
     if options.to_earliest or options.to_latest:
         return AtTime(EARLIEST if options.to_earliest else LATEST)
     if options.to_datetime is not None:
@@ -247,7 +247,7 @@ async def _reset_offsets(cluster: ClusterClient, options: Namespace) -> int:
         offsets = GroupOffsets(cluster, group_id, "" if group is None else group.kind)
         moves = await offsets.plan(destination, _partitions(options) or None)
         if options.execute and moves:
-            await offsets.move(moves)
+            await offsets.reset(moves)
         rows += [[group_id, move.topic, move.partition, move.offset] for move in moves]
     print()
     _print_table(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], (15, 15, 10), rows)
@@ -259,7 +259,7 @@ async def _delete(cluster: ClusterClient, options: Namespace) -> int:
     for group_id in await _group_ids(cluster, options):
         try:
             await GroupOffsets(cluster, group_id, CLASSIC).delete()
-        except HasMembers:
+        except GroupNotEmpty:
             failed.append(f"* Group '{group_id}' could not be deleted due to: The group is not empty.")
         except RequestFailed as error:
             failed.append(f"* Group '{group_id}' could not be deleted due to: {error}")
@@ -277,10 +277,11 @@ async def _delete(cluster: ClusterClient, options: Namespace) -> int:
 async def _delete_offsets(cluster: ClusterClient, options: Namespace) -> int:
     (group_id,) = options.group
     selected = {
-        topic: partitions or sorted(each.partition_index for each in (await cluster.topic(topic)).partitions)
+        topic: partitions
+        or sorted(partition_info.partition_index for partition_info in (await cluster.topic(topic)).partitions)
         for topic, partitions in _partitions(options).items()
     }
-    await GroupOffsets(cluster, group_id, CLASSIC).forget(selected)
+    await GroupOffsets(cluster, group_id, CLASSIC).delete_offsets(selected)
     print(f"Request succeeded for deleting offsets from group {group_id}.\n")
     rows = [[topic, partition, "Successful"] for topic in sorted(selected) for partition in selected[topic]]
     _print_table(["TOPIC", "PARTITION", "STATUS"], (15, 10, 15), rows)

@@ -70,7 +70,9 @@ def _address(host: str, port: int) -> str:
 
 def _leader(quorum: Any) -> Any:
     """Return the leader's state. A leader that is being removed is listed as an observer."""
-    return next(each for each in (*quorum.current_voters, *quorum.observers) if each.replica_id == quorum.leader_id)
+    return next(
+        replica for replica in (*quorum.current_voters, *quorum.observers) if replica.replica_id == quorum.leader_id
+    )
 
 
 def _print_status(cluster_id: str, response: Any) -> None:

@@ -57,12 +57,12 @@ def _random_uuid() -> str:
 def _load(file: str | None, cluster_id: str | None) -> Config:
     import click
 
-    from blumfeld.cli.refusals import explained
-    from blumfeld.launch.resolution import Request, resolve
+    from blumfeld.cli.refusals import report_startup_errors
+    from blumfeld.launch.resolution import StartOptions, resolve
 
     try:
-        with explained():
-            return resolve(Request(config_file=file, cluster_id=cluster_id), os.environ, dry=True).config
+        with report_startup_errors():
+            return resolve(StartOptions(config_file=file, cluster_id=cluster_id), os.environ, dry=True).config
     except click.ClickException as error:
         sys.exit(f"Error: {error.message}")
 

@@ -49,7 +49,7 @@ def main(arguments: Sequence[str]) -> int:
     return run_with_client(options, lambda cluster: _TOPIC_ACTIONS[options.action](cluster, options))
 
 
-async def _found(cluster: ClusterClient, options: Namespace) -> list[MetadataResponse.Topic]:
+async def _matching_topics(cluster: ClusterClient, options: Namespace) -> list[MetadataResponse.Topic]:
     """Return the topics that match `--topic`, sorted by name."""
     import re
 
@@ -57,9 +57,9 @@ async def _found(cluster: ClusterClient, options: Namespace) -> list[MetadataRes
         pattern = re.compile((options.topic or ".*").replace(",", "|"))
     except re.error as error:
         raise ValueError(f"--topic {options.topic} is not a valid regular expression: {error}") from error
-    everything = (await cluster.retry(cluster.metadata)).topics
+    all_topics = (await cluster.retry(cluster.metadata)).topics
     found = [
-        t for t in everything if pattern.fullmatch(t.name or "") and not (t.is_internal and options.exclude_internal)
+        t for t in all_topics if pattern.fullmatch(t.name or "") and not (t.is_internal and options.exclude_internal)
     ]
     if options.topic and not found and options.action != "list" and not options.if_exists:
         raise ValueError(f"Topic '{options.topic}' does not exist as expected")
@@ -67,7 +67,7 @@ async def _found(cluster: ClusterClient, options: Namespace) -> list[MetadataRes
 
 
 async def _list_topics(cluster: ClusterClient, options: Namespace) -> None:
-    print("\n".join(topic.name or "" for topic in await _found(cluster, options)))
+    print("\n".join(topic.name or "" for topic in await _matching_topics(cluster, options)))
 
 
 async def _create_topic(cluster: ClusterClient, options: Namespace) -> None:
@@ -85,12 +85,12 @@ async def _create_topic(cluster: ClusterClient, options: Namespace) -> None:
 
 
 async def _alter_topics(cluster: ClusterClient, options: Namespace) -> None:
-    for topic in await _found(cluster, options):
+    for topic in await _matching_topics(cluster, options):
         await cluster.add_partitions(topic.name or "", options.partitions)
 
 
 async def _delete_topics(cluster: ClusterClient, options: Namespace) -> None:
-    for topic in await _found(cluster, options):
+    for topic in await _matching_topics(cluster, options):
         await cluster.delete_topic(topic.name or "")
 
 
@@ -99,7 +99,7 @@ async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
 
     needs_min_isr = options.under_min_isr_partitions or options.at_min_isr_partitions
     is_selective = options.under_replicated_partitions or options.unavailable_partitions or needs_min_isr
-    for topic in await _found(cluster, options):
+    for topic in await _matching_topics(cluster, options):
         partitions = sorted(topic.partitions, key=lambda p: p.partition_index)
         settings = await _configs(cluster, topic.name or "") if needs_min_isr or not is_selective else {}
         min_isr = int(settings.get("min.insync.replicas") or 1)

@@ -11,14 +11,14 @@ from blumfeld.protocol.messages.delete_acls import DeleteAclsRequest
 from blumfeld.protocol.messages.describe_acls import DescribeAclsRequest
 from blumfeld.security.acls import (
     CLUSTER_NAME,
-    SUPPORTED,
+    SUPPORTED_OPERATIONS,
     WILDCARD,
-    Filter,
+    AclBinding,
+    AclFilter,
     Operation,
     PatternType,
     Permission,
     ResourceType,
-    Rule,
 )
 
 if TYPE_CHECKING:
@@ -26,14 +26,14 @@ if TYPE_CHECKING:
 
 __all__ = [
     "CLUSTER_NAME",
-    "SUPPORTED",
+    "SUPPORTED_OPERATIONS",
     "WILDCARD",
-    "Filter",
+    "AclBinding",
+    "AclFilter",
     "Operation",
     "PatternType",
     "Permission",
     "ResourceType",
-    "Rule",
     "create_acls",
     "delete_acls",
     "list_acls",
@@ -42,27 +42,29 @@ __all__ = [
 ACLS = "access control lists"
 
 
-async def list_acls(cluster: ClusterClient, wanted: Filter) -> list[Rule]:
+async def list_acls(cluster: ClusterClient, acl_filter: AclFilter) -> list[AclBinding]:
     """Return the ACLs that match the filter."""
     request = DescribeAclsRequest(
-        resource_type_filter=wanted.resource_type,
-        resource_name_filter=wanted.resource_name,
-        pattern_type_filter=wanted.pattern_type,
-        principal_filter=wanted.principal,
-        host_filter=wanted.host,
-        operation=wanted.operation,
-        permission_type=wanted.permission_type,
+        resource_type_filter=acl_filter.resource_type,
+        resource_name_filter=acl_filter.resource_name,
+        pattern_type_filter=acl_filter.pattern_type,
+        principal_filter=acl_filter.principal,
+        host_filter=acl_filter.host,
+        operation=acl_filter.operation,
+        permission_type=acl_filter.permission_type,
     )
-    answer = await cluster.any_broker(request)
-    check(answer.error_code, ACLS, answer.error_message)
+    response = await cluster.any_broker(request)
+    check(response.error_code, ACLS, response.error_message)
     return [
-        Rule(r.resource_type, r.resource_name, r.pattern_type, a.principal, a.host, a.operation, a.permission_type)
-        for r in answer.resources
+        AclBinding(
+            r.resource_type, r.resource_name, r.pattern_type, a.principal, a.host, a.operation, a.permission_type
+        )
+        for r in response.resources
         for a in r.acls
     ]
 
 
-async def create_acls(cluster: ClusterClient, rules: Sequence[Rule]) -> None:
+async def create_acls(cluster: ClusterClient, rules: Sequence[AclBinding]) -> None:
     """Create the given ACLs. An ACL that already exists is not an error."""
     request = CreateAclsRequest(
         creations=[
@@ -86,29 +88,29 @@ async def create_acls(cluster: ClusterClient, rules: Sequence[Rule]) -> None:
     await cluster.retry(attempt)
 
 
-async def delete_acls(cluster: ClusterClient, filters: Iterable[Filter]) -> list[Rule]:
+async def delete_acls(cluster: ClusterClient, filters: Iterable[AclFilter]) -> list[AclBinding]:
     """Delete the ACLs that match any of the filters and return the deleted ACLs."""
     request = DeleteAclsRequest(
         filters=[
             DeleteAclsRequest.Filter(
-                resource_type_filter=wanted.resource_type,
-                resource_name_filter=wanted.resource_name,
-                pattern_type_filter=wanted.pattern_type,
-                principal_filter=wanted.principal,
-                host_filter=wanted.host,
-                operation=wanted.operation,
-                permission_type=wanted.permission_type,
+                resource_type_filter=acl_filter.resource_type,
+                resource_name_filter=acl_filter.resource_name,
+                pattern_type_filter=acl_filter.pattern_type,
+                principal_filter=acl_filter.principal,
+                host_filter=acl_filter.host,
+                operation=acl_filter.operation,
+                permission_type=acl_filter.permission_type,
             )
-            for wanted in filters
+            for acl_filter in filters
         ]
     )
 
-    async def attempt() -> list[Rule]:
-        gone: dict[Rule, None] = {}
+    async def attempt() -> list[AclBinding]:
+        deleted: dict[AclBinding, None] = {}
         for result in (await cluster.any_broker(request)).filter_results:
             check(result.error_code, ACLS, result.error_message)
             for a in result.matching_acls:
-                rule = Rule(
+                rule = AclBinding(
                     a.resource_type,
                     a.resource_name,
                     a.pattern_type,
@@ -117,7 +119,7 @@ async def delete_acls(cluster: ClusterClient, filters: Iterable[Filter]) -> list
                     a.operation,
                     a.permission_type,
                 )
-                gone[rule] = None
-        return list(gone)
+                deleted[rule] = None
+        return list(deleted)
 
     return await cluster.retry(attempt)

@@ -17,14 +17,14 @@ from blumfeld.protocol.offsets import list_offsets_request
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
-PIECE: Final = 250
+PARTITIONS_PER_REQUEST: Final = 250
 """The maximum number of partitions per request. A larger topic is not split and gets a request of its own."""
 
-Place: TypeAlias = tuple[str, Sequence[int]]
+TopicPartitions: TypeAlias = tuple[str, Sequence[int]]
 """A topic name with some of the topic's partition indexes."""
 
 
-class Known(NamedTuple):
+class PartitionValue(NamedTuple):
     """An offset or a size in bytes that a broker reported for one partition."""
 
     topic: str
@@ -32,44 +32,51 @@ class Known(NamedTuple):
     number: int
 
 
-async def offsets(
-    cluster: ClusterClient, leader: int, places: Sequence[Place], timestamp: int, *, is_stable: bool = False
-) -> AsyncGenerator[Known, None]:
+async def list_offsets(
+    cluster: ClusterClient,
+    leader: int,
+    topic_partitions: Sequence[TopicPartitions],
+    timestamp: int,
+    *,
+    is_stable: bool = False,
+) -> AsyncGenerator[PartitionValue, None]:
     """Yield the offset at `timestamp` (ms, EARLIEST or LATEST) of each given partition that `leader` leads.
 
     If `is_stable` is true, LATEST is the last stable offset instead of the high watermark.
     """
-    for piece in pieces(places):
-        request = list_offsets_request(piece, timestamp, read_committed=is_stable)
-        answer = await cluster.broker(leader, request)
-        for topic in answer.topics:
+    for batch in split_requests(topic_partitions):
+        request = list_offsets_request(batch, timestamp, read_committed=is_stable)
+        response = await cluster.broker(leader, request)
+        for topic in response.topics:
             for partition in topic.partitions:
                 if partition.error_code == ErrorCode.NONE:
-                    yield Known(topic.name, partition.partition_index, partition.offset)
+                    yield PartitionValue(topic.name, partition.partition_index, partition.offset)
 
 
-async def sizes(cluster: ClusterClient, broker: int, places: Sequence[Place]) -> AsyncGenerator[Known, None]:
+async def sizes(
+    cluster: ClusterClient, broker: int, topic_partitions: Sequence[TopicPartitions]
+) -> AsyncGenerator[PartitionValue, None]:
     """Yield the size in bytes of each given replica on a broker. Raise RequestFailed if access is denied."""
-    for piece in pieces(places):
-        topics = [DescribeLogDirsRequest.Topic(topic=name, partitions=list(partitions)) for name, partitions in piece]
-        answer = await cluster.broker(broker, DescribeLogDirsRequest(topics=topics))
-        check(answer.error_code, f"describing replica sizes on broker {broker}")
-        for directory in answer.results:
+    for batch in split_requests(topic_partitions):
+        topics = [DescribeLogDirsRequest.Topic(topic=name, partitions=list(partitions)) for name, partitions in batch]
+        response = await cluster.broker(broker, DescribeLogDirsRequest(topics=topics))
+        check(response.error_code, f"describing replica sizes on broker {broker}")
+        for directory in response.results:
             for topic in directory.topics:
                 for partition in topic.partitions:
                     if not partition.is_future_key:
-                        yield Known(topic.name, partition.partition_index, partition.partition_size)
+                        yield PartitionValue(topic.name, partition.partition_index, partition.partition_size)
 
 
-def pieces(places: Sequence[Place]) -> Iterator[list[Place]]:
+def split_requests(topic_partitions: Sequence[TopicPartitions]) -> Iterator[list[TopicPartitions]]:
     """Split the topics into batches of at most PARTITIONS_PER_REQUEST partitions, without splitting a topic."""
-    piece: list[Place] = []
+    batch: list[TopicPartitions] = []
     count = 0
-    for place in places:
-        if piece and count + len(place[1]) > PIECE:
-            yield piece
-            piece, count = [], 0
-        piece.append(place)
-        count += len(place[1])
-    if piece:
-        yield piece
+    for entry in topic_partitions:
+        if batch and count + len(entry[1]) > PARTITIONS_PER_REQUEST:
+            yield batch
+            batch, count = [], 0
+        batch.append(entry)
+        count += len(entry[1])
+    if batch:
+        yield batch

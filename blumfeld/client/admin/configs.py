@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 
-class Owner(IntEnum):
+class ConfigResourceType(IntEnum):
     """The type of a config resource, with its protocol value."""
 
     TOPIC = 2
@@ -28,7 +28,7 @@ class Owner(IntEnum):
     GROUP = 32
 
 
-class Source(IntEnum):
+class ConfigSource(IntEnum):
     """The source of a config value, with its protocol value. TOPIC, BROKER, ALL_BROKERS and GROUP are dynamic."""
 
     TOPIC = 1
@@ -61,16 +61,16 @@ class ConfigChange(NamedTuple):
 EVERY_BROKER: Final = ""
 """The resource name of the cluster-wide broker defaults."""
 _TOPICS_PER_REQUEST: Final = 250
-_OWN: Final = {
-    Owner.TOPIC: Source.TOPIC,
-    Owner.BROKER: Source.BROKER,
-    Owner.BROKER_LOGGER: Source.LOGGER,
-    Owner.GROUP: Source.GROUP,
+_OVERRIDE_SOURCES: Final = {
+    ConfigResourceType.TOPIC: ConfigSource.TOPIC,
+    ConfigResourceType.BROKER: ConfigSource.BROKER,
+    ConfigResourceType.BROKER_LOGGER: ConfigSource.LOGGER,
+    ConfigResourceType.GROUP: ConfigSource.GROUP,
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Setting:
+class ConfigEntry:
     """One config of one resource. `value` is None if the config is sensitive or unset."""
 
     name: str
@@ -91,79 +91,99 @@ class Configs:
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
 
-    async def of(self, owner: Owner, name: str) -> list[Setting]:
+    async def describe(self, resource_type: ConfigResourceType, name: str) -> list[ConfigEntry]:
         """Return all configs of a topic, a group or a broker (by ID, or EVERY_BROKER), sorted by name."""
-        resource = DescribeConfigsRequest.Resource(resource_type=owner, resource_name=name, configuration_keys=None)
+        resource = DescribeConfigsRequest.Resource(
+            resource_type=resource_type, resource_name=name, configuration_keys=None
+        )
         request = DescribeConfigsRequest(resources=[resource], include_synonyms=True, include_documentation=True)
 
-        async def attempt() -> list[Setting]:
-            result = (await self._ask(owner, name, request)).results[0]
-            check(result.error_code, f"configs of {owner.name.lower()} {name}", result.error_message)
-            return sorted((_setting(_own(owner, name), each) for each in result.configs), key=lambda each: each.name)
+        async def attempt() -> list[ConfigEntry]:
+            result = (await self._send(resource_type, name, request)).results[0]
+            check(result.error_code, f"configs of {resource_type.name.lower()} {name}", result.error_message)
+            return sorted(
+                (_config_entry(_override_source(resource_type, name), config) for config in result.configs),
+                key=lambda config: config.name,
+            )
 
         return await self._cluster.retry(attempt)
 
-    async def of_topics(self, topics: Iterable[str], keys: Iterable[str]) -> dict[str, dict[str, str | None]]:
+    async def describe_topics(self, topics: Iterable[str], keys: Iterable[str]) -> dict[str, dict[str, str | None]]:
         """Return some configs of many topics. Topics that do not exist or may not be described are left out."""
-        wanted = list(keys)
-        kind = DescribeConfigsRequest.Resource
-        resources = [kind(resource_type=Owner.TOPIC, resource_name=name, configuration_keys=wanted) for name in topics]
+        config_keys = list(keys)
+        resource_class = DescribeConfigsRequest.Resource
+        resources = [
+            resource_class(resource_type=ConfigResourceType.TOPIC, resource_name=name, configuration_keys=config_keys)
+            for name in topics
+        ]
         values = {}
         for start in range(0, len(resources), _TOPICS_PER_REQUEST):
             request = DescribeConfigsRequest(resources=resources[start : start + _TOPICS_PER_REQUEST])
             response = await self._cluster.retry(partial(self._cluster.any_broker, request))
             for result in response.results:
                 if not result.error_code:
-                    values[result.resource_name] = {each.name: each.value for each in result.configs}
+                    values[result.resource_name] = {config.name: config.value for config in result.configs}
         return values
 
-    async def change(self, owner: Owner, name: str, changes: Mapping[str, str | None]) -> None:
+    async def change(self, resource_type: ConfigResourceType, name: str, changes: Mapping[str, str | None]) -> None:
         """Set the given configs and leave the others unchanged. A value of None deletes the override."""
         operations = [
-            ConfigChange(each, Operation.DELETE if value is None else Operation.SET, value)
-            for each, value in changes.items()
+            ConfigChange(key, Operation.DELETE if value is None else Operation.SET, value)
+            for key, value in changes.items()
         ]
-        await self.alter(owner, name, operations)
+        await self.alter(resource_type, name, operations)
 
     async def alter(
-        self, owner: Owner, name: str, changes: Iterable[ConfigChange], *, validate_only: bool = False
+        self,
+        resource_type: ConfigResourceType,
+        name: str,
+        changes: Iterable[ConfigChange],
+        *,
+        validate_only: bool = False,
     ) -> None:
         """Apply all `changes` to one resource, or none of them.
 
         Raises:
             RequestFailed: The cluster rejected a change.
         """
-        kind = IncrementalAlterConfigsRequest.Resource
-        configs = [kind.Config(name=each.name, config_operation=each.operation, value=each.value) for each in changes]
-        resource = kind(resource_type=owner, resource_name=name, configs=configs)
+        resource_class = IncrementalAlterConfigsRequest.Resource
+        configs = [
+            resource_class.Config(name=change.name, config_operation=change.operation, value=change.value)
+            for change in changes
+        ]
+        resource = resource_class(resource_type=resource_type, resource_name=name, configs=configs)
         request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=validate_only)
 
         async def attempt() -> None:
-            result = (await self._ask(owner, name, request)).responses[0]
-            check(result.error_code, f"configs of {owner.name.lower()} {name}", result.error_message)
+            result = (await self._send(resource_type, name, request)).responses[0]
+            check(result.error_code, f"configs of {resource_type.name.lower()} {name}", result.error_message)
 
         await self._cluster.retry(attempt)
 
-    async def _ask(self, owner: Owner, name: str, request: Request) -> Any:
+    async def _send(self, resource_type: ConfigResourceType, name: str, request: Request) -> Any:
         """Send a request about a specific broker to that broker, and any other request to any broker."""
-        if owner in (Owner.BROKER, Owner.BROKER_LOGGER) and name != EVERY_BROKER:
+        if resource_type in (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER) and name != EVERY_BROKER:
             await self._cluster.metadata([])
             return await self._cluster.broker(int(name), request)
         return await self._cluster.any_broker(request)
 
 
-def _own(owner: Owner, name: str) -> Source:
-    return Source.ALL_BROKERS if owner is Owner.BROKER and name == EVERY_BROKER else _OWN[owner]
+def _override_source(resource_type: ConfigResourceType, name: str) -> ConfigSource:
+    return (
+        ConfigSource.ALL_BROKERS
+        if resource_type is ConfigResourceType.BROKER and name == EVERY_BROKER
+        else _OVERRIDE_SOURCES[resource_type]
+    )
 
 
-def _setting(own: Source, config: DescribeConfigsResponse.Result.Config) -> Setting:
-    return Setting(
+def _config_entry(override_source: ConfigSource, config: DescribeConfigsResponse.Result.Config) -> ConfigEntry:
+    return ConfigEntry(
         name=config.name,
         value=config.value,
         source=config.config_source,
-        is_own=config.config_source == own,
+        is_own=config.config_source == override_source,
         is_read_only=config.read_only,
         is_secret=config.is_sensitive,
         documentation=config.documentation or "",
-        synonyms=tuple((each.source, each.name, each.value) for each in config.synonyms),
+        synonyms=tuple((synonym.source, synonym.name, synonym.value) for synonym in config.synonyms),
     )

@@ -47,10 +47,10 @@ async def elect_leaders(
         response = await cluster.any_broker(request)
         check(response.error_code, "electing leaders")
         for topic in response.replica_election_results:
-            for each in topic.partition_result:
-                code = ErrorCode(each.error_code)
-                results[TopicPartition(topic.topic, each.partition_id)] = ElectionResult(
-                    code, each.error_message or code.text
+            for result in topic.partition_result:
+                code = ErrorCode(result.error_code)
+                results[TopicPartition(topic.topic, result.partition_id)] = ElectionResult(
+                    code, result.error_message or code.text
                 )
 
     for start in range(0, len(partitions), PARTITIONS_PER_REQUEST):

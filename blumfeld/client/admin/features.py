@@ -11,7 +11,7 @@ from blumfeld.client.errors import check
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 
-RAISE, LOWER = 1, 2
+UPGRADE, SAFE_DOWNGRADE = 1, 2
 
 
 class Feature(NamedTuple):
@@ -23,27 +23,29 @@ class Feature(NamedTuple):
     highest: int
 
 
-async def features_of(cluster: ClusterClient) -> list[Feature]:
+async def describe_features(cluster: ClusterClient) -> list[Feature]:
     """Return all features, sorted by name. Level 0 means that the feature is disabled."""
-    asked = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=blumfeld.__version__)
-    answer: ApiVersionsResponse = await cluster.any_broker(asked)
-    check(answer.error_code, "features")
-    levels = {feature.name: feature.max_version_level for feature in answer.finalized_features}
+    request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=blumfeld.__version__)
+    response: ApiVersionsResponse = await cluster.any_broker(request)
+    check(response.error_code, "features")
+    levels = {feature.name: feature.max_version_level for feature in response.finalized_features}
     return sorted(
-        Feature(known.name, levels.get(known.name, 0), known.min_version, known.max_version)
-        for known in answer.supported_features
+        Feature(supported.name, levels.get(supported.name, 0), supported.min_version, supported.max_version)
+        for supported in response.supported_features
     )
 
 
-async def move_features(cluster: ClusterClient, levels: Mapping[str, int], *, validate_only: bool) -> None:
+async def update_features(cluster: ClusterClient, levels: Mapping[str, int], *, validate_only: bool) -> None:
     """Update the given feature levels atomically. Raise RequestFailed if the controller rejects the update."""
-    present = {feature.name: feature.level for feature in await features_of(cluster)}
+    current = {feature.name: feature.level for feature in await describe_features(cluster)}
     update = UpdateFeaturesRequest.FeatureUpdate
     response: UpdateFeaturesResponse = await cluster.any_broker(
         UpdateFeaturesRequest(
             feature_updates=[
                 update(
-                    feature=name, max_version_level=level, upgrade_type=LOWER if level < present.get(name, 0) else RAISE
+                    feature=name,
+                    max_version_level=level,
+                    upgrade_type=SAFE_DOWNGRADE if level < current.get(name, 0) else UPGRADE,
                 )
                 for name, level in levels.items()
             ],

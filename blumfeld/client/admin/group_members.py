@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from blumfeld.client.consumer.classic_state import assigned_in
+from blumfeld.client.consumer.classic_state import decode_assigned_partitions
 from blumfeld.client.errors import RequestFailed, UnsupportedByPeer, check
 from blumfeld.client.groups import CLASSIC, SHARE, STREAMS
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 CONSUMER: Final = "consumer"
 """Both the group type of KIP-848 groups and the protocol type of classic consumer groups."""
-_NOT_HERE: Final = {ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION}
+_NOT_FOUND_ERRORS: Final = {ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION}
 
 Partition: TypeAlias = tuple[str, int]
 
@@ -61,13 +61,13 @@ async def group(cluster: ClusterClient, group_id: str) -> Group:
 
     async def attempt() -> Group:
         node = await cluster.coordinator(group_id)
-        for describe in _KINDS:
+        for describe in _DESCRIBERS:
             try:
-                found = await describe(cluster, node, group_id)
+                description = await describe(cluster, node, group_id)
             except UnsupportedByPeer:
                 continue
-            if found is not None:
-                return found
+            if description is not None:
+                return description
         raise RequestFailed(ErrorCode.GROUP_ID_NOT_FOUND, f"group {group_id}")
 
     return await cluster.retry(attempt)
@@ -75,7 +75,7 @@ async def group(cluster: ClusterClient, group_id: str) -> Group:
 
 async def remove_member(cluster: ClusterClient, group_id: str, member: Member) -> None:
     """Remove a member from a classic or consumer group. A member that is still running rejoins."""
-    leaver = LeaveGroupRequest.Member(
+    leaving_member = LeaveGroupRequest.Member(
         member_id="" if member.instance_id else member.id,
         group_instance_id=member.instance_id,
         reason="removed by an administrator",
@@ -83,36 +83,37 @@ async def remove_member(cluster: ClusterClient, group_id: str, member: Member) -
 
     async def attempt() -> None:
         node = await cluster.coordinator(group_id)
-        answer = await cluster.broker(node, LeaveGroupRequest(group_id=group_id, members=[leaver]))
-        for code in (answer.error_code, *(each.error_code for each in answer.members)):
+        response = await cluster.broker(node, LeaveGroupRequest(group_id=group_id, members=[leaving_member]))
+        for code in (response.error_code, *(result.error_code for result in response.members)):
             check(code, f"member {member.instance_id or member.id} of group {group_id}")
 
     await cluster.retry(attempt)
 
 
-async def _classic(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
-    found = (await cluster.broker(node, DescribeGroupsRequest(groups=[group_id]))).groups[0]
+async def _describe_classic(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
+    description = (await cluster.broker(node, DescribeGroupsRequest(groups=[group_id]))).groups[0]
     # Kafka 3.8 and older report a missing group as Dead.
-    if not _is_here(found, group_id) or found.group_state == "Dead":
+    if not _is_found(description, group_id) or description.group_state == "Dead":
         return None
 
-    def has(assignment: bytes) -> tuple[Partition, ...]:
-        if found.protocol_type != CONSUMER:
+    def decode_assignment(assignment: bytes) -> tuple[Partition, ...]:
+        if description.protocol_type != CONSUMER:
             return ()
         try:
-            return tuple(sorted(assigned_in(assignment)))
+            return tuple(sorted(decode_assigned_partitions(assignment)))
         except ProtocolError:  # The assignment is opaque to the broker and may be malformed.
             return ()
 
     members = tuple(
-        Member(m.member_id, m.group_instance_id, m.client_id, _host(m), has(m.member_assignment)) for m in found.members
+        Member(m.member_id, m.group_instance_id, m.client_id, _host(m), decode_assignment(m.member_assignment))
+        for m in description.members
     )
-    return Group(group_id, CLASSIC, found.group_state, found.protocol_data, node, members)
+    return Group(group_id, CLASSIC, description.group_state, description.protocol_data, node, members)
 
 
-async def _consumer(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
-    found = await _newer(cluster, node, group_id, ConsumerGroupDescribeRequest)
-    if found is None:
+async def _describe_consumer(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
+    description = await _describe_modern(cluster, node, group_id, ConsumerGroupDescribeRequest)
+    if description is None:
         return None
     members = tuple(
         Member(
@@ -120,36 +121,47 @@ async def _consumer(cluster: ClusterClient, node: int, group_id: str) -> Group |
             m.instance_id,
             m.client_id,
             _host(m),
-            _listed(m.assignment),
-            _listed(m.assignment) == _listed(m.target_assignment),
+            _assigned_partitions(m.assignment),
+            _assigned_partitions(m.assignment) == _assigned_partitions(m.target_assignment),
         )
-        for m in found.members
+        for m in description.members
     )
-    return Group(group_id, CONSUMER, found.group_state, found.assignor_name, node, members)
+    return Group(group_id, CONSUMER, description.group_state, description.assignor_name, node, members)
 
 
-async def _share(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
-    found = await _newer(cluster, node, group_id, ShareGroupDescribeRequest)
-    if found is None:
+async def _describe_share(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
+    description = await _describe_modern(cluster, node, group_id, ShareGroupDescribeRequest)
+    if description is None:
         return None
-    members = tuple(Member(m.member_id, None, m.client_id, _host(m), _listed(m.assignment)) for m in found.members)
-    return Group(group_id, SHARE, found.group_state, found.assignor_name, node, members)
+    members = tuple(
+        Member(m.member_id, None, m.client_id, _host(m), _assigned_partitions(m.assignment))
+        for m in description.members
+    )
+    return Group(group_id, SHARE, description.group_state, description.assignor_name, node, members)
 
 
-async def _streams(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
+async def _describe_streams(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
     """Describe a streams group. A member's partitions are the source partitions of its active tasks."""
-    found: StreamsGroupDescribeResponse.Group | None
-    found = await _newer(cluster, node, group_id, StreamsGroupDescribeRequest)
-    if found is None:
+    description: StreamsGroupDescribeResponse.Group | None
+    description = await _describe_modern(cluster, node, group_id, StreamsGroupDescribeRequest)
+    if description is None:
         return None
-    read = {
-        part.subtopology_id: [*part.source_topics, *(info.name for info in part.repartition_source_topics)]
-        for part in ((found.topology and found.topology.subtopologies) or ())
+    source_topics = {
+        subtopology.subtopology_id: [
+            *subtopology.source_topics,
+            *(info.name for info in subtopology.repartition_source_topics),
+        ]
+        for subtopology in ((description.topology and description.topology.subtopologies) or ())
     }
 
     def partitions(tasks: Iterable[Any]) -> tuple[Partition, ...]:
         return tuple(
-            sorted((topic, p) for some in tasks for topic in read.get(some.subtopology_id, ()) for p in some.partitions)
+            sorted(
+                (topic, p)
+                for task_ids in tasks
+                for topic in source_topics.get(task_ids.subtopology_id, ())
+                for p in task_ids.partitions
+            )
         )
 
     members = tuple(
@@ -161,24 +173,24 @@ async def _streams(cluster: ClusterClient, node: int, group_id: str) -> Group | 
             partitions(m.assignment.active_tasks),
             partitions(m.assignment.active_tasks) == partitions(m.target_assignment.active_tasks),
         )
-        for m in found.members
+        for m in description.members
     )
-    return Group(group_id, STREAMS, found.group_state, "", node, members)
+    return Group(group_id, STREAMS, description.group_state, "", node, members)
 
 
-_KINDS: Final[tuple[_Describe, ...]] = (_classic, _consumer, _share, _streams)
+_DESCRIBERS: Final[tuple[_Describe, ...]] = (_describe_classic, _describe_consumer, _describe_share, _describe_streams)
 
 
-async def _newer(cluster: ClusterClient, node: int, group_id: str, kind: Any) -> Any:
-    request = kind(group_ids=[group_id], include_authorized_operations=False)
-    found = (await cluster.broker(node, request)).groups[0]
-    return found if _is_here(found, group_id) else None
+async def _describe_modern(cluster: ClusterClient, node: int, group_id: str, request_class: Any) -> Any:
+    request = request_class(group_ids=[group_id], include_authorized_operations=False)
+    description = (await cluster.broker(node, request)).groups[0]
+    return description if _is_found(description, group_id) else None
 
 
-def _is_here(found: Any, group_id: str) -> bool:
-    if found.error_code in _NOT_HERE:
+def _is_found(description: Any, group_id: str) -> bool:
+    if description.error_code in _NOT_FOUND_ERRORS:
         return False
-    check(found.error_code, f"group {group_id}", found.error_message)
+    check(description.error_code, f"group {group_id}", description.error_message)
     return True
 
 
@@ -187,5 +199,5 @@ def _host(member: Any) -> str:
     return str(member.client_host).removeprefix("/")
 
 
-def _listed(assignment: Any) -> tuple[Partition, ...]:
+def _assigned_partitions(assignment: Any) -> tuple[Partition, ...]:
     return tuple(sorted((entry.topic_name, p) for entry in assignment.topic_partitions for p in entry.partitions))

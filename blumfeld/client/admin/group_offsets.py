@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_NOT_FROM_OUTSIDE: Final = {ErrorCode.NON_EMPTY_GROUP, ErrorCode.UNKNOWN_MEMBER_ID}
+_GROUP_NOT_EMPTY_ERRORS: Final = {ErrorCode.NON_EMPTY_GROUP, ErrorCode.UNKNOWN_MEMBER_ID}
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,12 +58,12 @@ class AsCommitted:
     """Reset target: the committed offset, or the end offset if the group has not committed one."""
 
 
-Destination: TypeAlias = AtTime | AtOffset | ShiftedBy | AsCommitted
-Places: TypeAlias = Mapping[str, Sequence[int] | None]
+ResetTarget: TypeAlias = AtTime | AtOffset | ShiftedBy | AsCommitted
+PartitionSelection: TypeAlias = Mapping[str, Sequence[int] | None]
 """Partition indexes by topic. None selects all partitions of the topic."""
 
 
-def places(text: str) -> tuple[str, list[int] | None]:
+def parse_topic_partitions(text: str) -> tuple[str, list[int] | None]:
     """Parse `orders` or `orders:0,2` into a topic and its partitions. Raise ValueError if the text is invalid."""
     topic, colon, partitions = text.partition(":")
     if not topic or (colon and not re.fullmatch(r"\d{1,9}(,\d{1,9})*", partitions)):
@@ -72,7 +72,7 @@ def places(text: str) -> tuple[str, list[int] | None]:
 
 
 @dataclass(frozen=True, slots=True)
-class Move:
+class OffsetReset:
     """A planned offset reset for one partition. `committed` is -1 if the group has no committed offset."""
 
     topic: str
@@ -88,13 +88,13 @@ class Move:
         return consumer_lag(self.offset, self.end) or 0
 
 
-class HasMembers(ClientError):
+class GroupNotEmpty(ClientError):
     """The offsets of a group cannot be changed, or the group deleted, because the group has active members."""
 
     def __init__(self, group_id: str, count: int = 0) -> None:
-        has = f"{count} member{'' if count == 1 else 's'}" if count else "members"
+        members_text = f"{count} member{'' if count == 1 else 's'}" if count else "members"
         super().__init__(
-            f"group {group_id} has {has} and must be inactive for this operation: stop its consumers first"
+            f"group {group_id} has {members_text} and must be inactive for this operation: stop its consumers first"
         )
 
 
@@ -109,9 +109,9 @@ class GroupOffsets:
     async def check_empty(self) -> None:
         """Raise GroupNotEmpty if the group has members."""
         if self._kind and (members := (await Groups(self._cluster).members(self._group_id)).assigned):
-            raise HasMembers(self._group_id, len(members))
+            raise GroupNotEmpty(self._group_id, len(members))
 
-    async def plan(self, destination: Destination, places: Places | None = None) -> list[Move]:
+    async def plan(self, target: ResetTarget, selection: PartitionSelection | None = None) -> list[OffsetReset]:
         """Compute the new offsets for the given partitions, or for all partitions in which the group has offsets.
 
         For a streams group, only input topics are reset; repartition topics are not reprocessed.
@@ -120,26 +120,26 @@ class GroupOffsets:
             ValueError: A partition does not exist, a topic is not an input of the streams group, or a shift has no
                 committed offset to start from.
         """
-        known = await self._known()
-        if places is None:
-            topics = sorted({topic for topic, _ in known})
-            places = {topic: sorted(p for t, p in known if t == topic) for topic in topics}
-        elif self._kind == STREAMS and (others := places.keys() - {topic for topic, _ in known}):
+        current_offsets = await self._current_offsets()
+        if selection is None:
+            topics = sorted({topic for topic, _ in current_offsets})
+            selection = {topic: sorted(p for t, p in current_offsets if t == topic) for topic in topics}
+        elif self._kind == STREAMS and (unknown_topics := selection.keys() - {topic for topic, _ in current_offsets}):
             raise ValueError(
-                f"streams group {self._group_id} has no offsets for input topic(s) {', '.join(sorted(others))}"
+                f"streams group {self._group_id} has no offsets for input topic(s) {', '.join(sorted(unknown_topics))}"
             )
-        consumer, moves = Consumer(self._cluster), []
-        for topic, partitions in places.items():
+        consumer, resets = Consumer(self._cluster), []
+        for topic, partitions in selection.items():
             starts = await consumer.offsets(topic, partitions, EARLIEST)
             ends = await consumer.offsets(topic, partitions, LATEST)
-            found = dict[int, int]()
-            if isinstance(destination, AtTime):
-                found = await consumer.offsets(topic, partitions, destination.timestamp_ms)
+            offsets_at_time = dict[int, int]()
+            if isinstance(target, AtTime):
+                offsets_at_time = await consumer.offsets(topic, partitions, target.timestamp_ms)
             for partition in sorted(starts):
-                committed, end = known.get((topic, partition), -1), ends[partition]
-                match destination:
+                committed, end = current_offsets.get((topic, partition), -1), ends[partition]
+                match target:
                     case AtTime():
-                        offset = found[partition] if found[partition] >= 0 else end
+                        offset = offsets_at_time[partition] if offsets_at_time[partition] >= 0 else end
                     case AtOffset(offset):
                         pass
                     case ShiftedBy(records):
@@ -150,105 +150,117 @@ class GroupOffsets:
                         offset = committed + records
                     case AsCommitted():
                         offset = committed if committed >= 0 else end
-                moves.append(Move(topic, partition, committed, min(max(offset, starts[partition]), end), end))
-        return moves
+                resets.append(OffsetReset(topic, partition, committed, min(max(offset, starts[partition]), end), end))
+        return resets
 
-    async def _known(self) -> dict[tuple[str, int], int]:
+    async def _current_offsets(self) -> dict[tuple[str, int], int]:
         if self._kind == SHARE:
             return {(p.topic, p.partition): p.start for p in await positions(self._cluster, self._group_id)}
         committed = await Groups(self._cluster).committed(self._group_id)
         if self._kind == STREAMS:
-            read = (await topics_of(self._cluster, self._group_id)).sources
-            return {place: offset for place, offset in committed.items() if place[0] in read}
+            source_topics = (await topics_of(self._cluster, self._group_id)).sources
+            return {
+                topic_partition: offset
+                for topic_partition, offset in committed.items()
+                if topic_partition[0] in source_topics
+            }
         return committed
 
-    async def move(self, moves: Sequence[Move]) -> None:
+    async def reset(self, resets: Sequence[OffsetReset]) -> None:
         """Commit the planned offsets. Raise GroupNotEmpty if a member has joined in the meantime."""
-        by_topic: dict[str, list[Move]] = {}
-        for move in moves:
-            by_topic.setdefault(move.topic, []).append(move)
-        await self._from_outside(self._alter if self._kind == SHARE else self._commit, by_topic)
+        by_topic: dict[str, list[OffsetReset]] = {}
+        for reset in resets:
+            by_topic.setdefault(reset.topic, []).append(reset)
+        await self._change_inactive_group(self._alter_share_offsets if self._kind == SHARE else self._commit, by_topic)
 
-    async def _commit(self, moves: Mapping[str, list[Move]]) -> None:
-        kind = OffsetCommitRequest.Topic
+    async def _commit(self, resets: Mapping[str, list[OffsetReset]]) -> None:
+        topic_type = OffsetCommitRequest.Topic
         topics = [
-            kind(
+            topic_type(
                 name=topic,
                 partitions=[
-                    kind.Partition(partition_index=m.partition, committed_offset=m.offset, committed_metadata="")
-                    for m in of_topic
+                    topic_type.Partition(partition_index=m.partition, committed_offset=m.offset, committed_metadata="")
+                    for m in topic_resets
                 ],
             )
-            for topic, of_topic in moves.items()
+            for topic, topic_resets in resets.items()
         ]
         request = OffsetCommitRequest(group_id=self._group_id, member_id="", topics=topics)
-        response = await self._ask(request, max_version=9)
+        response = await self._send_to_coordinator(request, max_version=9)
         for topic in response.topics:
             for partition in topic.partitions:
                 check(partition.error_code, f"offset of {topic.name}-{partition.partition_index}")
 
-    async def _alter(self, moves: Mapping[str, list[Move]]) -> None:
-        kind = AlterShareGroupOffsetsRequest.Topic
+    async def _alter_share_offsets(self, resets: Mapping[str, list[OffsetReset]]) -> None:
+        topic_type = AlterShareGroupOffsetsRequest.Topic
         topics = [
-            kind(
+            topic_type(
                 topic_name=topic,
-                partitions=[kind.Partition(partition_index=m.partition, start_offset=m.offset) for m in of_topic],
+                partitions=[
+                    topic_type.Partition(partition_index=m.partition, start_offset=m.offset) for m in topic_resets
+                ],
             )
-            for topic, of_topic in moves.items()
+            for topic, topic_resets in resets.items()
         ]
-        response = await self._ask(AlterShareGroupOffsetsRequest(group_id=self._group_id, topics=topics))
+        response = await self._send_to_coordinator(
+            AlterShareGroupOffsetsRequest(group_id=self._group_id, topics=topics)
+        )
         check(response.error_code, f"group {self._group_id}", response.error_message)
         for topic in response.responses:
             for partition in topic.partitions:
-                place = f"{topic.topic_name}-{partition.partition_index}"
-                check(partition.error_code, f"offset of {place}", partition.error_message)
+                topic_partition = f"{topic.topic_name}-{partition.partition_index}"
+                check(partition.error_code, f"offset of {topic_partition}", partition.error_message)
 
-    async def forget(self, places: Places) -> None:
+    async def delete_offsets(self, selection: PartitionSelection) -> None:
         """Delete the group's offsets for the given partitions. A share group supports only whole topics."""
-        await self._from_outside(self._forget_shared if self._kind == SHARE else self._forget, places)
+        await self._change_inactive_group(
+            self._delete_share_offsets if self._kind == SHARE else self._delete_offsets, selection
+        )
 
-    async def _forget(self, places: Places) -> None:
-        known = await Groups(self._cluster).committed(self._group_id)
-        kind = OffsetDeleteRequest.Topic
+    async def _delete_offsets(self, selection: PartitionSelection) -> None:
+        current_offsets = await Groups(self._cluster).committed(self._group_id)
+        topic_type = OffsetDeleteRequest.Topic
         topics = []
-        for topic, partitions in places.items():
-            chosen = partitions if partitions is not None else sorted(p for t, p in known if t == topic)
-            indexes = [kind.Partition(partition_index=partition) for partition in chosen]
-            topics.append(kind(name=topic, partitions=indexes))
-        response = await self._ask(OffsetDeleteRequest(group_id=self._group_id, topics=topics))
+        for topic, partitions in selection.items():
+            chosen = partitions if partitions is not None else sorted(p for t, p in current_offsets if t == topic)
+            indexes = [topic_type.Partition(partition_index=partition) for partition in chosen]
+            topics.append(topic_type(name=topic, partitions=indexes))
+        response = await self._send_to_coordinator(OffsetDeleteRequest(group_id=self._group_id, topics=topics))
         check(response.error_code, f"group {self._group_id}")
         for topic in response.topics:
             for partition in topic.partitions:
                 check(partition.error_code, f"offset of {topic.name}-{partition.partition_index}")
 
-    async def _forget_shared(self, places: Places) -> None:
-        if parts := [topic for topic, partitions in places.items() if partitions is not None]:
+    async def _delete_share_offsets(self, selection: PartitionSelection) -> None:
+        if parts := [topic for topic, partitions in selection.items() if partitions is not None]:
             raise ValueError(
                 f"share group offsets can only be deleted for whole topics: specify {', '.join(parts)} without "
                 "partitions"
             )
-        topics = [DeleteShareGroupOffsetsRequest.Topic(topic_name=topic) for topic in places]
-        response = await self._ask(DeleteShareGroupOffsetsRequest(group_id=self._group_id, topics=topics))
+        topics = [DeleteShareGroupOffsetsRequest.Topic(topic_name=topic) for topic in selection]
+        response = await self._send_to_coordinator(
+            DeleteShareGroupOffsetsRequest(group_id=self._group_id, topics=topics)
+        )
         check(response.error_code, f"group {self._group_id}", response.error_message)
         for topic in response.responses:
             check(topic.error_code, f"topic {topic.topic_name}", topic.error_message)
 
     async def delete(self) -> None:
         """Delete the group and all its offsets. Raise GroupNotEmpty if the group has members."""
-        await self._from_outside(self._delete, None)
+        await self._change_inactive_group(self._delete, None)
 
     async def _delete(self, _: None) -> None:
-        found = (await self._ask(DeleteGroupsRequest(groups_names=[self._group_id]))).results[0]
-        check(found.error_code, f"group {self._group_id}", found.error_message)
+        result = (await self._send_to_coordinator(DeleteGroupsRequest(groups_names=[self._group_id]))).results[0]
+        check(result.error_code, f"group {self._group_id}", result.error_message)
 
-    async def _ask(self, request: Request, max_version: int | None = None) -> Any:
+    async def _send_to_coordinator(self, request: Request, max_version: int | None = None) -> Any:
         node = await self._cluster.coordinator(self._group_id)
         return await self._cluster.broker(node, request, max_version=max_version)
 
-    async def _from_outside(self, change: Callable[[T], Awaitable[None]], what: T) -> None:
+    async def _change_inactive_group(self, change: Callable[[T], Awaitable[None]], argument: T) -> None:
         try:
-            await self._cluster.retry(lambda: change(what))
+            await self._cluster.retry(lambda: change(argument))
         except RequestFailed as error:
-            if error.code in _NOT_FROM_OUTSIDE:
-                raise HasMembers(self._group_id) from error
+            if error.code in _GROUP_NOT_EMPTY_ERRORS:
+                raise GroupNotEmpty(self._group_id) from error
             raise

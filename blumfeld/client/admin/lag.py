@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from blumfeld.client.admin.bulk_queries import offsets
+from blumfeld.client.admin.bulk_queries import list_offsets
 from blumfeld.client.admin.share_groups import positions
 from blumfeld.client.consumer.consumer import LATEST
 from blumfeld.client.groups import SHARE, Groups
@@ -23,17 +23,17 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.messages.fetch import FetchResponse
 
-MOST_DATED: Final = 100
+MAX_TIMESTAMP_LOOKUPS: Final = 100
 """The maximum number of partitions for which the next record's timestamp is fetched."""
-MOST_BYTES: Final = 4 << 20
+MAX_FETCH_BYTES: Final = 4 << 20
 """The limit on the bytes fetched from one broker to find timestamps."""
-_PIECE_BYTES: Final = 16 << 10
+_PARTITION_MAX_BYTES: Final = 16 << 10
 """The fetch limit per partition. The first batch of a response may exceed this limit."""
 
 _Partition: TypeAlias = tuple[str, int]
 
 
-class Standing(NamedTuple):
+class PartitionLag(NamedTuple):
     """The position and lag of a group in one partition. A field is None if it is unknown or does not apply."""
 
     topic: str
@@ -55,36 +55,55 @@ class Standing(NamedTuple):
         return self.next is not None and self.next == self.stable and self.stable != self.end
 
 
-async def standings(
-    cluster: ClusterClient, group_id: str, kind: str, read: Iterable[_Partition] = ()
-) -> list[Standing]:
+async def partition_lags(
+    cluster: ClusterClient, group_id: str, kind: str, extra_partitions: Iterable[_Partition] = ()
+) -> list[PartitionLag]:
     """Return the group's lag in each partition for which it has an offset, and in the extra partitions given.
 
     `kind` is the group type, as reported by ListGroups.
     """
-    shared = {(p.topic, p.partition): p for p in (await positions(cluster, group_id) if kind == SHARE else ())}
-    known = {place: p.start for place, p in shared.items()} if shared else await _committed(cluster, group_id, kind)
-    at = dict.fromkeys(read, -1) | known
-    leaders = await _leaders(cluster, at)
-    ends, stable = await asyncio.gather(
-        _ends(cluster, leaders, is_stable=False), _ends(cluster, leaders, is_stable=True)
+    share_positions = {(p.topic, p.partition): p for p in (await positions(cluster, group_id) if kind == SHARE else ())}
+    committed = (
+        {topic_partition: p.start for topic_partition, p in share_positions.items()}
+        if share_positions
+        else await _committed(cluster, group_id, kind)
     )
-    lags = {place: consumer_lag(offset, ends.get(place)) for place, offset in at.items()}
-    lags |= {place: position.lag if position.lag >= 0 else None for place, position in shared.items()}
-    behind = sorted((place for place in ends if lags[place]), key=lambda place: lags[place] or 0)
-    dates = await _written(cluster, leaders, {place: at[place] for place in behind[-MOST_DATED:]})
+    group_offsets = dict.fromkeys(extra_partitions, -1) | committed
+    leaders = await _leaders(cluster, group_offsets)
+    ends, stable = await asyncio.gather(
+        _end_offsets(cluster, leaders, is_stable=False), _end_offsets(cluster, leaders, is_stable=True)
+    )
+    lags = {
+        topic_partition: consumer_lag(offset, ends.get(topic_partition))
+        for topic_partition, offset in group_offsets.items()
+    }
+    lags |= {
+        topic_partition: position.lag if position.lag >= 0 else None
+        for topic_partition, position in share_positions.items()
+    }
+    lagging = sorted(
+        (topic_partition for topic_partition in ends if lags[topic_partition]),
+        key=lambda topic_partition: lags[topic_partition] or 0,
+    )
+    timestamps = await _record_timestamps(
+        cluster,
+        leaders,
+        {topic_partition: group_offsets[topic_partition] for topic_partition in lagging[-MAX_TIMESTAMP_LOOKUPS:]},
+    )
     return [
-        Standing(
-            topic=place[0],
-            partition=place[1],
+        PartitionLag(
+            topic=topic_partition[0],
+            partition=topic_partition[1],
             next=offset if offset >= 0 else None,
-            end=ends.get(place),
-            stable=stable.get(place),
-            lag=lags.get(place),
-            next_ms=dates.get(place),
-            delivering=shared[place].delivering if place in shared and shared[place].delivering >= 0 else None,
+            end=ends.get(topic_partition),
+            stable=stable.get(topic_partition),
+            lag=lags.get(topic_partition),
+            next_ms=timestamps.get(topic_partition),
+            delivering=share_positions[topic_partition].delivering
+            if topic_partition in share_positions and share_positions[topic_partition].delivering >= 0
+            else None,
         )
-        for place, offset in sorted(at.items())
+        for topic_partition, offset in sorted(group_offsets.items())
     ]
 
 
@@ -95,87 +114,101 @@ async def _committed(cluster: ClusterClient, group_id: str, kind: str) -> dict[_
 class _Leader(NamedTuple):
     """The partitions that one broker leads."""
 
-    places: list[_Partition]
+    partitions: list[_Partition]
     ids: dict[str, bytes]
     """Topic IDs by topic name."""
 
     def by_topic(self) -> list[tuple[str, list[int]]]:
         topics: dict[str, list[int]] = {}
-        for topic, partition in self.places:
+        for topic, partition in self.partitions:
             topics.setdefault(topic, []).append(partition)
         return [*topics.items()]
 
 
-async def _leaders(cluster: ClusterClient, places: Collection[_Partition]) -> dict[int, _Leader]:
+async def _leaders(cluster: ClusterClient, partitions: Collection[_Partition]) -> dict[int, _Leader]:
     """Group the partitions by leader, omitting partitions that have no leader."""
-    found = await cluster.retry(lambda: cluster.metadata(sorted({topic for topic, _ in places})))
+    metadata = await cluster.retry(lambda: cluster.metadata(sorted({topic for topic, _ in partitions})))
     leaders: dict[int, _Leader] = {}
-    for topic in found.topics:
+    for topic in metadata.topics:
         for partition in topic.partitions:
-            place = topic.name or "", partition.partition_index
-            if partition.leader_id >= 0 and place in places:
+            topic_partition = topic.name or "", partition.partition_index
+            if partition.leader_id >= 0 and topic_partition in partitions:
                 leader = leaders.setdefault(partition.leader_id, _Leader([], {}))
-                leader.places.append(place)
-                leader.ids[place[0]] = topic.topic_id
+                leader.partitions.append(topic_partition)
+                leader.ids[topic_partition[0]] = topic.topic_id
     return leaders
 
 
-async def _ends(cluster: ClusterClient, leaders: Mapping[int, _Leader], *, is_stable: bool) -> dict[_Partition, int]:
+async def _end_offsets(
+    cluster: ClusterClient, leaders: Mapping[int, _Leader], *, is_stable: bool
+) -> dict[_Partition, int]:
     return {
-        (known.topic, known.partition): known.number
+        (result.topic, result.partition): result.number
         for node, leader in leaders.items()
-        async for known in offsets(cluster, node, leader.by_topic(), LATEST, is_stable=is_stable)
+        async for result in list_offsets(cluster, node, leader.by_topic(), LATEST, is_stable=is_stable)
     }
 
 
-async def _written(
-    cluster: ClusterClient, leaders: Mapping[int, _Leader], wanted: Mapping[_Partition, int]
+async def _record_timestamps(
+    cluster: ClusterClient, leaders: Mapping[int, _Leader], fetch_offsets: Mapping[_Partition, int]
 ) -> dict[_Partition, int]:
     """Return the timestamps of the records at the given offsets, fetching about MAX_FETCH_BYTES per leader at most."""
-    dates: dict[_Partition, int] = {}
+    timestamps: dict[_Partition, int] = {}
 
-    async def ask(node: int, leader: _Leader) -> None:
+    async def fetch_from(node: int, leader: _Leader) -> None:
         names = {topic_id: name for name, topic_id in leader.ids.items()}
-        missing, size = {place: wanted[place] for place in leader.places if place in wanted}, 0
-        while missing and size < MOST_BYTES:
+        missing, size = (
+            {
+                topic_partition: fetch_offsets[topic_partition]
+                for topic_partition in leader.partitions
+                if topic_partition in fetch_offsets
+            },
+            0,
+        )
+        while missing and size < MAX_FETCH_BYTES:
             response: FetchResponse = await cluster.broker(node, _request(leader.ids, missing))
             count = len(missing)
             for topic in response.responses:
-                for answer in topic.partitions:
-                    place = topic.topic or names.get(topic.topic_id, ""), answer.partition_index
-                    size += len(answer.records or b"")
-                    batch = next(iterate_batches(answer.records or b"", torn_tail=True), None)
-                    if place not in missing or (batch is None and answer.error_code == ErrorCode.NONE):
+                for partition_data in topic.partitions:
+                    topic_partition = topic.topic or names.get(topic.topic_id, ""), partition_data.partition_index
+                    size += len(partition_data.records or b"")
+                    batch = next(iterate_batches(partition_data.records or b"", torn_tail=True), None)
+                    if topic_partition not in missing or (
+                        batch is None and partition_data.error_code == ErrorCode.NONE
+                    ):
                         continue  # The batch did not fit in this response; request it again.
-                    offset = missing.pop(place)
-                    if batch is not None and (date := _date(batch, offset)) >= 0:
-                        dates[place] = date
+                    offset = missing.pop(topic_partition)
+                    if batch is not None and (timestamp := _estimate_timestamp(batch, offset)) >= 0:
+                        timestamps[topic_partition] = timestamp
             if len(missing) == count:
                 break
 
-    await asyncio.gather(*(ask(node, leader) for node, leader in leaders.items()))
-    return dates
+    await asyncio.gather(*(fetch_from(node, leader) for node, leader in leaders.items()))
+    return timestamps
 
 
-def _request(ids: Mapping[str, bytes], wanted: Mapping[_Partition, int]) -> FetchRequest:
-    kind = FetchRequest.Topic
-    asked: dict[str, list[FetchRequest.Topic.Partition]] = {}
-    for (topic, partition), offset in wanted.items():
-        entry = kind.Partition(partition=partition, fetch_offset=offset, partition_max_bytes=_PIECE_BYTES)
-        asked.setdefault(topic, []).append(entry)
+def _request(ids: Mapping[str, bytes], fetch_offsets: Mapping[_Partition, int]) -> FetchRequest:
+    topic_type = FetchRequest.Topic
+    by_topic: dict[str, list[FetchRequest.Topic.Partition]] = {}
+    for (topic, partition), offset in fetch_offsets.items():
+        entry = topic_type.Partition(partition=partition, fetch_offset=offset, partition_max_bytes=_PARTITION_MAX_BYTES)
+        by_topic.setdefault(topic, []).append(entry)
     return FetchRequest(
         max_wait_ms=0,
         min_bytes=0,
-        max_bytes=MOST_BYTES,
-        topics=[kind(topic=topic, topic_id=ids[topic], partitions=partitions) for topic, partitions in asked.items()],
+        max_bytes=MAX_FETCH_BYTES,
+        topics=[
+            topic_type(topic=topic, topic_id=ids[topic], partitions=partitions)
+            for topic, partitions in by_topic.items()
+        ],
         forgotten_topics_data=[],
     )
 
 
-def _date(batch: RecordBatch, offset: int) -> int:
+def _estimate_timestamp(batch: RecordBatch, offset: int) -> int:
     if batch.timestamp_type or batch.delete_horizon is not None:
         return batch.max_timestamp
     if batch.max_timestamp < batch.base_timestamp:  # stored without a max timestamp by an earlier release
         return batch.base_timestamp
-    share = min(max(offset - batch.base_offset, 0) / max(batch.last_offset_delta, 1), 1)
-    return batch.base_timestamp + round((batch.max_timestamp - batch.base_timestamp) * share)
+    fraction = min(max(offset - batch.base_offset, 0) / max(batch.last_offset_delta, 1), 1)
+    return batch.base_timestamp + round((batch.max_timestamp - batch.base_timestamp) * fraction)

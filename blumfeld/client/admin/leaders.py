@@ -25,78 +25,82 @@ class Leaders:
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
 
-    async def of(self, topic: str, partition: int) -> MetadataResponse.Topic.Partition:
+    async def describe(self, topic: str, partition: int) -> MetadataResponse.Topic.Partition:
         """Return the leader, replicas and ISR of a partition. Raise RequestFailed if the partition does not exist."""
-        found = await self._cluster.topic(topic, leading=())
-        for each in found.partitions:
-            if each.partition_index == partition:
-                return each
-        last = len(found.partitions) - 1
+        topic_metadata = await self._cluster.topic(topic, leading=())
+        for metadata in topic_metadata.partitions:
+            if metadata.partition_index == partition:
+                return metadata
+        last = len(topic_metadata.partitions) - 1
         raise RequestFailed(
             ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic}-{partition}", f"the topic has partitions 0 to {last}"
         )
 
-    async def arrange(self, topic: str, partition: int, replicas: Sequence[int]) -> None:
+    async def reorder_replicas(self, topic: str, partition: int, replicas: Sequence[int]) -> None:
         """Reorder the replicas of a partition. The first replica becomes the preferred leader."""
-        asked = AlterPartitionReassignmentsRequest.Topic.Partition(partition_index=partition, replicas=list(replicas))
+        assignment = AlterPartitionReassignmentsRequest.Topic.Partition(
+            partition_index=partition, replicas=list(replicas)
+        )
         request = AlterPartitionReassignmentsRequest(
-            topics=[AlterPartitionReassignmentsRequest.Topic(name=topic, partitions=[asked])]
+            topics=[AlterPartitionReassignmentsRequest.Topic(name=topic, partitions=[assignment])]
         )
 
         async def attempt() -> None:
-            answer = await self._cluster.any_broker(request)
-            check(answer.error_code, f"replicas of {topic}-{partition}", answer.error_message)
-            for each in answer.responses[0].partitions:
-                check(each.error_code, f"replicas of {topic}-{partition}", each.error_message)
+            response = await self._cluster.any_broker(request)
+            check(response.error_code, f"replicas of {topic}-{partition}", response.error_message)
+            for result in response.responses[0].partitions:
+                check(result.error_code, f"replicas of {topic}-{partition}", result.error_message)
 
         await self._cluster.retry(attempt)
 
     async def move(self, topic: str, partition: int, to: int) -> None:
         """Move leadership to an in-sync replica. Raise RequestFailed if the broker cannot become the leader."""
-        now = await self.of(topic, partition)
-        if now.leader_id == to:
+        current = await self.describe(topic, partition)
+        if current.leader_id == to:
             return
-        if to not in now.isr_nodes:
-            state = "out of sync" if to in now.replica_nodes else "not a replica"
+        if to not in current.isr_nodes:
+            state = "out of sync" if to in current.replica_nodes else "not a replica"
             raise RequestFailed(
                 ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE,
                 f"{topic}-{partition}",
-                f"broker {to} is {state}; the in-sync replicas are {', '.join(map(str, sorted(now.isr_nodes)))}",
+                f"broker {to} is {state}; the in-sync replicas are {', '.join(map(str, sorted(current.isr_nodes)))}",
             )
-        await self.arrange(topic, partition, [to, *(each for each in now.replica_nodes if each != to)])
+        await self.reorder_replicas(
+            topic, partition, [to, *(replica for replica in current.replica_nodes if replica != to)]
+        )
         await self.elect(topic, partition, PREFERRED)
 
     async def elect(self, topic: str, partition: int, kind: int) -> None:
         """Run a PREFERRED or UNCLEAN election. A preferred election succeeds if the preferred replica already leads."""
-        asked = ElectLeadersRequest.TopicPartitions(topic=topic, partitions=[partition])
-        request = ElectLeadersRequest(election_type=kind, topic_partitions=[asked])
+        topic_partitions = ElectLeadersRequest.TopicPartitions(topic=topic, partitions=[partition])
+        request = ElectLeadersRequest(election_type=kind, topic_partitions=[topic_partitions])
 
         async def attempt() -> bool:
-            answer = await self._cluster.any_broker(request)
-            check(answer.error_code, f"electing a leader of {topic}-{partition}", None)
-            found = answer.replica_election_results[0].partition_result[0]
-            if found.error_code == ErrorCode.ELECTION_NOT_NEEDED:
+            response = await self._cluster.any_broker(request)
+            check(response.error_code, f"electing a leader of {topic}-{partition}", None)
+            result = response.replica_election_results[0].partition_result[0]
+            if result.error_code == ErrorCode.ELECTION_NOT_NEEDED:
                 return False
-            check(found.error_code, f"electing a leader of {topic}-{partition}", found.error_message)
+            check(result.error_code, f"electing a leader of {topic}-{partition}", result.error_message)
             return True
 
         if not await self._cluster.retry(attempt) and kind == UNCLEAN:
-            why = "the partition has a leader; an unclean election applies only when no in-sync replica is available"
-            raise RequestFailed(ErrorCode.ELECTION_NOT_NEEDED, f"{topic}-{partition}", why)
+            reason = "the partition has a leader; an unclean election applies only when no in-sync replica is available"
+            raise RequestFailed(ErrorCode.ELECTION_NOT_NEEDED, f"{topic}-{partition}", reason)
 
-    async def began(self, topic: str, partition: int) -> int:
+    async def epoch_start_offset(self, topic: str, partition: int) -> int:
         """Return the start offset of the current leader epoch. Records below this offset survived the election
         (KIP-320).
         """
-        asked = OffsetForLeaderEpochRequest.Topic
+        topic_type = OffsetForLeaderEpochRequest.Topic
 
         async def attempt() -> int:
-            now = await self.of(topic, partition)
-            check(now.error_code, f"{topic}-{partition}")
-            before = asked.Partition(partition=partition, leader_epoch=now.leader_epoch - 1)
-            request = OffsetForLeaderEpochRequest(topics=[asked(topic=topic, partitions=[before])])
-            answer = (await self._cluster.broker(now.leader_id, request)).topics[0].partitions[0]
-            check(answer.error_code, f"start offset of the leader epoch of {topic}-{partition}")
-            return int(answer.end_offset)
+            current = await self.describe(topic, partition)
+            check(current.error_code, f"{topic}-{partition}")
+            previous_epoch = topic_type.Partition(partition=partition, leader_epoch=current.leader_epoch - 1)
+            request = OffsetForLeaderEpochRequest(topics=[topic_type(topic=topic, partitions=[previous_epoch])])
+            response = (await self._cluster.broker(current.leader_id, request)).topics[0].partitions[0]
+            check(response.error_code, f"start offset of the leader epoch of {topic}-{partition}")
+            return int(response.end_offset)
 
         return await self._cluster.retry(attempt)

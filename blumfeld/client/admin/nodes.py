@@ -13,7 +13,7 @@ from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, De
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
-_METADATA: Final = "__cluster_metadata"
+_METADATA_TOPIC: Final = "__cluster_metadata"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,35 +39,37 @@ class Quorum:
 
 async def quorum(cluster: ClusterClient) -> Quorum:
     """Describe the metadata quorum. Raise UnsupportedByPeer if the cluster does not support DescribeQuorum."""
-    kind = DescribeQuorumRequest.Topic
-    request = DescribeQuorumRequest(topics=[kind(topic_name=_METADATA, partitions=[kind.Partition(partition_index=0)])])
+    topic_type = DescribeQuorumRequest.Topic
+    request = DescribeQuorumRequest(
+        topics=[topic_type(topic_name=_METADATA_TOPIC, partitions=[topic_type.Partition(partition_index=0)])]
+    )
 
     async def attempt() -> Quorum:
-        answer: DescribeQuorumResponse = await cluster.any_broker(request)
-        check(answer.error_code, "describing the metadata quorum", answer.error_message)
-        found = answer.topics[0].partitions[0]
-        check(found.error_code, "describing the metadata quorum", found.error_message)
-        end = max((each.log_end_offset for each in found.current_voters), default=0)
+        response: DescribeQuorumResponse = await cluster.any_broker(request)
+        check(response.error_code, "describing the metadata quorum", response.error_message)
+        partition = response.topics[0].partitions[0]
+        check(partition.error_code, "describing the metadata quorum", partition.error_message)
+        end = max((replica.log_end_offset for replica in partition.current_voters), default=0)
         replicas = [
             Replica(
-                each.replica_id,
+                replica.replica_id,
                 is_voter,
-                is_voter and each.replica_id == found.leader_id,
-                each.log_end_offset,
-                max(end - each.log_end_offset, 0),
-                each.last_caught_up_timestamp,
+                is_voter and replica.replica_id == partition.leader_id,
+                replica.log_end_offset,
+                max(end - replica.log_end_offset, 0),
+                replica.last_caught_up_timestamp,
             )
-            for is_voter, some in ((True, found.current_voters), (False, found.observers))
-            for each in some
+            for is_voter, states in ((True, partition.current_voters), (False, partition.observers))
+            for replica in states
         ]
-        replicas.sort(key=lambda each: (not each.is_leader, not each.is_voter, each.node_id))
-        return Quorum(found.leader_epoch, found.high_watermark, replicas)
+        replicas.sort(key=lambda replica: (not replica.is_leader, not replica.is_voter, replica.node_id))
+        return Quorum(partition.leader_epoch, partition.high_watermark, replicas)
 
     return await cluster.retry(attempt)
 
 
-async def volumes(cluster: ClusterClient, broker: int) -> list[DescribeLogDirsResponse.Result]:
+async def describe_log_dirs(cluster: ClusterClient, broker: int) -> list[DescribeLogDirsResponse.Result]:
     """Return the online log directories of a broker with their volume sizes, but without their partitions."""
-    answer = await cluster.broker(broker, DescribeLogDirsRequest(topics=[]))
-    check(answer.error_code, f"log directories of broker {broker}")
-    return [each for each in answer.results if each.error_code == ErrorCode.NONE]
+    response = await cluster.broker(broker, DescribeLogDirsRequest(topics=[]))
+    check(response.error_code, f"log directories of broker {broker}")
+    return [directory for directory in response.results if directory.error_code == ErrorCode.NONE]

@@ -73,8 +73,8 @@ def drain(
     Raises:
         NotEnoughBrokers: A partition cannot get its number of replicas.
     """
-    remaining = {each: rack for each, rack in racks.items() if each != broker}
-    planner = _Planner(partitions, remaining, [each for each in destinations if each != broker])
+    remaining = {broker_id: rack for broker_id, rack in racks.items() if broker_id != broker}
+    planner = _Planner(partitions, remaining, [broker_id for broker_id in destinations if broker_id != broker])
     affected = [partition for partition, state in partitions.items() if broker in state.replicas]
     for partition in affected:
         count = len(partitions[partition].replicas)
@@ -113,20 +113,20 @@ class _Planner:
     def resize(self, partition: TopicPartition, count: int) -> None:
         """Give a partition `count` replicas on allowed brokers."""
         replicas, state = self._replicas[partition], self._before[partition]
-        for broker in [each for each in replicas if each not in self._racks]:
+        for broker in [broker_id for broker_id in replicas if broker_id not in self._racks]:
             self._remove(partition, broker)
         while len(replicas) > count:
             in_rack = self._rack_counts(replicas)
             ranks = (
                 (
-                    each not in self._destinations,
-                    in_rack[self._racks[each]],
-                    each not in state.isr,
-                    self._load[each],
-                    each != state.leader,
-                    each,
+                    broker_id not in self._destinations,
+                    in_rack[self._racks[broker_id]],
+                    broker_id not in state.isr,
+                    self._load[broker_id],
+                    broker_id != state.leader,
+                    broker_id,
                 )
-                for each in replicas
+                for broker_id in replicas
             )
             self._remove(partition, max(ranks)[-1])
         while len(replicas) < count:
@@ -140,8 +140,10 @@ class _Planner:
         """Move replicas while one rack has at least two more than a rack that can take another."""
         replicas = self._replicas[partition]
         while len(in_rack := self._rack_counts(replicas)) < len(replicas):
-            movable = [each for each in replicas if each in self._destinations]
-            source = max(movable, key=lambda each: (in_rack[self._racks[each]], self._load[each]), default=None)
+            movable = [broker_id for broker_id in replicas if broker_id in self._destinations]
+            source = max(
+                movable, key=lambda broker_id: (in_rack[self._racks[broker_id]], self._load[broker_id]), default=None
+            )
             target = self._best_destination(partition)
             if source is None or target is None or in_rack[self._racks[source]] < in_rack[self._racks[target]] + 2:
                 return
@@ -172,11 +174,11 @@ class _Planner:
                 replicas, topic = self._replicas[partition], partition.topic
                 old = replicas[0]
                 candidates = [
-                    (topic_leads[topic, each], leads[each], each)
-                    for each in replicas[1:]
-                    if each in self._destinations
-                    and leads[old] >= leads[each] + 2
-                    and (not within_topic or topic_leads[topic, old] >= topic_leads[topic, each] + 2)
+                    (topic_leads[topic, broker_id], leads[broker_id], broker_id)
+                    for broker_id in replicas[1:]
+                    if broker_id in self._destinations
+                    and leads[old] >= leads[broker_id] + 2
+                    and (not within_topic or topic_leads[topic, old] >= topic_leads[topic, broker_id] + 2)
                 ]
                 if candidates:
                     new = min(candidates)[-1]
@@ -195,15 +197,17 @@ class _Planner:
         """Return the even share of each destination. The fullest brokers keep the remainder, which saves moves."""
         if not self._destinations:
             return {}
-        share, remainder = divmod(sum(self._load[each] for each in self._destinations), len(self._destinations))
-        fullest_first = sorted(self._destinations, key=lambda each: -self._load[each])
+        share, remainder = divmod(
+            sum(self._load[broker_id] for broker_id in self._destinations), len(self._destinations)
+        )
+        fullest_first = sorted(self._destinations, key=lambda broker_id: -self._load[broker_id])
         return {broker: share + (rank < remainder) for rank, broker in enumerate(fullest_first)}
 
     def _sweep(self, quotas: Mapping[int, int] | None, *, existing: bool, within_topic: bool) -> bool:
         """Visit each replica once and move it if that evens out the counts. Return whether any replica moved."""
         load, racks, destinations = self._load, self._racks, set(self._destinations)
         has_moved = False
-        lowest = min((load[each] for each in destinations), default=0)
+        lowest = min((load[broker_id] for broker_id in destinations), default=0)
         for partition, replicas in self._replicas.items():
             before, topic_load = self._before[partition].replicas, self._topic_load[partition.topic]
             for source in reversed(replicas):
@@ -226,7 +230,7 @@ class _Planner:
                 ]
                 if candidates:
                     self._move(partition, source, min(candidates)[-1])
-                    lowest = min(load[each] for each in destinations)
+                    lowest = min(load[broker_id] for broker_id in destinations)
                     has_moved = True
         return has_moved
 
@@ -234,13 +238,13 @@ class _Planner:
         replicas, topic_load = self._replicas[partition], self._topic_load[partition.topic]
         in_rack = self._rack_counts(replicas)
         return min(
-            (each for each in self._destinations if each not in replicas),
-            key=lambda each: (in_rack[self._racks[each]], self._load[each], topic_load[each]),
+            (broker_id for broker_id in self._destinations if broker_id not in replicas),
+            key=lambda broker_id: (in_rack[self._racks[broker_id]], self._load[broker_id], topic_load[broker_id]),
             default=None,
         )
 
     def _rack_counts(self, replicas: list[int]) -> Counter[str | None]:
-        return Counter(self._racks.get(each) for each in replicas)
+        return Counter(self._racks.get(broker_id) for broker_id in replicas)
 
     def _move(self, partition: TopicPartition, source: int, target: int) -> None:
         replicas = self._replicas[partition]

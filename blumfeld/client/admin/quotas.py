@@ -16,9 +16,14 @@ if TYPE_CHECKING:
 USER: Final = "user"
 CLIENT_ID: Final = "client-id"
 IP: Final = "ip"
-OF_CLIENTS: Final = ("producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate")
+CLIENT_QUOTA_KEYS: Final = (
+    "producer_byte_rate",
+    "consumer_byte_rate",
+    "request_percentage",
+    "controller_mutation_rate",
+)
 """The quota keys that apply to users and client IDs."""
-OF_ADDRESSES: Final = ("connection_creation_rate",)
+IP_QUOTA_KEYS: Final = ("connection_creation_rate",)
 
 Entity: TypeAlias = Mapping[str, str | None]
 """A quota entity as names by entity type, with None for the default: `{"user": "alice", "client-id": None}`."""
@@ -35,15 +40,15 @@ async def list_quotas(cluster: ClusterClient) -> list[Quota]:
     """Return the quotas of all entities."""
 
     async def attempt() -> list[Quota]:
-        answer = await cluster.any_broker(DescribeClientQuotasRequest(components=[], strict=False))
-        check(answer.error_code, "quotas", answer.error_message)
+        response = await cluster.any_broker(DescribeClientQuotasRequest(components=[], strict=False))
+        check(response.error_code, "quotas", response.error_message)
         return [
             Quota(
                 # Reverse alphabetical order puts "user" before "client-id".
                 dict(sorted(((part.entity_type, part.entity_name) for part in entry.entity), reverse=True)),
                 {value.key: value.value for value in entry.values},
             )
-            for entry in answer.entries or ()
+            for entry in response.entries or ()
         ]
 
     return await cluster.retry(attempt)
@@ -51,16 +56,16 @@ async def list_quotas(cluster: ClusterClient) -> list[Quota]:
 
 async def change_quotas(cluster: ClusterClient, entity: Entity, changes: Mapping[str, float | None]) -> None:
     """Set the given quotas of an entity and leave the others unchanged. A value of None deletes the quota."""
-    kind = AlterClientQuotasRequest.Entry
-    entry = kind(
-        entity=[kind.Entity(entity_type=each, entity_name=name) for each, name in entity.items()],
-        ops=[kind.Op(key=key, value=rate or 0.0, remove=rate is None) for key, rate in changes.items()],
+    entry_type = AlterClientQuotasRequest.Entry
+    entry = entry_type(
+        entity=[entry_type.Entity(entity_type=entity_type, entity_name=name) for entity_type, name in entity.items()],
+        ops=[entry_type.Op(key=key, value=rate or 0.0, remove=rate is None) for key, rate in changes.items()],
     )
 
     async def attempt() -> None:
-        answer = await cluster.any_broker(AlterClientQuotasRequest(entries=[entry], validate_only=False))
-        for result in answer.entries:
-            check(result.error_code, f"quotas of {words(entity)}", result.error_message)
+        response = await cluster.any_broker(AlterClientQuotasRequest(entries=[entry], validate_only=False))
+        for result in response.entries:
+            check(result.error_code, f"quotas of {format_entity(entity)}", result.error_message)
 
     await cluster.retry(attempt)
 
@@ -72,6 +77,8 @@ def rate(text: str) -> float:
     return float(text)
 
 
-def words(entity: Entity) -> str:
+def format_entity(entity: Entity) -> str:
     """Format an entity for display, such as `user alice, any client-id`."""
-    return ", ".join(f"any {kind}" if name is None else f"{kind} {name}" for kind, name in entity.items())
+    return ", ".join(
+        f"any {entity_type}" if name is None else f"{entity_type} {name}" for entity_type, name in entity.items()
+    )

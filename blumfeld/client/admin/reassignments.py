@@ -7,7 +7,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.client.admin.configs import Configs, Owner
+from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.admin.topology import TopicPartition, by_topic, describe_brokers
 from blumfeld.client.errors import RequestFailed, check
 from blumfeld.protocol.errors import ErrorCode
@@ -32,11 +32,11 @@ class Move(NamedTuple):
 
     @property
     def adding(self) -> tuple[int, ...]:
-        return tuple(each for each in self.target if each not in self.source)
+        return tuple(broker for broker in self.target if broker not in self.source)
 
     @property
     def removing(self) -> tuple[int, ...]:
-        return tuple(each for each in self.source if each not in self.target)
+        return tuple(broker for broker in self.source if broker not in self.target)
 
 
 async def list_reassignments(cluster: ClusterClient) -> dict[TopicPartition, Move]:
@@ -46,12 +46,12 @@ async def list_reassignments(cluster: ClusterClient) -> dict[TopicPartition, Mov
         response = await cluster.any_broker(ListPartitionReassignmentsRequest())
         check(response.error_code, "listing reassignments", response.error_message)
         moves = {
-            TopicPartition(topic.name, each.partition_index): Move(
-                tuple(broker for broker in each.replicas if broker not in each.adding_replicas),
-                tuple(broker for broker in each.replicas if broker not in each.removing_replicas),
+            TopicPartition(topic.name, partition.partition_index): Move(
+                tuple(broker for broker in partition.replicas if broker not in partition.adding_replicas),
+                tuple(broker for broker in partition.replicas if broker not in partition.removing_replicas),
             )
             for topic in response.topics
-            for each in topic.partitions
+            for partition in topic.partitions
         }
         return dict(sorted(moves.items()))
 
@@ -75,20 +75,20 @@ async def alter_reassignments(
         response = await cluster.any_broker(request)
         check(response.error_code, "reassigning partitions", response.error_message)
         for topic in response.responses:
-            for each in topic.partitions:
-                if each.error_code not in (ErrorCode.NONE, ErrorCode.NO_REASSIGNMENT_IN_PROGRESS):
-                    partition = TopicPartition(topic.name, each.partition_index)
-                    errors[partition] = RequestFailed(each.error_code, str(partition), each.error_message)
+            for result in topic.partitions:
+                if result.error_code not in (ErrorCode.NONE, ErrorCode.NO_REASSIGNMENT_IN_PROGRESS):
+                    partition = TopicPartition(topic.name, result.partition_index)
+                    errors[partition] = RequestFailed(result.error_code, str(partition), result.error_message)
 
-    kind = AlterPartitionReassignmentsRequest.Topic
+    topic_type = AlterPartitionReassignmentsRequest.Topic
 
     def entry(topic: str, index: int) -> AlterPartitionReassignmentsRequest.Topic.Partition:
         target = targets[TopicPartition(topic, index)]
-        return kind.Partition(partition_index=index, replicas=None if target is None else list(target))
+        return topic_type.Partition(partition_index=index, replicas=None if target is None else list(target))
 
     remaining = iter(targets)
     while batch := by_topic(islice(remaining, PARTITIONS_PER_REQUEST)):
-        topics = [kind(name=name, partitions=[entry(name, index) for index in batch[name]]) for name in batch]
+        topics = [topic_type(name=name, partitions=[entry(name, index) for index in batch[name]]) for name in batch]
         await cluster.retry(partial(attempt, AlterPartitionReassignmentsRequest(topics=topics)))
     return errors
 
@@ -101,15 +101,15 @@ async def set_throttle(cluster: ClusterClient, moves: Mapping[TopicPartition, Mo
     configs = Configs(cluster)
     copying = {partition: move for partition, move in moves.items() if move.adding}
     involved = {broker for move in copying.values() for broker in (*move.source, *move.target)}
-    for broker in await _running(cluster, involved):
-        await configs.change(Owner.BROKER, str(broker), dict.fromkeys(_RATES, str(bytes_per_s)))
+    for broker in await _running_brokers(cluster, involved):
+        await configs.change(ConfigResourceType.BROKER, str(broker), dict.fromkeys(_RATES, str(bytes_per_s)))
     for topic, indexes in by_topic(copying).items():
-        of_topic = [(index, copying[TopicPartition(topic, index)]) for index in indexes]
+        topic_moves = [(index, copying[TopicPartition(topic, index)]) for index in indexes]
         replicas = {
-            _SENDERS: ",".join(f"{index}:{broker}" for index, move in of_topic for broker in move.source),
-            _RECEIVERS: ",".join(f"{index}:{broker}" for index, move in of_topic for broker in move.adding),
+            _SENDERS: ",".join(f"{index}:{broker}" for index, move in topic_moves for broker in move.source),
+            _RECEIVERS: ",".join(f"{index}:{broker}" for index, move in topic_moves for broker in move.adding),
         }
-        await configs.change(Owner.TOPIC, topic, replicas)
+        await configs.change(ConfigResourceType.TOPIC, topic, replicas)
 
 
 async def remove_throttle(cluster: ClusterClient, topics: Iterable[str]) -> None:
@@ -120,20 +120,20 @@ async def remove_throttle(cluster: ClusterClient, topics: Iterable[str]) -> None
         if topic in moving:
             continue
         try:
-            await configs.change(Owner.TOPIC, topic, dict.fromkeys((_SENDERS, _RECEIVERS)))
+            await configs.change(ConfigResourceType.TOPIC, topic, dict.fromkeys((_SENDERS, _RECEIVERS)))
         except RequestFailed as error:
             if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 raise
-    for broker in () if moving else await _running(cluster):
-        await configs.change(Owner.BROKER, str(broker), dict.fromkeys(_RATES))
+    for broker in () if moving else await _running_brokers(cluster):
+        await configs.change(ConfigResourceType.BROKER, str(broker), dict.fromkeys(_RATES))
 
 
 async def throttled_topics(cluster: ClusterClient, topics: Iterable[str]) -> list[str]:
     """Return those of `topics` that have throttled replicas."""
-    values = await Configs(cluster).of_topics(topics, (_SENDERS, _RECEIVERS))
+    values = await Configs(cluster).describe_topics(topics, (_SENDERS, _RECEIVERS))
     return [topic for topic, configs in values.items() if any(configs.values())]
 
 
-async def _running(cluster: ClusterClient, among: Collection[int] | None = None) -> list[int]:
+async def _running_brokers(cluster: ClusterClient, among: Collection[int] | None = None) -> list[int]:
     brokers = (await describe_brokers(cluster)).values()
-    return [each.id for each in brokers if not each.is_fenced and (among is None or each.id in among)]
+    return [broker.id for broker in brokers if not broker.is_fenced and (among is None or broker.id in among)]

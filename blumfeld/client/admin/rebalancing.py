@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.admin import bulk_queries
-from blumfeld.client.admin.nodes import volumes
+from blumfeld.client.admin.nodes import describe_log_dirs
 from blumfeld.client.admin.reassignments import Move, list_reassignments
 from blumfeld.client.admin.topology import (
     Broker,
@@ -54,18 +54,22 @@ class Layout:
 
     @property
     def racks(self) -> dict[int, str | None]:
-        return {each.id: each.rack for each in self.brokers.values()}
+        return {broker.id: broker.rack for broker in self.brokers.values()}
 
     @property
     def destinations(self) -> list[int]:
         """The brokers that can receive replicas."""
-        return [each.id for each in self.brokers.values() if not each.is_fenced and each.id not in self.cordoned]
+        return [
+            broker.id for broker in self.brokers.values() if not broker.is_fenced and broker.id not in self.cordoned
+        ]
 
     def moves(self, targets: Mapping[TopicPartition, tuple[int, ...]]) -> dict[TopicPartition, Move]:
         """Pair each target with the replicas that hold the partition now."""
         return {
-            key: Move(self.in_progress[key].source if key in self.in_progress else self.partitions[key].replicas, to)
-            for key, to in sorted(targets.items())
+            key: Move(
+                self.in_progress[key].source if key in self.in_progress else self.partitions[key].replicas, target
+            )
+            for key, target in sorted(targets.items())
         }
 
 
@@ -81,8 +85,8 @@ async def read_layout(
     cordoned = set()
     for broker in brokers.values():
         with suppress(ClientError, LinkError):  # listing directories needs a permission that planning does not
-            directories = [] if broker.is_fenced else await volumes(cluster, broker.id)
-            if directories and all(each.is_cordoned for each in directories):
+            directories = [] if broker.is_fenced else await describe_log_dirs(cluster, broker.id)
+            if directories and all(directory.is_cordoned for directory in directories):
                 cordoned.add(broker.id)
     return Layout(brokers, frozenset(cordoned), partitions, in_progress)
 
@@ -145,11 +149,11 @@ async def wait_for_reassignments(
 async def _why_blocked(cluster: ClusterClient, pending: Mapping[TopicPartition, Move]) -> str | None:
     """Return why one of the moves cannot progress, if none of them can."""
     metadata = await cluster.retry(lambda: cluster.metadata(by_topic(pending)))
-    running, states = {each.node_id for each in metadata.brokers}, partition_states(metadata)
+    running, states = {broker.node_id for broker in metadata.brokers}, partition_states(metadata)
     reason = None
     for partition, move in pending.items():
         needed = move.target if len(move.target) < len(move.source) else move.adding
-        down = [each for each in needed if each not in running]
+        down = [broker for broker in needed if broker not in running]
         if partition in states and states[partition].is_offline:
             reason = f"{partition} has no leader to copy from"
         elif down:

@@ -37,43 +37,50 @@ async def positions_of(cluster: ClusterClient, node: int, group_ids: list[str]) 
     response: DescribeShareGroupOffsetsResponse = await cluster.broker(
         node, DescribeShareGroupOffsetsRequest(groups=groups)
     )
-    found = {}
+    by_group = {}
     for group in response.groups:
         check(group.error_code, f"offsets of group {group.group_id}")
-        found[group.group_id] = [
-            Position(topic.topic_name, part.partition_index, part.start_offset, part.lag, -1)
+        by_group[group.group_id] = [
+            Position(topic.topic_name, partition.partition_index, partition.start_offset, partition.lag, -1)
             for topic in group.topics
-            for part in topic.partitions
+            for partition in topic.partitions
         ]
-    return found
+    return by_group
 
 
 async def positions(cluster: ClusterClient, group_id: str) -> list[Position]:
     """Return the positions of one share group, with the counts of acquired records from the partition leaders."""
 
     async def attempt() -> list[Position]:
-        known = (await positions_of(cluster, await cluster.coordinator(group_id), [group_id]))[group_id]
-        asked: dict[int, dict[str, list[int]]] = {}
-        for topic in {position.topic for position in known}:
+        group_positions = (await positions_of(cluster, await cluster.coordinator(group_id), [group_id]))[group_id]
+        by_leader: dict[int, dict[str, list[int]]] = {}
+        for topic in {position.topic for position in group_positions}:
             for partition in (await cluster.topic(topic)).partitions:
-                asked.setdefault(partition.leader_id, {}).setdefault(topic, []).append(partition.partition_index)
+                by_leader.setdefault(partition.leader_id, {}).setdefault(topic, []).append(partition.partition_index)
         delivering: dict[tuple[str, int], int] = {}
-        for some in await asyncio.gather(*(_delivering(cluster, node, group_id, t) for node, t in asked.items())):
-            delivering.update(some)
-        return [p._replace(delivering=delivering.get((p.topic, p.partition), -1)) for p in sorted(known)]
+        for counts in await asyncio.gather(
+            *(_acquired_counts(cluster, node, group_id, t) for node, t in by_leader.items())
+        ):
+            delivering.update(counts)
+        return [p._replace(delivering=delivering.get((p.topic, p.partition), -1)) for p in sorted(group_positions)]
 
     return await cluster.retry(attempt)
 
 
-async def _delivering(
+async def _acquired_counts(
     cluster: ClusterClient, node: int, group_id: str, topics: dict[str, list[int]]
 ) -> dict[tuple[str, int], int]:
-    kind = DescribeShareGroupOffsetsRequest.Group
-    asked = [kind.Topic(topic_name=name, partitions=indexes) for name, indexes in topics.items()]
-    request = DescribeShareGroupOffsetsRequest(groups=[kind(group_id=group_id, topics=asked)])
+    group_type = DescribeShareGroupOffsetsRequest.Group
+    request_topics = [group_type.Topic(topic_name=name, partitions=indexes) for name, indexes in topics.items()]
+    request = DescribeShareGroupOffsetsRequest(groups=[group_type(group_id=group_id, topics=request_topics)])
     response: DescribeShareGroupOffsetsResponse = await cluster.broker(node, request)
-    parts = ((topic.topic_name, part) for topic in response.groups[0].topics for part in topic.partitions)
-    told = {
-        (name, part.partition_index): (part.unknown_tagged_fields or {}).get(IN_DELIVERY_TAG) for name, part in parts
+    parts = ((topic.topic_name, partition) for topic in response.groups[0].topics for partition in topic.partitions)
+    tagged_counts = {
+        (name, partition.partition_index): (partition.unknown_tagged_fields or {}).get(IN_DELIVERY_TAG)
+        for name, partition in parts
     }
-    return {place: int.from_bytes(count, "big") for place, count in told.items() if count is not None}
+    return {
+        topic_partition: int.from_bytes(count, "big")
+        for topic_partition, count in tagged_counts.items()
+        if count is not None
+    }

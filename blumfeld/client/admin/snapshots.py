@@ -16,7 +16,7 @@ Step: TypeAlias = tuple[N, str, dict[str, Any]]
 Steps: TypeAlias = Generator[Step[N], Any, None]
 
 
-class Impossible(ValueError):
+class SnapshotError(ValueError):
     """A reset or snapshot operation cannot be performed; the message gives the reason."""
 
 
@@ -25,7 +25,7 @@ def reset(nodes: Sequence[N]) -> Steps[N]:
     if len(nodes) == 1:
         yield nodes[0], "reset", {}
     else:
-        yield from _held(nodes, _of_controller(nodes, "state/clear", {}))
+        yield from _with_requests_paused(nodes, _call_active_controller(nodes, "state/clear", {}))
 
 
 def save(nodes: Sequence[N], name: str) -> Steps[N]:
@@ -40,43 +40,45 @@ def save(nodes: Sequence[N], name: str) -> Steps[N]:
             offset = yield node, "snapshots/save", {"name": name, "offset": offset}
         return -1
 
-    yield from _held(nodes, work())
+    yield from _with_requests_paused(nodes, work())
 
 
 def restore(nodes: Sequence[N], name: str) -> Steps[N]:
     """Restore a named snapshot on every broker."""
     for node in nodes:
-        known = yield node, "snapshots", {}
-        if all(saved["name"] != name for saved in known):
-            raise Impossible(f"snapshot {name!r} does not exist (a broker loses its snapshots when it stops)")
+        snapshots = yield node, "snapshots", {}
+        if all(saved["name"] != name for saved in snapshots):
+            raise SnapshotError(f"snapshot {name!r} does not exist (a broker loses its snapshots when it stops)")
     if len(nodes) == 1:
         yield nodes[0], "snapshots/restore", {"name": name}
         return
 
     def work() -> Generator[Step[N], Any, int]:
-        cleared = yield from _of_controller(nodes, "state/clear", {})
+        cleared = yield from _call_active_controller(nodes, "state/clear", {})
         for node in nodes:
             yield node, "snapshots/lay", {"name": name, "offset": cleared}
-        return (yield from _of_controller(nodes, "snapshots/publish", {"name": name}))
+        return (yield from _call_active_controller(nodes, "snapshots/publish", {"name": name}))
 
-    yield from _held(nodes, work())
+    yield from _with_requests_paused(nodes, work())
 
 
-def _held(nodes: Sequence[N], work: Generator[Step[N], Any, int]) -> Steps[N]:
+def _with_requests_paused(nodes: Sequence[N], work: Generator[Step[N], Any, int]) -> Steps[N]:
     """Run `work` with client requests paused; resume each broker at the metadata offset that `work` returns."""
-    reached = -1
+    metadata_offset = -1
     try:
         for node in nodes:
             yield node, "state/hold", {}
-        reached = yield from work
+        metadata_offset = yield from work
     finally:
         for node in nodes:
-            yield node, "state/release", {"offset": reached}
+            yield node, "state/release", {"offset": metadata_offset}
 
 
-def _of_controller(nodes: Sequence[N], verb: str, what: dict[str, Any]) -> Generator[Step[N], Any, int]:
+def _call_active_controller(
+    nodes: Sequence[N], endpoint: str, arguments: dict[str, Any]
+) -> Generator[Step[N], Any, int]:
     for node in nodes:
-        offset = yield node, verb, what
+        offset = yield node, endpoint, arguments
         if offset is not None:
             return int(offset)
-    raise Impossible("no active controller: all brokers must be running and one of them must be the quorum leader")
+    raise SnapshotError("no active controller: all brokers must be running and one of them must be the quorum leader")

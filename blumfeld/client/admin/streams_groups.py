@@ -38,14 +38,18 @@ class Topics(NamedTuple):
 
 async def topics_of(cluster: ClusterClient, group_id: str) -> Topics:
     """Return the source topics and internal topics of a streams group."""
-    topology = (await _described(cluster, group_id)).topology
-    parts = (topology and topology.subtopologies) or ()
-    sources = frozenset(topic for part in parts for topic in part.source_topics)
-    own = {info.name for part in parts for info in (*part.repartition_source_topics, *part.state_changelog_topics)}
-    return Topics(sources, frozenset(name for name in own - sources if name.startswith(f"{group_id}-")))
+    topology = (await _describe(cluster, group_id)).topology
+    subtopologies = (topology and topology.subtopologies) or ()
+    sources = frozenset(topic for subtopology in subtopologies for topic in subtopology.source_topics)
+    state_topics = {
+        info.name
+        for subtopology in subtopologies
+        for info in (*subtopology.repartition_source_topics, *subtopology.state_changelog_topics)
+    }
+    return Topics(sources, frozenset(name for name in state_topics - sources if name.startswith(f"{group_id}-")))
 
 
-async def _described(cluster: ClusterClient, group_id: str) -> StreamsGroupDescribeResponse.Group:
+async def _describe(cluster: ClusterClient, group_id: str) -> StreamsGroupDescribeResponse.Group:
     async def attempt() -> StreamsGroupDescribeResponse.Group:
         request = StreamsGroupDescribeRequest(group_ids=[group_id], include_authorized_operations=False)
         response: StreamsGroupDescribeResponse = await cluster.broker(await cluster.coordinator(group_id), request)
@@ -57,22 +61,29 @@ async def _described(cluster: ClusterClient, group_id: str) -> StreamsGroupDescr
 
 async def tasks(cluster: ClusterClient, group_id: str) -> dict[tuple[str, int], Task]:
     """Return the active task that consumes each topic partition of a streams group."""
-    group = await _described(cluster, group_id)
-    read = {
-        found.subtopology_id: [*found.source_topics, *(info.name for info in found.repartition_source_topics)]
-        for found in ((group.topology and group.topology.subtopologies) or ())
+    group = await _describe(cluster, group_id)
+    source_topics = {
+        subtopology.subtopology_id: [
+            *subtopology.source_topics,
+            *(info.name for info in subtopology.repartition_source_topics),
+        ]
+        for subtopology in ((group.topology and group.topology.subtopologies) or ())
     }
-    copies: dict[tuple[str, int], int] = {}
+    standby_counts: dict[tuple[str, int], int] = {}
     for member in group.members:
-        for some in member.assignment.standby_tasks:
-            for partition in some.partitions:
-                copies[some.subtopology_id, partition] = copies.get((some.subtopology_id, partition), 0) + 1
+        for task_ids in member.assignment.standby_tasks:
+            for partition in task_ids.partitions:
+                standby_counts[task_ids.subtopology_id, partition] = (
+                    standby_counts.get((task_ids.subtopology_id, partition), 0) + 1
+                )
     return {
         (topic, partition): Task(
-            f"{some.subtopology_id}_{partition}", member.client_id, copies.get((some.subtopology_id, partition), 0)
+            f"{task_ids.subtopology_id}_{partition}",
+            member.client_id,
+            standby_counts.get((task_ids.subtopology_id, partition), 0),
         )
         for member in group.members
-        for some in member.assignment.active_tasks
-        for partition in some.partitions
-        for topic in read.get(some.subtopology_id, ())
+        for task_ids in member.assignment.active_tasks
+        for partition in task_ids.partitions
+        for topic in source_topics.get(task_ids.subtopology_id, ())
     }

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.schema import Request
 
-AS_LONG_AS_POSSIBLE: Final = -1
+BROKER_MAXIMUM: Final = -1
 """The lifetime or renewal period that selects the maximum that the broker is configured with."""
 
 
@@ -25,7 +25,7 @@ class Token(NamedTuple):
     id: str
     owner: str
     renewers: tuple[str, ...]
-    made_ms: int
+    issued_ms: int
     ends_ms: int
     """The time at which the token expires unless it is renewed (Unix ms)."""
     latest_ms: int
@@ -38,58 +38,60 @@ class Token(NamedTuple):
 
 async def list_tokens(cluster: ClusterClient) -> list[Token]:
     """Return the tokens that the authenticated principal may describe, sorted by ID."""
-    answer = await _ask(cluster, DescribeDelegationTokenRequest(owners=None))
+    response = await _send(cluster, DescribeDelegationTokenRequest(owners=None))
     return sorted(
         Token(
-            found.token_id,
-            f"{found.principal_type}:{found.principal_name}",
-            tuple(f"{renewer.principal_type}:{renewer.principal_name}" for renewer in found.renewers),
-            found.issue_timestamp,
-            found.expiry_timestamp,
-            found.max_timestamp,
-            bytes(found.hmac),
+            token.token_id,
+            f"{token.principal_type}:{token.principal_name}",
+            tuple(f"{renewer.principal_type}:{renewer.principal_name}" for renewer in token.renewers),
+            token.issue_timestamp,
+            token.expiry_timestamp,
+            token.max_timestamp,
+            bytes(token.hmac),
         )
-        for found in answer.tokens
+        for token in response.tokens
     )
 
 
-async def make_token(cluster: ClusterClient, renewers: Sequence[str], lifetime_ms: int = AS_LONG_AS_POSSIBLE) -> Token:
+async def create_token(cluster: ClusterClient, renewers: Sequence[str], lifetime_ms: int = BROKER_MAXIMUM) -> Token:
     """Create a token owned by the authenticated principal. `renewers` are principals such as `User:alice`."""
-    kind = CreateDelegationTokenRequest.Renewer
+    renewer_type = CreateDelegationTokenRequest.Renewer
     pairs = [renewer.partition(":") for renewer in renewers]
-    if wrong := [renewer for renewer, (_, colon, name) in zip(renewers, pairs, strict=True) if not colon or not name]:
-        raise ValueError(f"invalid renewer {wrong[0]!r}: expected User:NAME")
+    if invalid := [renewer for renewer, (_, colon, name) in zip(renewers, pairs, strict=True) if not colon or not name]:
+        raise ValueError(f"invalid renewer {invalid[0]!r}: expected User:NAME")
     request = CreateDelegationTokenRequest(
-        renewers=[kind(principal_type=each, principal_name=name) for each, _, name in pairs],
+        renewers=[
+            renewer_type(principal_type=principal_type, principal_name=name) for principal_type, _, name in pairs
+        ],
         max_lifetime_ms=lifetime_ms,
     )
-    made = await _ask(cluster, request)
+    response = await _send(cluster, request)
     return Token(
-        made.token_id,
-        f"{made.principal_type}:{made.principal_name}",
+        response.token_id,
+        f"{response.principal_type}:{response.principal_name}",
         tuple(renewers),
-        made.issue_timestamp_ms,
-        made.expiry_timestamp_ms,
-        made.max_timestamp_ms,
-        bytes(made.hmac),
+        response.issue_timestamp_ms,
+        response.expiry_timestamp_ms,
+        response.max_timestamp_ms,
+        bytes(response.hmac),
     )
 
 
 async def renew_token(cluster: ClusterClient, token: Token) -> int:
     """Renew a token and return its new expiry time (Unix ms)."""
-    request = RenewDelegationTokenRequest(hmac=token.hmac, renew_period_ms=AS_LONG_AS_POSSIBLE)
-    return int((await _ask(cluster, request)).expiry_timestamp_ms)
+    request = RenewDelegationTokenRequest(hmac=token.hmac, renew_period_ms=BROKER_MAXIMUM)
+    return int((await _send(cluster, request)).expiry_timestamp_ms)
 
 
-async def end_token(cluster: ClusterClient, token: Token) -> None:
+async def expire_token(cluster: ClusterClient, token: Token) -> None:
     """Expire a token immediately."""
-    await _ask(cluster, ExpireDelegationTokenRequest(hmac=token.hmac, expiry_time_period_ms=-1))
+    await _send(cluster, ExpireDelegationTokenRequest(hmac=token.hmac, expiry_time_period_ms=-1))
 
 
-async def _ask(cluster: ClusterClient, request: Request) -> Any:
+async def _send(cluster: ClusterClient, request: Request) -> Any:
     async def attempt() -> Any:
-        answer = await cluster.any_broker(request)
-        check(answer.error_code, "delegation tokens")
-        return answer
+        response = await cluster.any_broker(request)
+        check(response.error_code, "delegation tokens")
+        return response
 
     return await cluster.retry(attempt)

@@ -60,13 +60,17 @@ async def describe_brokers(cluster: ClusterClient) -> dict[int, Broker]:
 
     async def attempt() -> dict[int, Broker]:
         metadata = await cluster.metadata([])
-        brokers = {each.node_id: Broker(each.node_id, each.host, each.port, each.rack) for each in metadata.brokers}
+        brokers = {
+            broker.node_id: Broker(broker.node_id, broker.host, broker.port, broker.rack) for broker in metadata.brokers
+        }
         if await cluster.supports(DescribeClusterRequest, _FENCED_BROKERS_VERSION):
             request = DescribeClusterRequest(include_cluster_authorized_operations=False, include_fenced_brokers=True)
             response = await cluster.any_broker(request)
             check(response.error_code, "describing the cluster", response.error_message)
-            for each in response.brokers:
-                brokers[each.broker_id] = Broker(each.broker_id, each.host, each.port, each.rack, each.is_fenced)
+            for broker in response.brokers:
+                brokers[broker.broker_id] = Broker(
+                    broker.broker_id, broker.host, broker.port, broker.rack, broker.is_fenced
+                )
         return dict(sorted(brokers.items()))
 
     return await cluster.retry(attempt)
@@ -100,18 +104,18 @@ async def describe_partitions(
         return states
     for topic in metadata.topics:
         if (topic.name, partition) not in states:
-            raise no_such_partition(topic.name or "", partition, [each.partition_index for each in topic.partitions])
+            raise no_such_partition(topic.name or "", partition, [entry.partition_index for entry in topic.partitions])
     return {key: state for key, state in states.items() if key.partition == partition}
 
 
 def partition_states(metadata: MetadataResponse) -> dict[TopicPartition, PartitionState]:
     """Extract the state of every partition from a Metadata response."""
     states = {
-        TopicPartition(topic.name or "", each.partition_index): PartitionState(
-            each.leader_id, tuple(each.replica_nodes), tuple(each.isr_nodes), topic.is_internal
+        TopicPartition(topic.name or "", partition.partition_index): PartitionState(
+            partition.leader_id, tuple(partition.replica_nodes), tuple(partition.isr_nodes), topic.is_internal
         )
         for topic in metadata.topics
-        for each in topic.partitions
+        for partition in topic.partitions
     }
     return dict(sorted(states.items()))
 
@@ -132,11 +136,11 @@ async def unregister_broker(cluster: ClusterClient, broker_id: int) -> None:
         if response.error_code != ErrorCode.BROKER_ID_NOT_REGISTERED:
             check(response.error_code, f"unregistering broker {broker_id}", response.error_message)
 
-    async def is_gone() -> None:
+    async def check_unregistered() -> None:
         if broker_id in await describe_brokers(cluster):
             raise RequestFailed(
                 ErrorCode.REQUEST_TIMED_OUT, f"unregistering broker {broker_id}", "the broker is still registered"
             )
 
     await cluster.retry(attempt)
-    await cluster.retry(is_gone)
+    await cluster.retry(check_unregistered)

@@ -11,7 +11,7 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.client.admin.bulk_queries import pieces
+from blumfeld.client.admin.bulk_queries import split_requests
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import check
 from blumfeld.client.groups import Groups
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 OFFSETS_TOPIC = "__consumer_offsets"
-PIECE = 200
+IDS_PER_REQUEST = 200
 """The maximum number of transactional IDs per DescribeTransactions request."""
 HANGING = "Hanging"
 """The state shown for a transaction that no coordinator knows. Apache Kafka has no such state."""
@@ -65,7 +65,7 @@ class Transaction:
         return max(now_ms - self.started_ms, 0) if self.is_open else None
 
 
-class Active(NamedTuple):
+class ActiveProducer(NamedTuple):
     """The state of an idempotent or transactional producer in one partition."""
 
     topic: str
@@ -79,7 +79,7 @@ class Active(NamedTuple):
     """The timestamp of the producer's last write (Unix ms)."""
 
 
-class Held(NamedTuple):
+class BlockedPartition(NamedTuple):
     """A partition in which an open transaction stops read_committed consumers at `first_offset`."""
 
     topic: str
@@ -95,73 +95,79 @@ class Transactions:
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
 
-    async def listed(self) -> list[Transaction]:
+    async def list_all(self) -> list[Transaction]:
         """Return the transactions of all transactional IDs in the cluster, sorted by name."""
 
         async def attempt() -> list[Transaction]:
-            found: list[Transaction] = []
+            transactions: list[Transaction] = []
             for broker in (await self._cluster.metadata([])).brokers:
                 request = ListTransactionsRequest(state_filters=[], producer_id_filters=[])
                 response = await self._cluster.broker(broker.node_id, request)
                 check(response.error_code, f"listing transactions of broker {broker.node_id}")
                 ids = [state.transactional_id for state in response.transaction_states]
-                found += await self._describe(broker.node_id, ids)
-            return sorted(found, key=lambda transaction: transaction.name)
+                transactions += await self._describe(broker.node_id, ids)
+            return sorted(transactions, key=lambda transaction: transaction.name)
 
         return await self._cluster.retry(attempt)
 
-    async def find(self, name: str, *, is_hanging: bool = True) -> Transaction | None:
+    async def find(self, name: str, *, include_hanging: bool = True) -> Transaction | None:
         """Find a transaction by transactional ID, or a hanging one by producer ID, which queries every partition."""
 
         async def attempt() -> list[Transaction]:
             return await self._describe(await self._cluster.coordinator(name, of_transactions=True), [name])
 
         found = await self._cluster.retry(attempt)
-        if not found and is_hanging and name.isdecimal():
+        if not found and include_hanging and name.isdecimal():
             found = [transaction for transaction in await self.hanging() if transaction.name == name]
         return found[0] if found else None
 
     async def hanging(self, partitions: Collection[tuple[str, int]] | None = None) -> list[Transaction]:
         """Return the hanging transactions in the given partitions, or in all partitions by default."""
-        suspects = await self._unknown(await self.open(partitions))
+        suspects = await self._unknown_to_coordinators(await self.open(partitions))
         if suspects:  # Check again, to exclude transactions that started or ended during the first check.
-            suspects &= await self._unknown(await self.open(partitions))
-        by_producer: dict[int, list[Active]] = {}
-        for found in sorted(suspects):
-            by_producer.setdefault(found.producer_id, []).append(found)
+            suspects &= await self._unknown_to_coordinators(await self.open(partitions))
+        by_producer: dict[int, list[ActiveProducer]] = {}
+        for producer in sorted(suspects):
+            by_producer.setdefault(producer.producer_id, []).append(producer)
         return [
             Transaction(
                 None,
                 HANGING,
                 producer_id,
-                opened[0].producer_epoch,
-                started_ms=min(found.last_ms for found in opened),
-                partitions=tuple((found.topic, found.partition) for found in opened),
+                open_producers[0].producer_epoch,
+                started_ms=min(producer.last_ms for producer in open_producers),
+                partitions=tuple((producer.topic, producer.partition) for producer in open_producers),
             )
-            for producer_id, opened in by_producer.items()
+            for producer_id, open_producers in by_producer.items()
         ]
 
-    async def open(self, partitions: Collection[tuple[str, int]] | None = None) -> list[Active]:
+    async def open(self, partitions: Collection[tuple[str, int]] | None = None) -> list[ActiveProducer]:
         """Return the producers with an open transaction in the given partitions, or in all partitions by default."""
-        return [found for found in await self.producers(partitions) if found.first_offset >= 0]
+        return [producer for producer in await self.producers(partitions) if producer.first_offset >= 0]
 
-    async def producers(self, partitions: Collection[tuple[str, int]] | None = None) -> list[Active]:
+    async def producers(self, partitions: Collection[tuple[str, int]] | None = None) -> list[ActiveProducer]:
         """Return the producer states of the given partitions, or of all partitions by default."""
         wanted = None if partitions is None else set(partitions)
 
-        async def attempt() -> list[Active]:
-            found = await self._cluster.metadata(None if wanted is None else sorted({topic for topic, _ in wanted}))
-            places: dict[int, dict[str, list[int]]] = {}
-            for topic in found.topics:
+        async def attempt() -> list[ActiveProducer]:
+            metadata = await self._cluster.metadata(None if wanted is None else sorted({topic for topic, _ in wanted}))
+            by_leader: dict[int, dict[str, list[int]]] = {}
+            for topic in metadata.topics:
                 for partition in topic.partitions:
-                    place = topic.name or "", partition.partition_index
-                    if partition.leader_id >= 0 and (wanted is None or place in wanted):
-                        places.setdefault(partition.leader_id, {}).setdefault(place[0], []).append(place[1])
-            return [entry for leader, topics in places.items() for entry in await self._known_to(leader, topics)]
+                    topic_partition = topic.name or "", partition.partition_index
+                    if partition.leader_id >= 0 and (wanted is None or topic_partition in wanted):
+                        by_leader.setdefault(partition.leader_id, {}).setdefault(topic_partition[0], []).append(
+                            topic_partition[1]
+                        )
+            return [
+                entry
+                for leader, topics in by_leader.items()
+                for entry in await self._describe_producers(leader, topics)
+            ]
 
         return await self._cluster.retry(attempt)
 
-    async def names(self, producer_ids: Collection[int]) -> dict[int, str]:
+    async def transactional_ids(self, producer_ids: Collection[int]) -> dict[int, str]:
         """Return the transactional ID of each given producer ID that has one."""
 
         async def attempt() -> dict[int, str]:
@@ -175,16 +181,21 @@ class Transactions:
 
         return await self._cluster.retry(attempt)
 
-    async def held(self, transaction: Transaction) -> list[Held]:
+    async def blocked_partitions(self, transaction: Transaction) -> list[BlockedPartition]:
         """Return the partitions in which the transaction is open, with the groups that it blocks in each."""
-        opened = [o for o in await self.open(transaction.partitions) if o.producer_id == transaction.producer_id]
-        if not opened:
+        open_producers = [
+            o for o in await self.open(transaction.partitions) if o.producer_id == transaction.producer_id
+        ]
+        if not open_producers:
             return []
         committed = await Groups(self._cluster).all_committed()
-        waiting = [await self._waiting(place, committed) for place in opened]
-        return [Held(o.topic, o.partition, o.first_offset, who) for o, who in zip(opened, waiting, strict=True)]
+        waiting = [await self._blocked_groups(producer, committed) for producer in open_producers]
+        return [
+            BlockedPartition(o.topic, o.partition, o.first_offset, groups)
+            for o, groups in zip(open_producers, waiting, strict=True)
+        ]
 
-    async def ended(self, transactional_id: str) -> None:
+    async def wait_until_complete(self, transactional_id: str) -> None:
         """Wait until the markers of the last transaction are written. The EndTxn response is sent before that."""
 
         async def attempt() -> None:
@@ -213,15 +224,15 @@ class Transactions:
 
     async def _describe(self, node_id: int, ids: list[str]) -> list[Transaction]:
         states: list[DescribeTransactionsResponse.TransactionState] = []
-        for first in range(0, len(ids), PIECE):
-            request = DescribeTransactionsRequest(transactional_ids=ids[first : first + PIECE])
+        for first in range(0, len(ids), IDS_PER_REQUEST):
+            request = DescribeTransactionsRequest(transactional_ids=ids[first : first + IDS_PER_REQUEST])
             states += (await self._cluster.broker(node_id, request)).transaction_states
-        found = []
+        transactions = []
         for state in states:
             if state.error_code == ErrorCode.TRANSACTIONAL_ID_NOT_FOUND:
                 continue
             check(state.error_code, f"transaction {state.transactional_id}")
-            found.append(
+            transactions.append(
                 Transaction(
                     state.transactional_id,
                     state.transaction_state,
@@ -232,22 +243,22 @@ class Transactions:
                     tuple(sorted((topic.topic, p) for topic in state.topics for p in topic.partitions)),
                 )
             )
-        return found
+        return transactions
 
-    async def _known_to(self, leader: int, topics: Mapping[str, list[int]]) -> list[Active]:
+    async def _describe_producers(self, leader: int, topics: Mapping[str, list[int]]) -> list[ActiveProducer]:
         """Return the producer states of partitions that `leader` leads."""
-        kind = DescribeProducersRequest.Topic
-        known = []
-        for piece in pieces([*topics.items()]):
-            asked = [kind(name=name, partition_indexes=list(partitions)) for name, partitions in piece]
+        topic_type = DescribeProducersRequest.Topic
+        producers = []
+        for batch in split_requests([*topics.items()]):
+            request_topics = [topic_type(name=name, partition_indexes=list(partitions)) for name, partitions in batch]
             response: DescribeProducersResponse = await self._cluster.broker(
-                leader, DescribeProducersRequest(topics=asked)
+                leader, DescribeProducersRequest(topics=request_topics)
             )
             for topic in response.topics:
                 for partition in topic.partitions:
                     check(partition.error_code, f"producers of {topic.name}-{partition.partition_index}")
-                    known += [
-                        Active(
+                    producers += [
+                        ActiveProducer(
                             topic.name,
                             partition.partition_index,
                             producer.producer_id,
@@ -258,58 +269,74 @@ class Transactions:
                         )
                         for producer in partition.active_producers
                     ]
-        return known
+        return producers
 
-    async def _unknown(self, opened: list[Active]) -> set[Active]:
+    async def _unknown_to_coordinators(self, open_producers: list[ActiveProducer]) -> set[ActiveProducer]:
         """Return the open transactions that no coordinator lists for their partition."""
-        if not opened:
+        if not open_producers:
             return set()
         known = {
-            (transaction.producer_id, place) for transaction in await self.listed() for place in transaction.partitions
+            (transaction.producer_id, topic_partition)
+            for transaction in await self.list_all()
+            for topic_partition in transaction.partitions
         }
-        return {found for found in opened if (found.producer_id, (found.topic, found.partition)) not in known}
+        return {
+            producer
+            for producer in open_producers
+            if (producer.producer_id, (producer.topic, producer.partition)) not in known
+        }
 
-    async def _waiting(self, place: Active, committed: Mapping[str, Mapping[tuple[str, int], int]]) -> tuple[str, ...]:
+    async def _blocked_groups(
+        self, producer: ActiveProducer, committed: Mapping[str, Mapping[tuple[str, int], int]]
+    ) -> tuple[str, ...]:
         """Return the groups that have consumed up to the last stable offset while more records follow."""
-        at = place.topic, place.partition
-        if place.topic == OFFSETS_TOPIC:
-            return await self._without_positions(place.partition)
-        ends = await Consumer(self._cluster).offsets(place.topic, [place.partition], LATEST)
-        if ends[place.partition] <= place.first_offset:
+        topic_partition = producer.topic, producer.partition
+        if producer.topic == OFFSETS_TOPIC:
+            return await self._groups_with_unstable_offsets(producer.partition)
+        ends = await Consumer(self._cluster).offsets(producer.topic, [producer.partition], LATEST)
+        if ends[producer.partition] <= producer.first_offset:
             return ()
-        stable = await Consumer(self._cluster, read_committed=True).offsets(place.topic, [place.partition], LATEST)
-        return tuple(sorted(g for g, offsets in committed.items() if offsets.get(at) == stable[place.partition]))
+        stable = await Consumer(self._cluster, read_committed=True).offsets(
+            producer.topic, [producer.partition], LATEST
+        )
+        return tuple(
+            sorted(g for g, offsets in committed.items() if offsets.get(topic_partition) == stable[producer.partition])
+        )
 
-    async def _without_positions(self, partition: int) -> tuple[str, ...]:
+    async def _groups_with_unstable_offsets(self, partition: int) -> tuple[str, ...]:
         """Return the groups of a `__consumer_offsets` partition that have pending transactional offset commits."""
         topics = (await self._cluster.metadata()).topics
         count = next(len(topic.partitions) for topic in topics if topic.name == OFFSETS_TOPIC)
-        places = {topic.name or "": [p.partition_index for p in topic.partitions] for topic in topics}
+        partitions = {topic.name or "": [p.partition_index for p in topic.partitions] for topic in topics}
         groups = Groups(self._cluster)
         ids = [group.group_id for group in await groups.listed() if partition_for(group.group_id, count) == partition]
-        unstable = await asyncio.gather(*(groups.is_unstable(group_id, places) for group_id in ids))
+        unstable = await asyncio.gather(*(groups.is_unstable(group_id, partitions) for group_id in ids))
         return tuple(sorted(group_id for group_id, is_unstable in zip(ids, unstable, strict=True) if is_unstable))
 
     async def _write_abort_markers(self, transaction: Transaction) -> None:
         """Write abort markers for a hanging transaction directly to the partition leaders."""
 
         async def attempt() -> None:
-            opened = [o for o in await self.open(transaction.partitions) if o.producer_id == transaction.producer_id]
-            for found in opened:
-                topic = await self._cluster.topic(found.topic, leading=(found.partition,))
-                leader = next(p.leader_id for p in topic.partitions if p.partition_index == found.partition)
+            open_producers = [
+                o for o in await self.open(transaction.partitions) if o.producer_id == transaction.producer_id
+            ]
+            for producer in open_producers:
+                topic = await self._cluster.topic(producer.topic, leading=(producer.partition,))
+                leader = next(p.leader_id for p in topic.partitions if p.partition_index == producer.partition)
                 marker = WriteTxnMarkersRequest.Marker(
-                    producer_id=found.producer_id,
-                    producer_epoch=found.producer_epoch,
+                    producer_id=producer.producer_id,
+                    producer_epoch=producer.producer_epoch,
                     transaction_result=False,
-                    topics=[WriteTxnMarkersRequest.Marker.Topic(name=found.topic, partition_indexes=[found.partition])],
-                    coordinator_epoch=max(found.coordinator_epoch, 0),
+                    topics=[
+                        WriteTxnMarkersRequest.Marker.Topic(name=producer.topic, partition_indexes=[producer.partition])
+                    ],
+                    coordinator_epoch=max(producer.coordinator_epoch, 0),
                 )
                 response = await self._cluster.broker(leader, WriteTxnMarkersRequest(markers=[marker]))
                 error = response.markers[0].topics[0].partitions[0].error_code
                 check(
                     error,
-                    f"aborting the transaction of producer {found.producer_id} in {found.topic}-{found.partition}",
+                    f"aborting the transaction of producer {producer.producer_id} in {producer.topic}-{producer.partition}",
                 )
 
         await self._cluster.retry(attempt)

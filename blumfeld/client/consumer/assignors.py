@@ -26,7 +26,7 @@ class Subscription(NamedTuple):
 
 
 Members = Mapping[str, Subscription]
-Counts = Mapping[str, int]
+PartitionCounts = Mapping[str, int]
 """The partition count of each existing topic."""
 
 
@@ -34,67 +34,69 @@ class Assignor(NamedTuple):
     """An assignment strategy. With a cooperative one, members keep their partitions during a rebalance (KIP-429)."""
 
     name: str
-    assign: Callable[[Members, Counts], Assignment]
+    assign: Callable[[Members, PartitionCounts], Assignment]
     is_cooperative: bool = False
 
 
-def _in_order(members: Members) -> list[str]:
+def _sorted_member_ids(members: Members) -> list[str]:
     """Sort the member IDs: static members first by instance ID, then the others by member ID."""
     return sorted(members, key=lambda m: (members[m].instance_id is None, members[m].instance_id or m))
 
 
-def _by_topic(members: Members, counts: Counts) -> dict[str, list[str]]:
+def _by_topic(members: Members, counts: PartitionCounts) -> dict[str, list[str]]:
     """Return the subscribers of each existing topic."""
-    ordered = _in_order(members)
+    ordered = _sorted_member_ids(members)
     topics = sorted({topic for member in members.values() for topic in member.topics} & counts.keys())
     return {topic: [m for m in ordered if topic in members[m].topics] for topic in topics}
 
 
-def assign_ranges(members: Members, counts: Counts) -> Assignment:
+def assign_ranges(members: Members, counts: PartitionCounts) -> Assignment:
     """Assign each member a contiguous range of each topic. The first members get any remaining partitions."""
     result: Assignment = {member: [] for member in members}
     for topic, subscribers in _by_topic(members, counts).items():
-        each, more = divmod(counts[topic], len(subscribers))
+        quota, remainder = divmod(counts[topic], len(subscribers))
         first = 0
         for position, member in enumerate(subscribers):
-            after = first + each + (position < more)
-            result[member] += [(topic, partition) for partition in range(first, after)]
-            first = after
+            end = first + quota + (position < remainder)
+            result[member] += [(topic, partition) for partition in range(first, end)]
+            first = end
     return result
 
 
-def assign_in_turn(members: Members, counts: Counts) -> Assignment:
+def assign_round_robin(members: Members, counts: PartitionCounts) -> Assignment:
     """Assign all partitions round-robin, skipping members that do not subscribe to the topic."""
     result: Assignment = {member: [] for member in members}
-    turns = cycle(_in_order(members))
+    rotation = cycle(_sorted_member_ids(members))
     for topic, subscribers in _by_topic(members, counts).items():
         for partition in range(counts[topic]):
-            member = next(member for member in turns if member in subscribers)
+            member = next(member for member in rotation if member in subscribers)
             result[member].append((topic, partition))
     return result
 
 
-def assign_stickily(members: Members, counts: Counts) -> Assignment:
+def assign_sticky(members: Members, counts: PartitionCounts) -> Assignment:
     """Assign partitions as evenly as the subscriptions allow, keeping current owners where possible."""
     subscribers = _by_topic(members, counts)
     result: Assignment = {member: [] for member in members}
     owners = _owners(members, counts)
     free = []
-    for topic, able in subscribers.items():
+    for topic, candidates in subscribers.items():
         for partition in range(counts[topic]):
             owner = owners.get((topic, partition))
             if owner is None:
                 free.append((topic, partition))
             else:
                 result[owner].append((topic, partition))
-        able.sort(key=list(result).index)
-    for place in sorted(free, key=lambda place: (len(subscribers[place[0]]), place)):
-        result[min(subscribers[place[0]], key=lambda member: len(result[member]))].append(place)
+        candidates.sort(key=list(result).index)
+    for topic_partition in sorted(
+        free, key=lambda topic_partition: (len(subscribers[topic_partition[0]]), topic_partition)
+    ):
+        result[min(subscribers[topic_partition[0]], key=lambda member: len(result[member]))].append(topic_partition)
     _balance(result, subscribers)
-    return {member: sorted(places) for member, places in result.items()}
+    return {member: sorted(partitions) for member, partitions in result.items()}
 
 
-def _owners(members: Members, counts: Counts) -> dict[Partition, str]:
+def _owners(members: Members, counts: PartitionCounts) -> dict[Partition, str]:
     """Return the owner of each partition. The latest generation wins; a tie leaves the partition without an owner."""
     claims: dict[Partition, list[tuple[int, str]]] = {}
     for member, subscription in members.items():
@@ -102,11 +104,11 @@ def _owners(members: Members, counts: Counts) -> dict[Partition, str]:
             if topic in subscription.topics and partition < counts.get(topic, 0):
                 claims.setdefault((topic, partition), []).append((subscription.generation, member))
     owners = {}
-    for place, claimed in claims.items():
+    for topic_partition, claimed in claims.items():
         latest = max(generation for generation, _ in claimed)
-        believed = [member for generation, member in claimed if generation == latest]
-        if len(believed) == 1:
-            owners[place] = believed[0]
+        claimants = [member for generation, member in claimed if generation == latest]
+        if len(claimants) == 1:
+            owners[topic_partition] = claimants[0]
     return owners
 
 
@@ -115,28 +117,28 @@ def _balance(result: Assignment, subscribers: Mapping[str, Sequence[str]]) -> No
     moved = True
     while moved:
         moved = False
-        for giver in sorted(result, key=lambda member: -len(result[member])):
-            for place in sorted(result[giver], reverse=True):
-                taker = min(subscribers[place[0]], key=lambda member: len(result[member]))
-                if len(result[giver]) - len(result[taker]) >= 2:
-                    result[giver].remove(place)
-                    result[taker].append(place)
+        for source in sorted(result, key=lambda member: -len(result[member])):
+            for topic_partition in sorted(result[source], reverse=True):
+                target = min(subscribers[topic_partition[0]], key=lambda member: len(result[member]))
+                if len(result[source]) - len(result[target]) >= 2:
+                    result[source].remove(topic_partition)
+                    result[target].append(topic_partition)
                     moved = True
 
 
-def assign_cooperatively(members: Members, counts: Counts) -> Assignment:
+def assign_cooperative_sticky(members: Members, counts: PartitionCounts) -> Assignment:
     """Assign like `assign_sticky`, but leave a moving partition unassigned until its owner has revoked it."""
     holders: dict[Partition, set[str]] = {}
     for member, subscription in members.items():
-        for place in subscription.owned:
-            holders.setdefault(place, set()).add(member)
+        for topic_partition in subscription.owned:
+            holders.setdefault(topic_partition, set()).add(member)
     return {
-        member: [place for place in places if member in holders.get(place, (member,))]
-        for member, places in assign_stickily(members, counts).items()
+        member: [topic_partition for topic_partition in partitions if member in holders.get(topic_partition, (member,))]
+        for member, partitions in assign_sticky(members, counts).items()
     }
 
 
 RANGE: Final = Assignor("range", assign_ranges)
-ROUND_ROBIN: Final = Assignor("roundrobin", assign_in_turn)
-COOPERATIVE_STICKY: Final = Assignor("cooperative-sticky", assign_cooperatively, is_cooperative=True)
+ROUND_ROBIN: Final = Assignor("roundrobin", assign_round_robin)
+COOPERATIVE_STICKY: Final = Assignor("cooperative-sticky", assign_cooperative_sticky, is_cooperative=True)
 ASSIGNORS: Final = {assignor.name: assignor for assignor in (RANGE, ROUND_ROBIN, COOPERATIVE_STICKY)}

@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.client.consumer.assignors import COOPERATIVE_STICKY, RANGE, Assignor
 from blumfeld.client.consumer.classic_state import (
-    Reaction,
-    after,
-    assigned_in,
-    before_joining,
-    change,
-    encoded,
-    reaction_to,
-    subscription_of,
-    subscriptions_in,
+    ErrorAction,
+    action_for,
+    assignment_change,
+    decode_assigned_partitions,
+    decode_subscriptions,
+    encode_assignments,
+    encode_subscription,
+    member_after,
+    revoked_before_join,
 )
-from blumfeld.client.consumer.membership import Member, Owner, Partition
+from blumfeld.client.consumer.membership import Member, Partition, RebalanceListener
 from blumfeld.client.coordinator import GroupCoordinator
 from blumfeld.client.errors import NoBroker, RequestFailed, check
 from blumfeld.protocol.errors import ErrorCode
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 PROTOCOL_TYPE: Final = "consumer"
 RETRY_S: Final = 0.1
-TOPICS_AGE_S: Final = 30.0
+METADATA_MAX_AGE_S: Final = 30.0
 """The interval at which the group leader refreshes the partition counts."""
 GRACE_MS: Final = 5_000
 """The time allowed for a JoinGroup response beyond the rebalance timeout; also the LeaveGroup timeout."""
@@ -82,72 +82,72 @@ class ClassicMembership:
         self._session_timeout_ms = session_timeout_ms
         self._rebalance_timeout_ms = rebalance_timeout_ms
         self._interval_s = heartbeat_interval_ms / 1000
-        self._given_in = -1
+        self._assignment_generation = -1
         """The generation of the last assignment."""
-        self._led: dict[str, int] | None = None
+        self._assigned_counts: dict[str, int] | None = None
         """The partition counts that the assignment was based on, or None if this member is not the leader."""
-        self._watched: frozenset[str] = frozenset()
+        self._group_topics: frozenset[str] = frozenset()
         """The topics that the whole group subscribes to, if this member is the leader."""
-        self._refusal: ErrorCode | None = None
-        self._was_refused = asyncio.Event()
+        self._commit_error: ErrorCode | None = None
+        self._commit_failed = asyncio.Event()
 
-    async def run(self, owner: Owner) -> None:
+    async def run(self, listener: RebalanceListener) -> None:
         """Take part in the group until cancelled. Raise RequestFailed if the coordinator returns a fatal error."""
         while True:
             try:
-                await self._give_back(owner)
-                joined = await self._join(owner.owned)
+                await self._revoke_before_join(listener)
+                joined = await self._join(listener.owned)
                 assigned = await self._sync(joined)
-                if not await self._take(owner, assigned):
-                    await self._beat()
+                if not await self._apply_assignment(listener, assigned):
+                    await self._heartbeat_loop()
             except RequestFailed as error:
-                reaction = reaction_to(error.code)
-                if reaction is Reaction.GIVE_UP:
+                action = action_for(error.code)
+                if action is ErrorAction.FAIL:
                     raise
-                self._joining = after(reaction, self._joining)
-                if reaction is Reaction.LOOK_UP:
-                    self._coordinator.forget()
-                if reaction in (Reaction.LOOK_UP, Reaction.WAIT):
+                self._joining = member_after(action, self._joining)
+                if action is ErrorAction.FIND_COORDINATOR:
+                    self._coordinator.invalidate()
+                if action in (ErrorAction.FIND_COORDINATOR, ErrorAction.RETRY):
                     await asyncio.sleep(RETRY_S)
             except NoBroker:
                 await asyncio.sleep(RETRY_S)
 
-    def refused(self, member: Member, code: ErrorCode) -> bool:
+    def on_commit_error(self, member: Member, code: ErrorCode) -> bool:
         """Handle a failed commit and return whether the error indicates a rebalance.
 
         The error triggers a rejoin only if the commit was sent with the current member ID and generation.
         """
-        has_gone_on = reaction_to(code) in (Reaction.JOIN, Reaction.JOIN_AGAIN, Reaction.JOIN_ANEW)
-        if has_gone_on and member == self.member:
-            self._refusal = code
-            self._was_refused.set()
-        return has_gone_on
+        is_rebalance = action_for(code) in (ErrorAction.JOIN, ErrorAction.RESET_GENERATION, ErrorAction.RESET_MEMBER_ID)
+        if is_rebalance and member == self.member:
+            self._commit_error = code
+            self._commit_failed.set()
+        return is_rebalance
 
     async def leave(self) -> None:
         """Leave the group. A static member sends no LeaveGroup and stays in the group until its session expires."""
         member, self._joining = self._joining, Member(instance_id=self._joining.instance_id)
         if member.member_id and member.instance_id is None:
             leaving = LeaveGroupRequest.Member(member_id=member.member_id, reason="the consumer was closed")
-            self._coordinator.forget()  # A pending JoinGroup or SyncGroup may still block the connection.
+            self._coordinator.invalidate()  # A pending JoinGroup or SyncGroup may still block the connection.
             with suppress(NoBroker, RequestFailed):  # On failure, the session timeout removes the member.
-                await self._coordinator.ask(
+                await self._coordinator.send(
                     LeaveGroupRequest(group_id=self._group_id, members=[leaving]), timeout_ms=GRACE_MS
                 )
-        self._coordinator.forget()
+        self._coordinator.invalidate()
 
     # --- Rebalancing ---
 
-    async def _give_back(self, owner: Owner) -> None:
-        owned = owner.owned
+    async def _revoke_before_join(self, listener: RebalanceListener) -> None:
+        owned = listener.owned
         if not owned:
             return
         if self._joining.generation < 0:
-            await owner.lose(owned)
-        elif revoked := before_joining(owned, self._topics, is_cooperative=self._is_cooperative):
-            await self._alive_during(owner.revoke(revoked))
+            await listener.lose(owned)
+        elif revoked := revoked_before_join(owned, self._topics, is_cooperative=self._is_cooperative):
+            await self._heartbeat_during(listener.revoke(revoked))
 
     async def _join(self, owned: frozenset[Partition]) -> JoinGroupResponse:
-        said = subscription_of(self._topics, owned, self._given_in if owned else -1)
+        subscription = encode_subscription(self._topics, owned, self._assignment_generation if owned else -1)
         request = JoinGroupRequest(
             group_id=self._group_id,
             session_timeout_ms=self._session_timeout_ms,
@@ -155,9 +155,9 @@ class ClassicMembership:
             member_id=self._joining.member_id,
             group_instance_id=self._joining.instance_id,
             protocol_type=PROTOCOL_TYPE,
-            protocols=[JoinGroupRequest.Protocol(name=name, metadata=said) for name in self._assignors],
+            protocols=[JoinGroupRequest.Protocol(name=name, metadata=subscription) for name in self._assignors],
         )
-        joined: JoinGroupResponse = await self._coordinator.ask(
+        joined: JoinGroupResponse = await self._coordinator.send(
             request, timeout_ms=self._rebalance_timeout_ms + GRACE_MS
         )
         if joined.error_code == ErrorCode.MEMBER_ID_REQUIRED:
@@ -165,20 +165,20 @@ class ClassicMembership:
         check(joined.error_code, f"joining group {self._group_id}")
         self.member = self._joining._replace(member_id=joined.member_id, generation=joined.generation_id)
         self._joining = self.member
-        self._refusal = None
-        self._was_refused.clear()
+        self._commit_error = None
+        self._commit_failed.clear()
         return joined
 
     async def _sync(self, joined: JoinGroupResponse) -> frozenset[Partition]:
-        shared_out: dict[str, bytes] = {}
-        self._led = None
+        assignments: dict[str, bytes] = {}
+        self._assigned_counts = None
         if joined.leader == joined.member_id:
-            members = subscriptions_in(joined.members)
-            self._watched = frozenset(topic for member in members.values() for topic in member.topics)
-            self._led = await self._counts(self._watched)
+            members = decode_subscriptions(joined.members)
+            self._group_topics = frozenset(topic for member in members.values() for topic in member.topics)
+            self._assigned_counts = await self._partition_counts(self._group_topics)
             if not joined.skip_assignment:
                 assignor = self._assignors[joined.protocol_name or ""]
-                shared_out = encoded(assignor.assign(members, self._led))
+                assignments = encode_assignments(assignor.assign(members, self._assigned_counts))
         request = SyncGroupRequest(
             group_id=self._group_id,
             generation_id=self.member.generation,
@@ -187,55 +187,56 @@ class ClassicMembership:
             protocol_type=PROTOCOL_TYPE,
             protocol_name=joined.protocol_name,
             assignments=[
-                SyncGroupRequest.Assignment(member_id=member, assignment=given) for member, given in shared_out.items()
+                SyncGroupRequest.Assignment(member_id=member, assignment=assignment)
+                for member, assignment in assignments.items()
             ],
         )
-        answer = await self._coordinator.ask(request)
-        check(answer.error_code, f"synchronizing with group {self._group_id}")
-        return assigned_in(answer.assignment)
+        response = await self._coordinator.send(request)
+        check(response.error_code, f"synchronizing with group {self._group_id}")
+        return decode_assigned_partitions(response.assignment)
 
-    async def _take(self, owner: Owner, assigned: frozenset[Partition]) -> bool:
+    async def _apply_assignment(self, listener: RebalanceListener, assigned: frozenset[Partition]) -> bool:
         """Apply the assignment. Return whether partitions were revoked, which requires an immediate rejoin."""
-        revoked, added = change(owner.owned, assigned)
+        revoked, added = assignment_change(listener.owned, assigned)
         if revoked:
-            await self._alive_during(owner.revoke(revoked))
-        self._given_in = self.member.generation
-        await self._alive_during(owner.assign(added))
+            await self._heartbeat_during(listener.revoke(revoked))
+        self._assignment_generation = self.member.generation
+        await self._heartbeat_during(listener.assign(added))
         return bool(revoked)
 
-    async def _counts(self, topics: Collection[str]) -> dict[str, int]:
+    async def _partition_counts(self, topics: Collection[str]) -> dict[str, int]:
         """Return the partition count of each given topic that exists."""
-        found = await self._cluster.metadata(sorted(topics))
-        return {topic.name or "": len(topic.partitions) for topic in found.topics if topic.partitions}
+        metadata = await self._cluster.metadata(sorted(topics))
+        return {topic.name or "": len(topic.partitions) for topic in metadata.topics if topic.partitions}
 
     # --- Heartbeats ---
 
-    async def _beat(self) -> None:
+    async def _heartbeat_loop(self) -> None:
         """Send heartbeats. If this member is the leader, return when the partition counts have changed."""
         clock = self._cluster.env.clock
-        looked = clock.monotonic()
+        last_refresh = clock.monotonic()
         while True:
-            await self._pause()
+            await self._wait_for_next_heartbeat()
             await self._heartbeat()
-            if self._led is None:
+            if self._assigned_counts is None:
                 continue
-            is_missing = self._watched > self._led.keys()
-            if is_missing or clock.monotonic() - looked >= TOPICS_AGE_S:
-                looked = clock.monotonic()
+            is_missing = self._group_topics > self._assigned_counts.keys()
+            if is_missing or clock.monotonic() - last_refresh >= METADATA_MAX_AGE_S:
+                last_refresh = clock.monotonic()
                 with suppress(NoBroker):
-                    if await self._counts(self._watched) != self._led:
+                    if await self._partition_counts(self._group_topics) != self._assigned_counts:
                         return
 
-    async def _pause(self) -> None:
+    async def _wait_for_next_heartbeat(self) -> None:
         """Wait for one heartbeat interval. If a commit fails in the meantime, raise its error immediately."""
         try:
             async with asyncio.timeout(self._interval_s):
-                await self._was_refused.wait()
+                await self._commit_failed.wait()
         except TimeoutError:
             return
-        refusal, self._refusal = self._refusal, None
-        self._was_refused.clear()
-        check(refusal or ErrorCode.NONE, f"committing offsets of group {self._group_id}")
+        error_code, self._commit_error = self._commit_error, None
+        self._commit_failed.clear()
+        check(error_code or ErrorCode.NONE, f"committing offsets of group {self._group_id}")
 
     async def _heartbeat(self) -> None:
         """Send a heartbeat. Raise RequestFailed if the member must rejoin or the error is fatal."""
@@ -246,16 +247,16 @@ class ClassicMembership:
             group_instance_id=self.member.instance_id,
         )
         try:
-            answer = await self._coordinator.ask(request, timeout_ms=self._session_timeout_ms / 3)
+            response = await self._coordinator.send(request, timeout_ms=self._session_timeout_ms / 3)
         except NoBroker:
             return
-        reaction = reaction_to(ErrorCode(answer.error_code))
-        if reaction is Reaction.LOOK_UP:
-            self._coordinator.forget()
-        elif reaction is not Reaction.WAIT:
-            check(answer.error_code, f"heartbeat to group {self._group_id}")
+        action = action_for(ErrorCode(response.error_code))
+        if action is ErrorAction.FIND_COORDINATOR:
+            self._coordinator.invalidate()
+        elif action is not ErrorAction.RETRY:
+            check(response.error_code, f"heartbeat to group {self._group_id}")
 
-    async def _alive_during(self, work: Awaitable[Any]) -> None:
+    async def _heartbeat_during(self, work: Awaitable[Any]) -> None:
         """Await a rebalance callback, which may be slow, while continuing to send heartbeats."""
         task = asyncio.ensure_future(work)
         failure: RequestFailed | None = None
@@ -265,7 +266,7 @@ class ClassicMembership:
                     if failure is None:
                         await self._heartbeat()
                 except RequestFailed as error:
-                    if reaction_to(error.code) is not Reaction.JOIN:  # REBALANCE_IN_PROGRESS is expected here.
+                    if action_for(error.code) is not ErrorAction.JOIN:  # REBALANCE_IN_PROGRESS is expected here.
                         failure = error
             task.result()
         finally:

@@ -20,117 +20,127 @@ from blumfeld.protocol.messages.join_group import JoinGroupResponse
 VERSION: Final = 3
 
 
-class Reaction(Enum):
+class ErrorAction(Enum):
     """The action that a member takes after an error."""
 
-    WAIT = auto()
+    RETRY = auto()
     """Retry after a backoff."""
-    LOOK_UP = auto()
+    FIND_COORDINATOR = auto()
     """Find the coordinator again, then retry after a backoff."""
     JOIN = auto()
     """Join the rebalance that is in progress."""
-    JOIN_AGAIN = auto()
+    RESET_GENERATION = auto()
     """Rejoin with the same member ID but no generation; the owned partitions are lost."""
-    JOIN_ANEW = auto()
+    RESET_MEMBER_ID = auto()
     """Rejoin as a new member."""
-    GIVE_UP = auto()
+    FAIL = auto()
 
 
-_REACTIONS: Final[Mapping[ErrorCode, Reaction]] = {
-    ErrorCode.COORDINATOR_NOT_AVAILABLE: Reaction.LOOK_UP,
-    ErrorCode.NOT_COORDINATOR: Reaction.LOOK_UP,
-    ErrorCode.REQUEST_TIMED_OUT: Reaction.LOOK_UP,
-    ErrorCode.REBALANCE_IN_PROGRESS: Reaction.JOIN,
-    ErrorCode.MEMBER_ID_REQUIRED: Reaction.JOIN,
-    ErrorCode.ILLEGAL_GENERATION: Reaction.JOIN_AGAIN,
-    ErrorCode.UNKNOWN_MEMBER_ID: Reaction.JOIN_ANEW,
+_ACTIONS: Final[Mapping[ErrorCode, ErrorAction]] = {
+    ErrorCode.COORDINATOR_NOT_AVAILABLE: ErrorAction.FIND_COORDINATOR,
+    ErrorCode.NOT_COORDINATOR: ErrorAction.FIND_COORDINATOR,
+    ErrorCode.REQUEST_TIMED_OUT: ErrorAction.FIND_COORDINATOR,
+    ErrorCode.REBALANCE_IN_PROGRESS: ErrorAction.JOIN,
+    ErrorCode.MEMBER_ID_REQUIRED: ErrorAction.JOIN,
+    ErrorCode.ILLEGAL_GENERATION: ErrorAction.RESET_GENERATION,
+    ErrorCode.UNKNOWN_MEMBER_ID: ErrorAction.RESET_MEMBER_ID,
 }
 
 
-def reaction_to(code: ErrorCode) -> Reaction:
+def action_for(code: ErrorCode) -> ErrorAction:
     """Return the action to take for an error code in a response from the group coordinator."""
-    return _REACTIONS.get(code, Reaction.WAIT if code.retriable else Reaction.GIVE_UP)
+    return _ACTIONS.get(code, ErrorAction.RETRY if code.retriable else ErrorAction.FAIL)
 
 
-def after(reaction: Reaction, member: Member) -> Member:
+def member_after(action: ErrorAction, member: Member) -> Member:
     """Return the member's identity after the given action."""
-    if reaction is Reaction.JOIN_ANEW:
+    if action is ErrorAction.RESET_MEMBER_ID:
         return Member(instance_id=member.instance_id)
-    return member._replace(generation=-1) if reaction is Reaction.JOIN_AGAIN else member
+    return member._replace(generation=-1) if action is ErrorAction.RESET_GENERATION else member
 
 
-class Change(NamedTuple):
+class AssignmentChange(NamedTuple):
     """The difference between a member's owned partitions and its new assignment."""
 
     revoked: frozenset[Partition]
     added: frozenset[Partition]
 
 
-def before_joining(
+def revoked_before_join(
     owned: frozenset[Partition], topics: Collection[str], *, is_cooperative: bool
 ) -> frozenset[Partition]:
     """Return the partitions that a member must revoke before it joins."""
-    return frozenset(place for place in owned if not is_cooperative or place[0] not in topics)
+    return frozenset(
+        topic_partition for topic_partition in owned if not is_cooperative or topic_partition[0] not in topics
+    )
 
 
-def change(owned: frozenset[Partition], assigned: Collection[Partition]) -> Change:
+def assignment_change(owned: frozenset[Partition], assigned: Collection[Partition]) -> AssignmentChange:
     """Return the partitions that a new assignment revokes and adds."""
-    return Change(owned - set(assigned), frozenset(assigned) - owned)
+    return AssignmentChange(owned - set(assigned), frozenset(assigned) - owned)
 
 
-def subscription_of(topics: Collection[str], owned: Collection[Partition], generation: int) -> bytes:
+def encode_subscription(topics: Collection[str], owned: Collection[Partition], generation: int) -> bytes:
     """Encode a member's subscription. `generation` is the one in which the member received its owned partitions."""
-    by_topic = ConsumerProtocolSubscription.TopicPartition
+    entry_type = ConsumerProtocolSubscription.TopicPartition
     return encode_versioned(
         ConsumerProtocolSubscription(
             topics=sorted(topics),
-            owned_partitions=[by_topic(topic=name, partitions=found) for name, found in _grouped(owned).items()],
+            owned_partitions=[
+                entry_type(topic=name, partitions=indexes) for name, indexes in _group_by_topic(owned).items()
+            ],
             generation_id=generation,
         ),
         VERSION,
     )
 
 
-def subscriptions_in(members: Sequence[JoinGroupResponse.Member]) -> dict[str, Subscription]:
+def decode_subscriptions(members: Sequence[JoinGroupResponse.Member]) -> dict[str, Subscription]:
     """Decode the subscriptions in a JoinGroup response, by member ID."""
-    found = {}
+    subscriptions = {}
     for member in members:
-        said = decode_versioned(ConsumerProtocolSubscription, _known(member.metadata))
-        owned = [(entry.topic, partition) for entry in said.owned_partitions for partition in entry.partitions]
-        found[member.member_id] = Subscription(said.topics, owned, said.generation_id, member.group_instance_id)
-    return found
+        subscription = decode_versioned(ConsumerProtocolSubscription, _clamp_version(member.metadata))
+        owned = [(entry.topic, partition) for entry in subscription.owned_partitions for partition in entry.partitions]
+        subscriptions[member.member_id] = Subscription(
+            subscription.topics, owned, subscription.generation_id, member.group_instance_id
+        )
+    return subscriptions
 
 
-def encoded(assignment: Assignment) -> dict[str, bytes]:
+def encode_assignments(assignment: Assignment) -> dict[str, bytes]:
     """Encode each member's assignment for a SyncGroup request."""
-    by_topic = ConsumerProtocolAssignment.TopicPartition
+    entry_type = ConsumerProtocolAssignment.TopicPartition
     return {
         member: encode_versioned(
             ConsumerProtocolAssignment(
-                assigned_partitions=[by_topic(topic=name, partitions=found) for name, found in _grouped(places).items()]
+                assigned_partitions=[
+                    entry_type(topic=name, partitions=indexes) for name, indexes in _group_by_topic(partitions).items()
+                ]
             ),
             VERSION,
         )
-        for member, places in assignment.items()
+        for member, partitions in assignment.items()
     }
 
 
-def assigned_in(data: bytes) -> frozenset[Partition]:
+def decode_assigned_partitions(data: bytes) -> frozenset[Partition]:
     """Decode a member's assignment. Empty data means that no partitions are assigned."""
     if not data:
         return frozenset()
-    given = decode_versioned(ConsumerProtocolAssignment, _known(data))
-    return frozenset((entry.topic, partition) for entry in given.assigned_partitions for partition in entry.partitions)
+    assignment = decode_versioned(ConsumerProtocolAssignment, _clamp_version(data))
+    return frozenset(
+        (entry.topic, partition) for entry in assignment.assigned_partitions for partition in entry.partitions
+    )
 
 
-def _known(data: bytes) -> bytes:
+def _clamp_version(data: bytes) -> bytes:
     """Lower a newer version prefix to the latest supported version, so that the data can be decoded."""
     version = int.from_bytes(data[:2], "big", signed=True)
     return data if version <= VERSION else VERSION.to_bytes(2, "big") + bytes(data[2:])
 
 
-def _grouped(places: Collection[Partition]) -> dict[str, list[int]]:
+def _group_by_topic(partitions: Collection[Partition]) -> dict[str, list[int]]:
     grouped: dict[str, list[int]] = {}
-    for topic, partition in sorted(places):
+    for topic, partition in sorted(partitions):
         grouped.setdefault(topic, []).append(partition)
     return grouped

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.primitives import Buffer
-    from blumfeld.rpc.node_client import Link
+    from blumfeld.rpc.node_client import NodeClient
 
 EARLIEST: Final = -2
 LATEST: Final = -1
@@ -46,18 +46,18 @@ class Consumed:
     headers: Sequence[tuple[str, bytes | None]]
 
 
-class Fetched(NamedTuple):
+class FetchResult(NamedTuple):
     """The decoded fetch result of one partition."""
 
     topic: str
     partition: int
     code: ErrorCode
     records: list[Consumed]
-    following: int
+    next_offset: int
     """The offset at which the next fetch starts."""
 
 
-class Answer(NamedTuple):
+class RawFetchResult(NamedTuple):
     """The fetch result of one partition, with its batches still encoded."""
 
     topic: str
@@ -82,16 +82,16 @@ class Consumer:
         Raises:
             ValueError: The topic does not have one of the partitions.
         """
-        asked = None if partitions is None else list(partitions)
+        requested = None if partitions is None else list(partitions)
 
         async def attempt() -> dict[int, int]:
-            found = await self._cluster.topic(topic, leading=asked)
-            wanted = {p.partition_index: p for p in found.partitions}
-            chosen = sorted(wanted) if asked is None else asked
-            _check_partitions(topic, chosen, wanted)
+            metadata = await self._cluster.topic(topic, leading=requested)
+            by_index = {p.partition_index: p for p in metadata.partitions}
+            chosen = sorted(by_index) if requested is None else requested
+            _check_partitions(topic, chosen, by_index)
             result: dict[int, int] = {}
-            for leader in {wanted[p].leader_id for p in chosen}:
-                led = [index for index in chosen if wanted[index].leader_id == leader]
+            for leader in {by_index[p].leader_id for p in chosen}:
+                led = [index for index in chosen if by_index[index].leader_id == leader]
                 request = list_offsets_request([(topic, led)], timestamp, read_committed=bool(self._isolation))
                 response = await self._cluster.broker(leader, request)
                 for answer in response.topics[0].partitions:
@@ -110,9 +110,9 @@ class Consumer:
         """
         while not _reached(positions, stop_at):
             wanted = [p for p in positions if stop_at is None or positions[p] < stop_at.get(p, 0)]
-            answers = await self._cluster.retry(partial(self._fetch_from_leaders, topic, wanted, positions))
+            results = await self._cluster.retry(partial(self._fetch_from_leaders, topic, wanted, positions))
             progressed = False
-            for consumed, next_positions in answers:
+            for consumed, next_positions in results:
                 for record in consumed:
                     if stop_at is None or record.offset < stop_at[record.partition]:
                         yield record
@@ -130,11 +130,11 @@ class Consumer:
         Raises:
             ValueError: The topic does not have one of the partitions.
         """
-        found = await self._cluster.topic(topic, leading=positions)
-        leaders = {p.partition_index: p.leader_id for p in found.partitions}
+        metadata = await self._cluster.topic(topic, leading=positions)
+        leaders = {p.partition_index: p.leader_id for p in metadata.partitions}
         _check_partitions(topic, wanted, leaders)
         fetches = [
-            self._fetch(topic, found.topic_id, leader, {p: positions[p] for p in wanted if leaders.get(p) == leader})
+            self._fetch(topic, metadata.topic_id, leader, {p: positions[p] for p in wanted if leaders.get(p) == leader})
             for leader in {leaders[p] for p in wanted}
         ]
         return await asyncio.gather(*fetches)
@@ -143,25 +143,29 @@ class Consumer:
         self, topic: str, topic_id: bytes, leader: int, positions: dict[int, int]
     ) -> tuple[list[Consumed], dict[int, int]]:
         consumed: list[Consumed] = []
-        reached: dict[int, int] = {}
-        for found in await self.fetch(leader, {topic: topic_id}, {(topic, p): at for p, at in positions.items()}):
-            if found.code.retriable and found.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        next_offsets: dict[int, int] = {}
+        for fetch_result in await self.fetch(
+            leader, {topic: topic_id}, {(topic, p): at for p, at in positions.items()}
+        ):
+            if fetch_result.code.retriable and fetch_result.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 await asyncio.sleep(RETRY_S)
                 continue
-            check(found.code, f"fetching {topic}-{found.partition} at {positions[found.partition]}")
-            consumed += found.records
-            if found.following > positions[found.partition]:
-                reached[found.partition] = found.following
-        return consumed, reached
+            check(
+                fetch_result.code, f"fetching {topic}-{fetch_result.partition} at {positions[fetch_result.partition]}"
+            )
+            consumed += fetch_result.records
+            if fetch_result.next_offset > positions[fetch_result.partition]:
+                next_offsets[fetch_result.partition] = fetch_result.next_offset
+        return consumed, next_offsets
 
     async def fetch(
         self,
         leader: int,
         topic_ids: Mapping[str, bytes],
         positions: Mapping[tuple[str, int], int],
-        connection: Link | None = None,
+        connection: NodeClient | None = None,
         epochs: Mapping[tuple[str, int], int] | None = None,
-    ) -> list[Fetched]:
+    ) -> list[FetchResult]:
         """Send one Fetch request to a leader and decode the records. Wait briefly if there are no new records.
 
         Args:
@@ -172,37 +176,39 @@ class Consumer:
         Raises:
             ClientError: The broker returned only a partial batch.
         """
-        fetched: list[Fetched] = []
-        cut_off: str | None = None
-        for answer in await self.ask(leader, topic_ids, positions, connection, epochs):
-            topic, index = answer[:2]
+        fetched: list[FetchResult] = []
+        truncated: str | None = None
+        for result in await self.fetch_raw(leader, topic_ids, positions, connection, epochs):
+            topic, index = result[:2]
             position = positions[topic, index]
-            if answer.code != ErrorCode.NONE:
-                fetched.append(Fetched(topic, index, answer.code, [], position))
+            if result.code != ErrorCode.NONE:
+                fetched.append(FetchResult(topic, index, result.code, [], position))
                 continue
-            records, following = _open(topic, index, answer.batches, position, answer.aborted)
-            fetched.append(Fetched(topic, index, answer.code, records, following))
-            if answer.batches and following <= position:
-                cut_off = f"{topic}-{index} at offset {position}"
-        if cut_off is not None and all(found.following <= positions[found[:2]] for found in fetched):
-            raise ClientError(f"broker {leader} returned no complete batch for {cut_off}")
+            records, next_offset = _decode_records(topic, index, result.batches, position, result.aborted)
+            fetched.append(FetchResult(topic, index, result.code, records, next_offset))
+            if result.batches and next_offset <= position:
+                truncated = f"{topic}-{index} at offset {position}"
+        if truncated is not None and all(
+            fetch_result.next_offset <= positions[fetch_result[:2]] for fetch_result in fetched
+        ):
+            raise ClientError(f"broker {leader} returned no complete batch for {truncated}")
         return fetched
 
-    async def ask(
+    async def fetch_raw(
         self,
         leader: int,
         topic_ids: Mapping[str, bytes],
         positions: Mapping[tuple[str, int], int],
-        connection: Link | None = None,
+        connection: NodeClient | None = None,
         epochs: Mapping[tuple[str, int], int] | None = None,
         *,
         max_wait_ms: int = MAX_WAIT_MS,
         partition_max_bytes: int = PARTITION_MAX_BYTES,
-    ) -> list[Answer]:
+    ) -> list[RawFetchResult]:
         """Fetch like `fetch`, but without decoding. The first batch may exceed the limits; the last may be truncated."""
-        asked: dict[str, list[FetchRequest.Topic.Partition]] = {}
+        by_topic: dict[str, list[FetchRequest.Topic.Partition]] = {}
         for (topic, partition), position in positions.items():
-            asked.setdefault(topic, []).append(
+            by_topic.setdefault(topic, []).append(
                 FetchRequest.Topic.Partition(
                     partition=partition,
                     current_leader_epoch=(epochs or {}).get((topic, partition), -1),
@@ -219,7 +225,7 @@ class Consumer:
             session_epoch=-1,
             topics=[
                 FetchRequest.Topic(topic=topic, topic_id=topic_ids[topic], partitions=partitions)
-                for topic, partitions in asked.items()
+                for topic, partitions in by_topic.items()
             ],
             forgotten_topics_data=[],
         )
@@ -227,21 +233,21 @@ class Consumer:
         check(response.error_code, f"fetching from broker {leader}")
         names = {topic_id: topic for topic, topic_id in topic_ids.items()}
         return [
-            Answer(
-                answer.topic or names[answer.topic_id],
+            RawFetchResult(
+                topic_data.topic or names[topic_data.topic_id],
                 partition.partition_index,
                 ErrorCode(partition.error_code),
                 partition.records or b"",
                 {(a.producer_id, a.first_offset) for a in partition.aborted_transactions or () if self._isolation},
                 partition.log_start_offset,
             )
-            for answer in response.responses
-            for partition in answer.partitions
+            for topic_data in response.responses
+            for partition in topic_data.partitions
         ]
 
 
-def _check_partitions(topic: str, asked: Iterable[int], known: Collection[int]) -> None:
-    for partition in asked:
+def _check_partitions(topic: str, requested: Iterable[int], known: Collection[int]) -> None:
+    for partition in requested:
         if partition not in known:
             raise no_such_partition(topic, partition, known)
 
@@ -250,7 +256,7 @@ def _reached(positions: dict[int, int], stop_at: dict[int, int] | None) -> bool:
     return stop_at is not None and all(offset >= stop_at.get(p, 0) for p, offset in positions.items())
 
 
-def _open(
+def _decode_records(
     topic: str, partition: int, data: Buffer, position: int, aborted: set[tuple[int, int]]
 ) -> tuple[list[Consumed], int]:
     """Decode the records from `position` on and return them with the next fetch offset.
@@ -259,23 +265,23 @@ def _open(
     the next fetch returns that batch in full. Raise CorruptRecords if the first batch is damaged.
     """
     consumed: list[Consumed] = []
-    following = position
-    beginnings = deque(sorted(aborted, key=lambda transaction: transaction[1]))
-    ongoing: set[int] = set()
+    next_offset = position
+    aborted_by_offset = deque(sorted(aborted, key=lambda transaction: transaction[1]))
+    aborted_producers: set[int] = set()
     """The producers with an aborted transaction that has started and whose marker has not been reached yet."""
     for batch in _intact_batches(topic, partition, data, position):
-        following = max(following, batch.next_offset)
-        while beginnings and beginnings[0][1] < batch.next_offset:
-            ongoing.add(beginnings.popleft()[0])
+        next_offset = max(next_offset, batch.next_offset)
+        while aborted_by_offset and aborted_by_offset[0][1] < batch.next_offset:
+            aborted_producers.add(aborted_by_offset.popleft()[0])
         if batch.is_control:
-            ongoing.discard(batch.producer_id)
-        elif not (batch.is_transactional and batch.producer_id in ongoing):
+            aborted_producers.discard(batch.producer_id)
+        elif not (batch.is_transactional and batch.producer_id in aborted_producers):
             consumed += [
                 Consumed(topic, partition, r.offset, r.timestamp, r.key, r.value, r.headers)
                 for r in read_records(batch)
                 if r.offset >= position
             ]
-    return consumed, following
+    return consumed, next_offset
 
 
 def _intact_batches(topic: str, partition: int, data: Buffer, position: int) -> Iterator[RecordBatch]:

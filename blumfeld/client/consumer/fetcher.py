@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.client.consumer.consumer import Consumed, Consumer
 from blumfeld.client.errors import ClientError, NoBroker, RequestFailed
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.rpc.node_client import LinkError, NodeClient
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -29,20 +29,20 @@ Locate = Callable[[Collection["Partition"], bool], Awaitable[Mapping["Partition"
 
 
 @dataclass(slots=True, eq=False)
-class _Reading:
+class _FetchState:
     """The fetch state of one assigned partition."""
 
     position: int | None = None
     """The offset of the next record to return, or None if the position must be looked up."""
     fetched: deque[Consumed] = field(default_factory=deque)
-    following: int = -1
+    fetch_offset: int = -1
     """The offset at which the next fetch starts."""
-    is_asked: bool = False
-    is_lost: bool = False
+    is_in_flight: bool = False
+    is_out_of_range: bool = False
     """Whether the last fetch failed with OFFSET_OUT_OF_RANGE."""
 
 
-class Reader:
+class Fetcher:
     """A prefetching reader for a changing set of partitions.
 
     Args:
@@ -51,17 +51,17 @@ class Reader:
     """
 
     def __init__(
-        self, cluster: ClusterClient, locate: Locate, on_news: Callable[[], None], *, read_committed: bool
+        self, cluster: ClusterClient, locate: Locate, on_progress: Callable[[], None], *, read_committed: bool
     ) -> None:
         self._cluster = cluster
         self._consumer = Consumer(cluster, read_committed=read_committed)
         self._locate = locate
-        self._on_news = on_news
-        self._readings: dict[Partition, _Reading] = {}
+        self._on_progress = on_progress
+        self._states: dict[Partition, _FetchState] = {}
         self._leaders: dict[Partition, int] = {}
         self._epochs: dict[Partition, int] = {}
         """The leader epochs. Without them, a former leader with an empty log would report OFFSET_OUT_OF_RANGE."""
-        self._connections: dict[int, Link] = {}
+        self._connections: dict[int, NodeClient] = {}
         self._topic_ids: dict[str, bytes] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}  # An ordered set, for deterministic cancellation.
         self._failure: Exception | None = None
@@ -69,26 +69,30 @@ class Reader:
     @property
     def partitions(self) -> frozenset[Partition]:
         """The partitions that are being read."""
-        return frozenset(self._readings)
+        return frozenset(self._states)
 
     @property
     def positions(self) -> dict[Partition, int]:
         """The offset of the next record in each partition whose position is known."""
-        return {place: reading.position for place, reading in self._readings.items() if reading.position is not None}
+        return {
+            topic_partition: state.position
+            for topic_partition, state in self._states.items()
+            if state.position is not None
+        }
 
     def add(self, partitions: Collection[Partition]) -> None:
         """Start reading the given partitions."""
-        for place in sorted(partitions):
-            self._readings.setdefault(place, _Reading())
+        for topic_partition in sorted(partitions):
+            self._states.setdefault(topic_partition, _FetchState())
 
     def remove(self, partitions: Collection[Partition]) -> None:
         """Stop reading the given partitions and discard their buffered records."""
-        for place in partitions:
-            self._readings.pop(place, None)
+        for topic_partition in partitions:
+            self._states.pop(topic_partition, None)
 
-    def seek(self, place: Partition, position: int) -> None:
+    def seek(self, topic_partition: Partition, position: int) -> None:
         """Set the position of a partition and discard its buffered records."""
-        self._readings[place] = _Reading(position, following=position)
+        self._states[topic_partition] = _FetchState(position, fetch_offset=position)
 
     def take(self, limit: int) -> list[Consumed]:
         """Return up to `limit` buffered records and advance the positions. Raise any error of a background fetch."""
@@ -96,31 +100,37 @@ class Reader:
             failure, self._failure = self._failure, None
             raise failure
         taken: list[Consumed] = []
-        for place, reading in list(self._readings.items()):
-            while reading.fetched and len(taken) < limit:
-                taken.append(reading.fetched.popleft())
-            if reading.position is not None:
-                reading.position = reading.fetched[0].offset if reading.fetched else reading.following
-            if taken and taken[-1].partition == place[1] and taken[-1].topic == place[0]:
-                self._readings[place] = self._readings.pop(place)  # Serve the other partitions first next time.
+        for topic_partition, state in list(self._states.items()):
+            while state.fetched and len(taken) < limit:
+                taken.append(state.fetched.popleft())
+            if state.position is not None:
+                state.position = state.fetched[0].offset if state.fetched else state.fetch_offset
+            if taken and taken[-1].partition == topic_partition[1] and taken[-1].topic == topic_partition[0]:
+                self._states[topic_partition] = self._states.pop(
+                    topic_partition
+                )  # Serve the other partitions first next time.
         return taken
 
     def fetch(self) -> None:
         """Start background requests for the partitions that have no buffered records."""
-        idle = {place: reading for place, reading in self._readings.items() if not reading.is_asked}
-        unplaced = [place for place, reading in idle.items() if reading.position is None]
-        if unplaced:
-            self._ask(unplaced, partial(self._place, unplaced))
-        wanted = [place for place, reading in idle.items() if reading.position is not None and not reading.fetched]
+        idle = {topic_partition: state for topic_partition, state in self._states.items() if not state.is_in_flight}
+        unpositioned = [topic_partition for topic_partition, state in idle.items() if state.position is None]
+        if unpositioned:
+            self._start_request(unpositioned, partial(self._reset_positions, unpositioned))
+        pending = [
+            topic_partition
+            for topic_partition, state in idle.items()
+            if state.position is not None and not state.fetched
+        ]
         by_leader: dict[int, list[Partition]] = {}
-        for place in wanted:
-            if place in self._leaders:
-                by_leader.setdefault(self._leaders[place], []).append(place)
-        for leader, places in by_leader.items():
-            self._ask(places, partial(self._fetch, leader, places))
-        unknown = [place for place in wanted if place not in self._leaders]
+        for topic_partition in pending:
+            if topic_partition in self._leaders:
+                by_leader.setdefault(self._leaders[topic_partition], []).append(topic_partition)
+        for leader, partitions in by_leader.items():
+            self._start_request(partitions, partial(self._fetch, leader, partitions))
+        unknown = [topic_partition for topic_partition in pending if topic_partition not in self._leaders]
         if unknown:
-            self._ask(unknown, partial(self._find, unknown))
+            self._start_request(unknown, partial(self._find_leaders, unknown))
 
     async def close(self) -> None:
         """Cancel the requests in flight and close the connections."""
@@ -133,24 +143,24 @@ class Reader:
 
     # --- Background requests ---
 
-    def _ask(self, places: Collection[Partition], work: Callable[[], Awaitable[None]]) -> None:
-        readings = [self._readings[place] for place in places]
-        for reading in readings:
-            reading.is_asked = True
-        task = asyncio.get_running_loop().create_task(self._asked(places, readings, work))
+    def _start_request(self, partitions: Collection[Partition], work: Callable[[], Awaitable[None]]) -> None:
+        states = [self._states[topic_partition] for topic_partition in partitions]
+        for state in states:
+            state.is_in_flight = True
+        task = asyncio.get_running_loop().create_task(self._run_request(partitions, states, work))
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
 
-    async def _asked(
-        self, places: Collection[Partition], readings: list[_Reading], work: Callable[[], Awaitable[None]]
+    async def _run_request(
+        self, partitions: Collection[Partition], states: list[_FetchState], work: Callable[[], Awaitable[None]]
     ) -> None:
         try:
             await work()
         except (NoBroker, LinkError):
-            self._forget(places)
+            self._invalidate_leaders(partitions)
             await asyncio.sleep(RETRY_S)
         except RequestFailed as error:
-            self._forget(places)
+            self._invalidate_leaders(partitions)
             if error.code.retriable:
                 await asyncio.sleep(RETRY_S)
             else:
@@ -158,72 +168,79 @@ class Reader:
         except (ClientError, ProtocolError, ValueError) as error:
             self._failure = error
         finally:
-            for reading in readings:
-                reading.is_asked = False
-        self._on_news()
+            for state in states:
+                state.is_in_flight = False
+        self._on_progress()
 
-    def _forget(self, places: Collection[Partition]) -> None:
-        for place in places:
-            self._leaders.pop(place, None)
+    def _invalidate_leaders(self, partitions: Collection[Partition]) -> None:
+        for topic_partition in partitions:
+            self._leaders.pop(topic_partition, None)
 
     def _disconnect(self, leader: int) -> None:
         connection = self._connections.pop(leader, None)
         if connection is not None:
             connection.close()
 
-    async def _place(self, places: list[Partition]) -> None:
-        readings = {place: self._readings[place] for place in places}
-        for is_lost in (False, True):
-            asked = [place for place, reading in readings.items() if reading.is_lost == is_lost]
-            for place, position in (await self._locate(asked, is_lost)).items() if asked else ():
-                reading = readings[place]
-                if self._readings.get(place) is reading:
-                    reading.position = reading.following = position
-                    reading.is_lost = False
+    async def _reset_positions(self, partitions: list[Partition]) -> None:
+        states = {topic_partition: self._states[topic_partition] for topic_partition in partitions}
+        for is_out_of_range in (False, True):
+            selected = [
+                topic_partition for topic_partition, state in states.items() if state.is_out_of_range == is_out_of_range
+            ]
+            for topic_partition, position in (
+                (await self._locate(selected, is_out_of_range)).items() if selected else ()
+            ):
+                state = states[topic_partition]
+                if self._states.get(topic_partition) is state:
+                    state.position = state.fetch_offset = position
+                    state.is_out_of_range = False
 
-    async def _find(self, places: list[Partition]) -> None:
+    async def _find_leaders(self, partitions: list[Partition]) -> None:
         """Look up the leaders of the given partitions."""
-        wanted = set(places)
-        for topic in (await self._cluster.metadata(sorted({topic for topic, _ in places}))).topics:
+        pending = set(partitions)
+        for topic in (await self._cluster.metadata(sorted({topic for topic, _ in partitions}))).topics:
             self._topic_ids[topic.name or ""] = topic.topic_id
             for partition in topic.partitions:
-                place = topic.name or "", partition.partition_index
-                if place in wanted and partition.leader_id >= 0:
-                    self._leaders[place], self._epochs[place] = partition.leader_id, partition.leader_epoch
-                    wanted.discard(place)
-        if wanted:
+                topic_partition = topic.name or "", partition.partition_index
+                if topic_partition in pending and partition.leader_id >= 0:
+                    self._leaders[topic_partition], self._epochs[topic_partition] = (
+                        partition.leader_id,
+                        partition.leader_epoch,
+                    )
+                    pending.discard(topic_partition)
+        if pending:
             await asyncio.sleep(RETRY_S)
 
-    async def _fetch(self, leader: int, places: list[Partition]) -> None:
-        readings = {place: self._readings[place] for place in places}
-        positions = {place: reading.following for place, reading in readings.items()}
-        topic_ids = {topic: self._topic_ids[topic] for topic, _ in places}
-        epochs = {place: self._epochs[place] for place in places}
+    async def _fetch(self, leader: int, partitions: list[Partition]) -> None:
+        states = {topic_partition: self._states[topic_partition] for topic_partition in partitions}
+        positions = {topic_partition: state.fetch_offset for topic_partition, state in states.items()}
+        topic_ids = {topic: self._topic_ids[topic] for topic, _ in partitions}
+        epochs = {topic_partition: self._epochs[topic_partition] for topic_partition in partitions}
         has_moved = False
         connection = self._connections.get(leader)
         if connection is None:
             connection = self._connections[leader] = self._cluster.connection_to(leader)
         try:
-            answer = await self._consumer.fetch(leader, topic_ids, positions, connection, epochs)
+            results = await self._consumer.fetch(leader, topic_ids, positions, connection, epochs)
         except LinkError:
             self._disconnect(leader)  # The broker may come back at another address.
             raise
-        for found in answer:
-            place = found.topic, found.partition
-            reading = readings[place]
-            if self._readings.get(place) is not reading:
+        for result in results:
+            topic_partition = result.topic, result.partition
+            state = states[topic_partition]
+            if self._states.get(topic_partition) is not state:
                 continue  # The partition was removed or repositioned during the fetch.
-            if found.code == ErrorCode.NONE:
-                reading.fetched.extend(found.records)
-                reading.following = found.following
-                if not reading.fetched:
-                    reading.position = found.following
-            elif found.code == ErrorCode.OFFSET_OUT_OF_RANGE:
-                reading.position, reading.is_lost = None, True
-            elif found.code.retriable:
-                self._forget([place])
+            if result.code == ErrorCode.NONE:
+                state.fetched.extend(result.records)
+                state.fetch_offset = result.next_offset
+                if not state.fetched:
+                    state.position = result.next_offset
+            elif result.code == ErrorCode.OFFSET_OUT_OF_RANGE:
+                state.position, state.is_out_of_range = None, True
+            elif result.code.retriable:
+                self._invalidate_leaders([topic_partition])
                 has_moved = True
             else:
-                raise RequestFailed(found.code, f"fetching {found.topic}-{found.partition}")
+                raise RequestFailed(result.code, f"fetching {result.topic}-{result.partition}")
         if has_moved:
             await asyncio.sleep(RETRY_S)

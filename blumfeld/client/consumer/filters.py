@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
     from blumfeld.protocol.records import Record
 
-LARGEST_JSON: Final = 1 << 20
+MAX_JSON_BYTES: Final = 1 << 20
 """The size above which a key or value is not parsed as JSON."""
-MOST_TERMS: Final = 20
+MAX_TERMS: Final = 20
 _TERM: Final = re.compile(
     r"""\s*(?P<negation>-(?=\S))?
     (?:(?P<part>key|value|header)?(?P<path>(?:\.(?:"[^"]*"|[^\s.:=<>!"]+))*)(?P<operator>!=|<=|>=|:\s*|[=<>]))?
@@ -72,7 +72,7 @@ class Content:
 
 def parsed(data: bytes | None) -> Any:
     """Parse JSON. Return None if the data is empty, invalid or too large."""
-    if not data or len(data) > LARGEST_JSON:
+    if not data or len(data) > MAX_JSON_BYTES:
         return None
     try:
         return json.loads(data.decode())
@@ -92,7 +92,7 @@ class Term(NamedTuple):
     """The text as a number, or None if the text is not numeric."""
     needles: tuple[bytes, ...]
 
-    def holds(self, content: Content) -> bool:
+    def matches(self, content: Content) -> bool:
         """Return whether a record satisfies this term."""
         return self._is_found(content) != self.is_negated
 
@@ -111,44 +111,44 @@ class Term(NamedTuple):
             values = [value for key, value in record.headers if not name or key == name]
             if self.operator == ":" and not name:
                 values += [key.encode() for key, _ in record.headers]
-            return self._is_any([None if value is None else value.decode(errors="replace") for value in values])
+            return self._matches_any([None if value is None else value.decode(errors="replace") for value in values])
         if self.path:
-            return self._is_any(list(_found(content.fields(self.part), self.path)))
+            return self._matches_any(list(_values_at(content.fields(self.part), self.path)))
         raw = content.raw(self.part)
         if self.operator == ":":
             return self._is_in(content.low(self.part))
-        return self._is_any([None if raw is None else raw.decode(errors="replace")])
+        return self._matches_any([None if raw is None else raw.decode(errors="replace")])
 
     def _is_in(self, low: bytes) -> bool:
         return any(needle in low for needle in self.needles)
 
-    def _is_any(self, found: list[Any]) -> bool:
+    def _matches_any(self, values: list[Any]) -> bool:
         if self.operator == "!=":
-            return not any(self._equals(each) for each in found or [None])
-        return any(map(self._compares, found or [None]))
+            return not any(self._equals(element) for element in values or [None])
+        return any(map(self._compares, values or [None]))
 
-    def _compares(self, found: Any) -> bool:
+    def _compares(self, value: Any) -> bool:
         if self.operator == ":":
-            return found is not None and self.text.casefold() in _said(found).casefold()
+            return value is not None and self.text.casefold() in _as_text(value).casefold()
         if self.operator == "=":
-            return self._equals(found)
-        if found is None or isinstance(found, bool | dict | list):
+            return self._equals(value)
+        if value is None or isinstance(value, bool | dict | list):
             return False
-        ours, theirs = self.number, _number(found)
-        if ours is not None and theirs is not None:
-            order = (theirs > ours) - (theirs < ours)
-        elif isinstance(found, str):
-            order = (found > self.text) - (found < self.text)
+        operand, actual = self.number, _number(value)
+        if operand is not None and actual is not None:
+            order = (actual > operand) - (actual < operand)
+        elif isinstance(value, str):
+            order = (value > self.text) - (value < self.text)
         else:
             return False
         return order in _ORDERS[self.operator]
 
-    def _equals(self, found: Any) -> bool:
-        if isinstance(found, int | float) and not isinstance(found, bool):
-            return self.number == found
-        return _said(found) == self.text
+    def _equals(self, value: Any) -> bool:
+        if isinstance(value, int | float) and not isinstance(value, bool):
+            return self.number == value
+        return _as_text(value) == self.text
 
-    def needed(self) -> list[tuple[bytes, ...]]:
+    def required_needles(self) -> list[tuple[bytes, ...]]:
         """Return groups of byte strings; a lowercased batch can match only if it contains one string of each group."""
         if self.is_negated or self.operator not in ":=" or self.text == "null" or not self.text:
             return []
@@ -166,7 +166,7 @@ class Filter:
     def __init__(self, text: str) -> None:
         self.text = text.strip()
         self.terms = tuple(_terms(self.text))
-        self._needed = [needles for term in self.terms for needles in term.needed()]
+        self._required_needles = [needles for term in self.terms for needles in term.required_needles()]
 
     def __bool__(self) -> bool:
         return bool(self.terms)
@@ -174,7 +174,7 @@ class Filter:
     def matches(self, content: Content) -> bool:
         """Return whether a record satisfies all terms. A record that is nested too deeply does not match."""
         try:
-            return all(term.holds(content) for term in self.terms)
+            return all(term.matches(content) for term in self.terms)
         except RecursionError:
             return False
 
@@ -182,28 +182,28 @@ class Filter:
         """Return False if no record in this payload can match. Do not use with subclasses that override
         `Content.parsed`.
         """
-        if not self._needed:
+        if not self._required_needles:
             return True
         low = payload.lower()
-        return all(any(needle in low for needle in needles) for needles in self._needed)
+        return all(any(needle in low for needle in needles) for needles in self._required_needles)
 
 
 def _terms(text: str) -> Iterator[Term]:
-    for count, found in enumerate(_TERM.finditer(text)):
-        if count == MOST_TERMS:
+    for count, matched in enumerate(_TERM.finditer(text)):
+        if count == MAX_TERMS:
             raise ValueError(
-                f"a filter can have at most {MOST_TERMS} terms; put a phrase in quotes to count it as one term"
+                f"a filter can have at most {MAX_TERMS} terms; put a phrase in quotes to count it as one term"
             )
-        operator, part = (found["operator"] or ":").strip(), found["part"] or ""
-        path = tuple(quoted or plain for quoted, plain in _NAME.findall(found["path"] or ""))
-        wanted = found["text"]
-        if len(wanted) > 1 and wanted[0] == wanted[-1] == '"':
-            wanted = re.sub(r"\\(.)", r"\1", wanted[1:-1], flags=re.DOTALL)
-        if found["operator"] and not part and not path:  # An operator without a field, such as `:)`, is plain text.
-            operator, wanted = ":", found["operator"] + wanted
+        operator, part = (matched["operator"] or ":").strip(), matched["part"] or ""
+        path = tuple(quoted or plain for quoted, plain in _NAME.findall(matched["path"] or ""))
+        term_text = matched["text"]
+        if len(term_text) > 1 and term_text[0] == term_text[-1] == '"':
+            term_text = re.sub(r"\\(.)", r"\1", term_text[1:-1], flags=re.DOTALL)
+        if matched["operator"] and not part and not path:  # An operator without a field, such as `:)`, is plain text.
+            operator, term_text = ":", matched["operator"] + term_text
         elif path and not part:
             part = "value"
-        yield Term(bool(found["negation"]), part, path, operator, wanted, _number(wanted), _needles(wanted))
+        yield Term(bool(matched["negation"]), part, path, operator, term_text, _number(term_text), _needles(term_text))
 
 
 def _needles(text: str) -> tuple[bytes, ...]:
@@ -212,28 +212,28 @@ def _needles(text: str) -> tuple[bytes, ...]:
     return tuple(dict.fromkeys(form.encode(errors="replace").lower() for form in forms))
 
 
-def _found(value: Any, path: tuple[str, ...]) -> Iterator[Any]:
+def _values_at(value: Any, path: tuple[str, ...]) -> Iterator[Any]:
     """Yield the values at a JSON path. A non-numeric path segment is applied to every element of a list."""
     if not path:
         yield value
         if isinstance(value, list):
             yield from value
     elif isinstance(value, dict):
-        whole = ".".join(path)
-        if whole in value:
-            yield from _found(value[whole], ())
+        dotted_name = ".".join(path)
+        if dotted_name in value:
+            yield from _values_at(value[dotted_name], ())
         elif path[0] in value:
-            yield from _found(value[path[0]], path[1:])
+            yield from _values_at(value[path[0]], path[1:])
     elif isinstance(value, list):
         if path[0].isascii() and path[0].isdecimal() and len(path[0]) < 10:
             if int(path[0]) < len(value):
-                yield from _found(value[int(path[0])], path[1:])
+                yield from _values_at(value[int(path[0])], path[1:])
         else:
-            for each in value:
-                yield from _found(each, path)
+            for element in value:
+                yield from _values_at(element, path)
 
 
-def _said(value: Any) -> str:
+def _as_text(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, default=str)
 
 

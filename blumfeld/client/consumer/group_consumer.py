@@ -19,9 +19,9 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
-from blumfeld.client.consumer.fetcher import Reader
+from blumfeld.client.consumer.fetcher import Fetcher
 from blumfeld.client.consumer.membership import Member, Membership, Partition
-from blumfeld.client.coordinator import MOVED, GroupCoordinator
+from blumfeld.client.coordinator import COORDINATOR_MOVED_ERRORS, GroupCoordinator
 from blumfeld.client.errors import ClientError, Rebalanced, RequestFailed, check
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from blumfeld.client.cluster import ClusterClient
 
-BY_NAME: Final = 9
+LAST_VERSION_WITH_TOPIC_NAMES: Final = 9
 """The last version of OffsetCommit and OffsetFetch that identifies topics by name."""
 POLL_S: Final = 1.0
 MAX_RECORDS: Final = 500
@@ -79,20 +79,20 @@ class GroupConsumer:
         self._reset = reset
         self._offsets = Consumer(cluster, read_committed=read_committed)
         self._on_assigned, self._on_revoked, self._on_lost = on_assigned, on_revoked, on_lost
-        self._news = asyncio.Event()
-        self._reader = Reader(cluster, self._locate, self._news.set, read_committed=read_committed)
-        self._asked: deque[tuple[Listener, Collection[Partition], asyncio.Future[None]]] = deque()
+        self._wakeup = asyncio.Event()
+        self._fetcher = Fetcher(cluster, self._starting_offsets, self._wakeup.set, read_committed=read_committed)
+        self._pending_changes: deque[tuple[Listener, Collection[Partition], asyncio.Future[None]]] = deque()
         """Assignment changes that the membership has requested and that the next `poll` applies."""
-        self._running: asyncio.Task[None] | None = None
+        self._membership_task: asyncio.Task[None] | None = None
         self._max_poll_interval_s = max_poll_interval_s
-        self._absence: asyncio.TimerHandle | None = None
+        self._poll_timer: asyncio.TimerHandle | None = None
         """The timer that fires when `max_poll_interval_s` has passed since the last `poll`."""
 
     async def __aenter__(self) -> GroupConsumer:
         return self
 
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+        self, error_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         await self.close()
 
@@ -104,7 +104,7 @@ class GroupConsumer:
     @property
     def positions(self) -> dict[Partition, int]:
         """The offset after the last record that `poll` returned, by partition."""
-        return self._reader.positions
+        return self._fetcher.positions
 
     async def poll(self, timeout_s: float = POLL_S, max_records: int = MAX_RECORDS) -> list[Consumed]:
         """Return records as soon as some are available, or an empty list on timeout. Rebalance callbacks run here.
@@ -112,46 +112,46 @@ class GroupConsumer:
         Raises:
             RequestFailed: The coordinator returned a fatal error, or a partition cannot be read.
         """
-        if self._absence is not None:
-            self._absence.cancel()
+        if self._poll_timer is not None:
+            self._poll_timer.cancel()
         try:
             return await self._poll(timeout_s, max_records)
         finally:
-            self._absence = asyncio.get_running_loop().call_later(self._max_poll_interval_s, self._is_missed)
+            self._poll_timer = asyncio.get_running_loop().call_later(self._max_poll_interval_s, self._on_poll_timeout)
 
     async def _poll(self, timeout_s: float, max_records: int) -> list[Consumed]:
         clock = self._cluster.env.clock
         deadline = clock.monotonic() + timeout_s
-        running = self._running or self._run(self._membership.run(self))
+        running = self._membership_task or self._run(self._membership.run(self))
         while True:
-            self._news.clear()
-            while self._asked:
-                await self._do(*self._asked.popleft())
+            self._wakeup.clear()
+            while self._pending_changes:
+                await self._apply_change(*self._pending_changes.popleft())
             if running.done():
-                await self._forget(self.owned)
+                await self._lose(self.owned)
                 running.result()
                 running = self._run(self._membership.run(self))  # Rejoin after leaving because of the poll timeout.
-            records = self._reader.take(max_records)
-            self._reader.fetch()
-            left_s = deadline - clock.monotonic()
-            if records or left_s <= 0:
+            records = self._fetcher.take(max_records)
+            self._fetcher.fetch()
+            remaining_s = deadline - clock.monotonic()
+            if records or remaining_s <= 0:
                 return records
             try:
-                async with asyncio.timeout(left_s):
-                    await self._news.wait()
+                async with asyncio.timeout(remaining_s):
+                    await self._wakeup.wait()
             except TimeoutError:
                 pass
 
-    def _run(self, being: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        self._running = asyncio.get_running_loop().create_task(being)
-        self._running.add_done_callback(lambda _: self._news.set())
-        return self._running
+    def _run(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        self._membership_task = asyncio.get_running_loop().create_task(coroutine)
+        self._membership_task.add_done_callback(lambda _: self._wakeup.set())
+        return self._membership_task
 
-    def _is_missed(self) -> None:
-        if self._running is not None and not self._running.done():
-            self._run(self._depart(self._running))
+    def _on_poll_timeout(self) -> None:
+        if self._membership_task is not None and not self._membership_task.done():
+            self._run(self._leave_after_poll_timeout(self._membership_task))
 
-    async def _depart(self, running: asyncio.Task[None]) -> None:
+    async def _leave_after_poll_timeout(self, running: asyncio.Task[None]) -> None:
         """Leave the group after the poll interval has expired, so that the partitions are reassigned."""
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
@@ -161,7 +161,7 @@ class GroupConsumer:
         """Set the next offset to read in an assigned partition."""
         if (topic, partition) not in self.owned:
             raise ValueError(f"{topic}-{partition} is not assigned to this member")
-        self._reader.seek((topic, partition), offset)
+        self._fetcher.seek((topic, partition), offset)
 
     async def commit(self, offsets: Mapping[Partition, int] | None = None) -> None:
         """Commit the given offsets, or by default the current positions.
@@ -185,66 +185,68 @@ class GroupConsumer:
             generation_id_or_member_epoch=member.generation,
             member_id=member.member_id,
             group_instance_id=member.instance_id,
-            topics=[OffsetCommitRequest.Topic(name=name, partitions=found) for name, found in topics.items()],
+            topics=[OffsetCommitRequest.Topic(name=name, partitions=entries) for name, entries in topics.items()],
         )
 
         async def attempt() -> None:
-            answer = await self._coordinator.ask(request, max_version=BY_NAME)
-            for topic in answer.topics:
+            response = await self._coordinator.send(request, max_version=LAST_VERSION_WITH_TOPIC_NAMES)
+            for topic in response.topics:
                 for partition in topic.partitions:
-                    what = f"committing {topic.name}-{partition.partition_index} of group {self._group_id}"
-                    self._check(partition.error_code, what)
+                    subject = f"committing {topic.name}-{partition.partition_index} of group {self._group_id}"
+                    self._check(partition.error_code, subject)
 
         try:
             await self._cluster.retry(attempt)
         except RequestFailed as error:
-            if self._membership.refused(member, error.code):
+            if self._membership.on_commit_error(member, error.code):
                 raise Rebalanced(error.code, error.subject) from error
             raise
 
     async def close(self) -> None:
         """Revoke the assigned partitions and leave the group."""
-        if self._absence is not None:
-            self._absence.cancel()
-        is_member = self._running is not None and not self._running.done()
-        if self._running is not None:
-            self._running.cancel()
-            await asyncio.gather(self._running, return_exceptions=True)
+        if self._poll_timer is not None:
+            self._poll_timer.cancel()
+        is_member = self._membership_task is not None and not self._membership_task.done()
+        if self._membership_task is not None:
+            self._membership_task.cancel()
+            await asyncio.gather(self._membership_task, return_exceptions=True)
         try:
             if is_member:
-                await self._give_back(self.owned)
+                await self._revoke(self.owned)
         finally:
-            await self._reader.close()
-            self._reader.remove(self.owned)
+            await self._fetcher.close()
+            self._fetcher.remove(self.owned)
             await self._membership.leave()
-            self._coordinator.forget()
+            self._coordinator.invalidate()
 
     # --- Callbacks for the membership ---
 
     @property
     def owned(self) -> frozenset[Partition]:
         """The partitions that are assigned to this consumer."""
-        return self._reader.partitions
+        return self._fetcher.partitions
 
     async def revoke(self, partitions: Collection[Partition]) -> None:
         """Revoke partitions during the next `poll`."""
-        await self._in_poll(self._give_back, partitions)
+        await self._in_poll(self._revoke, partitions)
 
     async def lose(self, partitions: Collection[Partition]) -> None:
         """Drop lost partitions during the next `poll`."""
-        await self._in_poll(self._forget, partitions)
+        await self._in_poll(self._lose, partitions)
 
     async def assign(self, partitions: Collection[Partition]) -> None:
         """Add assigned partitions during the next `poll`."""
-        await self._in_poll(self._take, partitions)
+        await self._in_poll(self._assign, partitions)
 
     async def _in_poll(self, action: Listener, partitions: Collection[Partition]) -> None:
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._asked.append((action, partitions, done))
-        self._news.set()
+        self._pending_changes.append((action, partitions, done))
+        self._wakeup.set()
         await done
 
-    async def _do(self, action: Listener, partitions: Collection[Partition], done: asyncio.Future[None]) -> None:
+    async def _apply_change(
+        self, action: Listener, partitions: Collection[Partition], done: asyncio.Future[None]
+    ) -> None:
         if done.done():
             return  # The membership has cancelled this change.
         try:
@@ -253,65 +255,74 @@ class GroupConsumer:
             if not done.done():
                 done.set_result(None)
 
-    async def _give_back(self, partitions: Collection[Partition]) -> None:
+    async def _revoke(self, partitions: Collection[Partition]) -> None:
         try:
             if self._on_revoked is not None and partitions:
                 await self._on_revoked(sorted(partitions))
         finally:
-            self._reader.remove(partitions)
+            self._fetcher.remove(partitions)
 
-    async def _forget(self, partitions: Collection[Partition]) -> None:
-        self._reader.remove(partitions)
+    async def _lose(self, partitions: Collection[Partition]) -> None:
+        self._fetcher.remove(partitions)
         listener = self._on_lost or self._on_revoked
         if listener is not None and partitions:
             await listener(sorted(partitions))
 
-    async def _take(self, partitions: Collection[Partition]) -> None:
-        self._reader.add(partitions)
+    async def _assign(self, partitions: Collection[Partition]) -> None:
+        self._fetcher.add(partitions)
         if self._on_assigned is not None:
             await self._on_assigned(sorted(partitions))
 
     # --- Starting offsets ---
 
-    async def _locate(self, places: Collection[Partition], is_lost: bool) -> dict[Partition, int]:
+    async def _starting_offsets(
+        self, topic_partitions: Collection[Partition], is_out_of_range: bool
+    ) -> dict[Partition, int]:
         """Return the committed offsets, or the `reset` offset for partitions with a missing or out-of-range offset."""
-        found = {} if is_lost else await self._committed(places)
-        missing = [place for place in places if place not in found]
+        positions = {} if is_out_of_range else await self._committed(topic_partitions)
+        missing = [topic_partition for topic_partition in topic_partitions if topic_partition not in positions]
         if missing and self._reset is None:
             names = ", ".join(f"{topic}-{partition}" for topic, partition in missing)
-            why = "the offset is out of range" if is_lost else f"group {self._group_id} has no committed offset"
-            raise ClientError(f"cannot determine the starting offset of {names}: {why} and no reset policy is set")
+            reason = (
+                "the offset is out of range" if is_out_of_range else f"group {self._group_id} has no committed offset"
+            )
+            raise ClientError(f"cannot determine the starting offset of {names}: {reason} and no reset policy is set")
         for topic in sorted({topic for topic, _ in missing}):
             partitions = [partition for name, partition in missing if name == topic]
             offsets = await self._offsets.offsets(topic, partitions, self._reset or EARLIEST)
-            found.update({(topic, partition): offset for partition, offset in offsets.items()})
-        return found
+            positions.update({(topic, partition): offset for partition, offset in offsets.items()})
+        return positions
 
-    async def _committed(self, places: Collection[Partition]) -> dict[Partition, int]:
-        asked: dict[str, list[int]] = {}
-        for topic, partition in places:
-            asked.setdefault(topic, []).append(partition)
+    async def _committed(self, topic_partitions: Collection[Partition]) -> dict[Partition, int]:
+        indexes_by_topic: dict[str, list[int]] = {}
+        for topic, partition in topic_partitions:
+            indexes_by_topic.setdefault(topic, []).append(partition)
         member = self.member
-        by_topic = OffsetFetchRequest.Group.Topic
+        topic_type = OffsetFetchRequest.Group.Topic
         group = OffsetFetchRequest.Group(
             group_id=self._group_id,
             member_id=member.member_id or None,
             member_epoch=member.generation,
-            topics=[by_topic(name=name, partition_indexes=partitions) for name, partitions in asked.items()],
+            topics=[
+                topic_type(name=name, partition_indexes=partitions) for name, partitions in indexes_by_topic.items()
+            ],
         )
         request = OffsetFetchRequest(groups=[group], require_stable=True)
-        answer = (await self._coordinator.ask(request, max_version=BY_NAME)).groups[0]
-        self._check(answer.error_code, f"offsets of group {self._group_id}")
-        found = {}
-        for topic in answer.topics:
+        response = (await self._coordinator.send(request, max_version=LAST_VERSION_WITH_TOPIC_NAMES)).groups[0]
+        self._check(response.error_code, f"offsets of group {self._group_id}")
+        positions = {}
+        for topic in response.topics:
             for partition in topic.partitions:
-                place = topic.name, partition.partition_index
-                self._check(partition.error_code, f"offset of group {self._group_id} in {place[0]}-{place[1]}")
+                topic_partition = topic.name, partition.partition_index
+                self._check(
+                    partition.error_code,
+                    f"offset of group {self._group_id} in {topic_partition[0]}-{topic_partition[1]}",
+                )
                 if partition.committed_offset >= 0:
-                    found[place] = partition.committed_offset
-        return found
+                    positions[topic_partition] = partition.committed_offset
+        return positions
 
-    def _check(self, code: int, what: str) -> None:
-        if code in MOVED:
-            self._coordinator.forget()
-        check(code, what)
+    def _check(self, code: int, subject: str) -> None:
+        if code in COORDINATOR_MOVED_ERRORS:
+            self._coordinator.invalidate()
+        check(code, subject)

@@ -24,10 +24,10 @@ class Member(NamedTuple):
     instance_id: str | None = None
 
 
-NOBODY = Member()
+NO_MEMBER = Member()
 
 
-class Owner(Protocol):
+class RebalanceListener(Protocol):
     """The consumer side of a rebalance, which applies assignment changes."""
 
     @property
@@ -56,11 +56,11 @@ class Membership(Protocol):
         """The current or last identity, so that a removed member's commits are rejected; NO_MEMBER before joining."""
         ...
 
-    async def run(self, owner: Owner) -> None:
+    async def run(self, listener: RebalanceListener) -> None:
         """Take part in the group until cancelled. Raise ClientError on a fatal error."""
         ...
 
-    def refused(self, member: Member, code: ErrorCode) -> bool:
+    def on_commit_error(self, member: Member, code: ErrorCode) -> bool:
         """Handle a failed commit by `member` and return whether the error indicates a rebalance."""
         ...
 

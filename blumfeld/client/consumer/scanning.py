@@ -20,8 +20,8 @@ from dataclasses import dataclass, field
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
-from blumfeld.client.admin.bulk_queries import offsets
-from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Answer, Consumed, Consumer
+from blumfeld.client.admin.bulk_queries import list_offsets
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer, RawFetchResult
 from blumfeld.client.errors import ClientError, check
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlice
@@ -32,21 +32,21 @@ from blumfeld.protocol.records import Record, read_records
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.rpc.node_client import Link
+    from blumfeld.rpc.node_client import NodeClient
 
 T = TypeVar("T")
 
 FETCH_BYTES: Final = 512 << 10
-LEAST_FETCH_BYTES: Final = 32 << 10
-ALL_BYTES: Final = 8 << 20
+MIN_FETCH_BYTES: Final = 32 << 10
+TOTAL_FETCH_BYTES: Final = 8 << 20
 """The total fetch size that is divided among the partitions. A single batch may exceed its share."""
-UNPACKED_BYTES: Final = 32 << 20
+MAX_DECOMPRESSED_BYTES: Final = 32 << 20
 """The decompressed size above which a batch is skipped."""
-LONGEST_REST_S: Final = 0.005
+MAX_FETCH_DELAY_S: Final = 0.005
 """The maximum delay between two large fetches from the same broker."""
-EMPTY_ANSWERS: Final = 3
-EMPTY_PAUSE_S: Final = 0.05
-HELD_BACK: Final = 20
+MAX_EMPTY_RESPONSES: Final = 3
+EMPTY_BACKOFF_S: Final = 0.05
+MAX_THROTTLED_RESPONSES: Final = 20
 """The number of consecutive throttled (empty) responses after which the scan fails."""
 GROWTH: Final = 8
 """The maximum factor by which a backward step grows."""
@@ -72,51 +72,51 @@ class Topic(NamedTuple):
     extents: Mapping[int, Extent]
 
 
-async def look_up(cluster: ClusterClient, name: str) -> Topic:
+async def describe_topic(cluster: ClusterClient, name: str) -> Topic:
     """Return a topic with the current offset range of each partition.
 
     A newly elected leader cannot report its end offset yet; its partition gets no extent instead of appearing empty.
     Raise ClientError or LinkError if the topic does not exist or no leader responds.
     """
-    found = await cluster.topic(name, leading=())
-    led: dict[int, list[int]] = {}
-    for each in found.partitions:
-        if each.leader_id >= 0:
-            led.setdefault(each.leader_id, []).append(each.partition_index)
+    metadata = await cluster.topic(name, leading=())
+    by_leader: dict[int, list[int]] = {}
+    for entry in metadata.partitions:
+        if entry.leader_id >= 0:
+            by_leader.setdefault(entry.leader_id, []).append(entry.partition_index)
 
-    async def of(leader: int, partitions: list[int]) -> dict[int, Extent]:
-        places = [(name, partitions)]
-        starts = {known.partition: known.number async for known in offsets(cluster, leader, places, EARLIEST)}
-        ends = {known.partition: known.number async for known in offsets(cluster, leader, places, LATEST)}
+    async def extents_of(leader: int, partitions: list[int]) -> dict[int, Extent]:
+        topics = [(name, partitions)]
+        starts = {result.partition: result.number async for result in list_offsets(cluster, leader, topics, EARLIEST)}
+        ends = {result.partition: result.number async for result in list_offsets(cluster, leader, topics, LATEST)}
         return {
             partition: Extent(leader, starts[partition], end) for partition, end in ends.items() if partition in starts
         }
 
-    answers = await asyncio.gather(*(of(*each) for each in led.items()), return_exceptions=True)
+    results = await asyncio.gather(*(extents_of(*entry) for entry in by_leader.items()), return_exceptions=True)
     extents: dict[int, Extent] = {}
     failures = []
-    for answer in answers:
-        if isinstance(answer, BaseException):
-            failures.append(answer)
+    for outcome in results:
+        if isinstance(outcome, BaseException):
+            failures.append(outcome)
         else:
-            extents |= answer
+            extents |= outcome
     if failures and not extents:
         raise failures[0]
-    return Topic(name, found.topic_id, len(found.partitions), dict(sorted(extents.items())))
+    return Topic(name, metadata.topic_id, len(metadata.partitions), dict(sorted(extents.items())))
 
 
 async def positions_at(cluster: ClusterClient, topic: Topic, time_ms: int) -> dict[int, int]:
     """Return each partition's first offset at or after `time_ms`, or its end offset if there is none."""
-    found = {partition: extent.end for partition, extent in topic.extents.items()}
+    positions = {partition: extent.end for partition, extent in topic.extents.items()}
     for leader in {extent.leader: None for extent in topic.extents.values()}:
         partitions = [partition for partition, extent in topic.extents.items() if extent.leader == leader]
-        async for known in offsets(cluster, leader, [(topic.name, partitions)], time_ms):
-            if known.number >= 0:
-                found[known.partition] = known.number
-    return found
+        async for result in list_offsets(cluster, leader, [(topic.name, partitions)], time_ms):
+            if result.number >= 0:
+                positions[result.partition] = result.number
+    return positions
 
 
-class Piece(NamedTuple, Generic[T]):
+class ScanPage(NamedTuple, Generic[T]):
     """The results of one scan step and the positions at which the scan continues."""
 
     found: list[T]
@@ -129,15 +129,15 @@ class Piece(NamedTuple, Generic[T]):
     """An error message for each batch that could not be decoded."""
 
 
-class _Found(NamedTuple, Generic[T]):
+class _Match(NamedTuple, Generic[T]):
     order: float
-    again: int
+    resume_position: int
     """The position from which a scan would return this record again."""
     kept: T
 
 
 @dataclass(slots=True, eq=False)
-class _Strand(Generic[T]):
+class _PartitionScan(Generic[T]):
     """The scan state of one partition."""
 
     partition: int
@@ -146,17 +146,17 @@ class _Strand(Generic[T]):
     """The next offset to read in a forward scan; the exclusive upper bound in a backward scan."""
     order: float = _BEGINNING
     """A lower bound on the sort key of later results. The key is the timestamp, negated in a backward scan."""
-    found: list[_Found[T]] = field(default_factory=list)
+    found: list[_Match[T]] = field(default_factory=list)
     step: int = 1
     """The number of offsets in the next backward step."""
     step_bytes: int = 1
 
 
 @dataclass(slots=True, eq=False)
-class _Read:
+class _ReadResult:
     """The matching records and statistics of one fetch response."""
 
-    following: int
+    next_offset: int
     found: list[Record] = field(default_factory=list)
     first: int | None = None
     """The base offset of the first batch."""
@@ -185,7 +185,7 @@ class Scan(Generic[T]):
         may_match: Callable[[bytes], bool] | None = None,
         *,
         is_backward: bool = False,
-        turns: asyncio.Semaphore | None = None,
+        fetch_slots: asyncio.Semaphore | None = None,
     ) -> None:
         self._cluster = cluster
         self._clock = cluster.env.clock
@@ -195,9 +195,9 @@ class Scan(Generic[T]):
         self._is_wanted = is_wanted
         self._may_match = may_match
         self._is_backward = is_backward
-        self._turns = turns or asyncio.Semaphore()
-        self._links: dict[int, Link] = {}
-        self._rest_ends: dict[int, float] = {}
+        self._fetch_slots = fetch_slots or asyncio.Semaphore()
+        self._connections: dict[int, NodeClient] = {}
+        self._next_fetch_at: dict[int, float] = {}
         """The earliest time of the next fetch from each broker, which leaves the broker time for other clients."""
         self._damage: list[str] = []
         self._time_slice = TimeSlice(self._clock.monotonic, budgets.SCAN_SLICE_S)
@@ -206,12 +206,12 @@ class Scan(Generic[T]):
         return self
 
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self, error_type: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        for link in self._links.values():
-            link.close()
+        for connection in self._connections.values():
+            connection.close()
 
-    async def piece(self, positions: Mapping[int, int], most: int, seconds: float) -> Piece[T]:
+    async def next_page(self, positions: Mapping[int, int], limit: int, seconds: float) -> ScanPage[T]:
         """Return up to `limit` results from `positions` on, searching for about `seconds` (0 means one read).
 
         Raise ClientError or LinkError if a fetch fails.
@@ -219,112 +219,116 @@ class Scan(Generic[T]):
         has_read = False
         deadline = self._clock.monotonic() + seconds
         self._damage = []
-        strands: list[_Strand[T]] = [
-            _Strand(partition, extent, min(max(positions[partition], extent.start), extent.end))
+        cursors: list[_PartitionScan[T]] = [
+            _PartitionScan(partition, extent, min(max(positions[partition], extent.start), extent.end))
             for partition, extent in self._topic.extents.items()
             if partition in positions
         ]
-        began = {strand.partition: strand.position for strand in strands}
-        fetch_bytes = min(FETCH_BYTES, max(LEAST_FETCH_BYTES, ALL_BYTES // max(len(strands), 1)))
+        start_positions = {cursor.partition: cursor.position for cursor in cursors}
+        fetch_bytes = min(FETCH_BYTES, max(MIN_FETCH_BYTES, TOTAL_FETCH_BYTES // max(len(cursors), 1)))
         while True:
-            ahead = [strand for strand in strands if self._has_more(strand)]
-            reached = min((strand.order for strand in ahead), default=float("inf"))
-            ready = [bisect_right(strand.found, reached, key=lambda found: found.order) for strand in strands]
-            if not ahead or sum(ready) >= most:
+            unfinished = [cursor for cursor in cursors if self._has_more(cursor)]
+            reached = min((cursor.order for cursor in unfinished), default=float("inf"))
+            ready = [bisect_right(cursor.found, reached, key=lambda found: found.order) for cursor in cursors]
+            if not unfinished or sum(ready) >= limit:
                 break
             if has_read and self._clock.monotonic() >= deadline:
                 if not any(ready):  # Out of time: return the results in the best known order.
-                    ready = [len(strand.found) for strand in strands]
+                    ready = [len(cursor.found) for cursor in cursors]
                 break
-            await self._advance(min(ahead, key=lambda strand: strand.order), fetch_bytes, most)
+            await self._advance(min(unfinished, key=lambda cursor: cursor.order), fetch_bytes, limit)
             has_read = True
         merged = sorted(
-            (found.order, strand.partition, number, found.kept)
-            for strand, count in zip(strands, ready, strict=True)
-            for number, found in enumerate(strand.found[:count])
-        )[:most]
-        given = dict.fromkeys(began, 0)
+            (found.order, cursor.partition, number, found.kept)
+            for cursor, count in zip(cursors, ready, strict=True)
+            for number, found in enumerate(cursor.found[:count])
+        )[:limit]
+        returned_counts = dict.fromkeys(start_positions, 0)
         for _, partition, _, _ in merged:
-            given[partition] += 1
-        to_come = []
-        for strand in strands:
-            left = strand.found[given[strand.partition] :]
-            if left:
-                strand.position, strand.order = left[0].again, left[0].order
-            if self._has_more(strand):
-                to_come.append(strand.order)
-        positions = {**positions, **{strand.partition: strand.position for strand in strands}}
-        passed = sum(abs(strand.position - began[strand.partition]) for strand in strands)
-        reached = abs(min(to_come, default=_BEGINNING))
+            returned_counts[partition] += 1
+        next_orders = []
+        for cursor in cursors:
+            remaining = cursor.found[returned_counts[cursor.partition] :]
+            if remaining:
+                cursor.position, cursor.order = remaining[0].resume_position, remaining[0].order
+            if self._has_more(cursor):
+                next_orders.append(cursor.order)
+        positions = {**positions, **{cursor.partition: cursor.position for cursor in cursors}}
+        passed = sum(abs(cursor.position - start_positions[cursor.partition]) for cursor in cursors)
+        reached = abs(min(next_orders, default=_BEGINNING))
         time_ms = None if reached == float("inf") else int(reached)
-        return Piece([kept for *_, kept in merged], positions, passed, time_ms, self._damage)
+        return ScanPage([kept for *_, kept in merged], positions, passed, time_ms, self._damage)
 
-    def _has_more(self, strand: _Strand[T]) -> bool:
+    def _has_more(self, cursor: _PartitionScan[T]) -> bool:
         if self._is_backward:
-            return strand.position > strand.extent.start
-        return strand.position < strand.extent.end
+            return cursor.position > cursor.extent.start
+        return cursor.position < cursor.extent.end
 
-    async def _advance(self, strand: _Strand[T], fetch_bytes: int, most: int) -> None:
+    async def _advance(self, cursor: _PartitionScan[T], fetch_bytes: int, limit: int) -> None:
         """Read the next range of offsets in one partition."""
         if self._is_backward:
-            await self._step_back(strand, fetch_bytes, most)
+            await self._step_back(cursor, fetch_bytes, limit)
         else:
-            read = await self._read(strand, strand.position, strand.position, strand.extent.end, fetch_bytes)
-            strand.position = read.following
-            self._take(strand, read.found, read.times[-1:], most)
+            read = await self._read(cursor, cursor.position, cursor.position, cursor.extent.end, fetch_bytes)
+            cursor.position = read.next_offset
+            self._collect(cursor, read.found, read.times[-1:], limit)
 
-    def _take(self, strand: _Strand[T], records: Sequence[Record], reached: list[int], most: int) -> None:
+    def _collect(self, cursor: _PartitionScan[T], records: Sequence[Record], reached: list[int], limit: int) -> None:
         """Store matching records in the given order. `reached` holds the timestamp scanned up to, if known."""
         sign, later = (-1, 1) if self._is_backward else (1, 0)
         for record in records:
-            strand.order = max(strand.order, sign * record.timestamp)
-            if len(strand.found) == most:  # This partition has filled a page; resume here later.
-                strand.position = record.offset + later
+            cursor.order = max(cursor.order, sign * record.timestamp)
+            if len(cursor.found) == limit:  # This partition has filled a page; resume here later.
+                cursor.position = record.offset + later
                 return
-            kept = self._keep(Consumed(self._topic.name, strand.partition, *record))
-            strand.found.append(_Found(strand.order, record.offset + later, kept))
-        strand.order = max(strand.order, *(sign * time_ms for time_ms in reached), _BEGINNING)
+            kept = self._keep(Consumed(self._topic.name, cursor.partition, *record))
+            cursor.found.append(_Match(cursor.order, record.offset + later, kept))
+        cursor.order = max(cursor.order, *(sign * time_ms for time_ms in reached), _BEGINNING)
 
-    async def _step_back(self, strand: _Strand[T], fetch_bytes: int, most: int) -> None:
+    async def _step_back(self, cursor: _PartitionScan[T], fetch_bytes: int, limit: int) -> None:
         """Read the offsets just below the position. Steps start small because the record size is unknown."""
-        end, start = strand.position, strand.extent.start
-        at = low = max(end - strand.step, start)
-        reads: list[_Read] = []
-        while at < end:
-            least = start if not reads else at
-            read = await self._read(strand, at, least, end, min(strand.step_bytes, fetch_bytes))
+        end, start = cursor.position, cursor.extent.start
+        fetch_offset = low = max(end - cursor.step, start)
+        reads: list[_ReadResult] = []
+        while fetch_offset < end:
+            min_offset = start if not reads else fetch_offset
+            read = await self._read(cursor, fetch_offset, min_offset, end, min(cursor.step_bytes, fetch_bytes))
             if not reads and read.first is not None:
                 low = max(min(low, read.first), start)  # A fetch returns whole batches.
             reads.append(read)
-            at = read.following
-            if at < end and sum(read.size for read in reads) > OVERRUN * fetch_bytes:
-                strand.step = max(strand.step // GROWTH, 1)  # The records are larger here; use a smaller step.
+            fetch_offset = read.next_offset
+            if fetch_offset < end and sum(read.size for read in reads) > OVERRUN * fetch_bytes:
+                cursor.step = max(cursor.step // GROWTH, 1)  # The records are larger here; use a smaller step.
                 return
-        strand.position = low
+        cursor.position = low
         records = [record for read in reads for record in read.found]
-        self._take(strand, records[::-1], [read.times[0] for read in reads if read.times][:1], most)
+        self._collect(cursor, records[::-1], [read.times[0] for read in reads if read.times][:1], limit)
         size, count = sum(read.size for read in reads), sum(read.records for read in reads)
         average = size // count + 1 if count else 0
-        strand.step = max(strand.step, end - low) * GROWTH
+        cursor.step = max(cursor.step, end - low) * GROWTH
         if average:
-            strand.step = max(min(strand.step, fetch_bytes // average), 1)
-        strand.step_bytes = strand.step * average or fetch_bytes
+            cursor.step = max(min(cursor.step, fetch_bytes // average), 1)
+        cursor.step_bytes = cursor.step * average or fetch_bytes
 
-    async def _read(self, strand: _Strand[T], at: int, least: int, end: int, size: int) -> _Read:
+    async def _read(
+        self, cursor: _PartitionScan[T], fetch_offset: int, min_offset: int, end: int, size: int
+    ) -> _ReadResult:
         """Fetch once at `fetch_offset` and return the matches with offsets from `min_offset` up to `end`."""
-        async with self._turns:
-            return await self._read_now(strand, at, least, end, size)
+        async with self._fetch_slots:
+            return await self._read_now(cursor, fetch_offset, min_offset, end, size)
 
-    async def _read_now(self, strand: _Strand[T], at: int, least: int, end: int, size: int) -> _Read:
-        answer = await self._fetch(strand, at, size)
-        if answer.code == ErrorCode.OFFSET_OUT_OF_RANGE:  # Retention or truncation has removed the offset.
-            return _Read(min(answer.log_start, end) if answer.log_start > at else end)
-        read = _Read(end if not answer.batches else at)
+    async def _read_now(
+        self, cursor: _PartitionScan[T], fetch_offset: int, min_offset: int, end: int, size: int
+    ) -> _ReadResult:
+        result = await self._fetch(cursor, fetch_offset, size)
+        if result.code == ErrorCode.OFFSET_OUT_OF_RANGE:  # Retention or truncation has removed the offset.
+            return _ReadResult(min(result.log_start, end) if result.log_start > fetch_offset else end)
+        read = _ReadResult(end if not result.batches else fetch_offset)
         self._time_slice.restart()
-        for batch in iterate_batches(answer.batches, torn_tail=True):
+        for batch in iterate_batches(result.batches, torn_tail=True):
             if read.first is None:
                 read.first = batch.base_offset
-            read.following = min(max(batch.next_offset, read.following), end)
+            read.next_offset = min(max(batch.next_offset, read.next_offset), end)
             if batch.base_offset >= end:
                 break
             read.size += batch.length
@@ -333,58 +337,65 @@ class Scan(Generic[T]):
                 continue
             read.times[1:] = [batch.max_timestamp if batch.max_timestamp >= 0 else batch.base_timestamp]
             try:
-                await self._open(batch, range(least, end), read)
+                await self._search_batch(batch, range(min_offset, end), read)
             except ProtocolError as error:
                 self._damage.append(
-                    f"partition {strand.partition}, offsets {batch.base_offset} to {batch.last_offset}: {error}"
+                    f"partition {cursor.partition}, offsets {batch.base_offset} to {batch.last_offset}: {error}"
                 )
-        if read.following <= at:
+        if read.next_offset <= fetch_offset:
             raise ClientError(
-                f"broker {strand.extent.leader} returned no complete batch for partition {strand.partition} at "
-                f"offset {at}"
+                f"broker {cursor.extent.leader} returned no complete batch for partition {cursor.partition} at "
+                f"offset {fetch_offset}"
             )
         return read
 
-    async def _open(self, batch: RecordBatch, wanted: range, read: _Read) -> None:
+    async def _search_batch(self, batch: RecordBatch, wanted: range, read: _ReadResult) -> None:
         """Add the matching records of a batch to `read`. Raise ProtocolError if the batch cannot be decoded."""
-        largest = max(UNPACKED_BYTES, batch.length)
+        max_bytes = max(MAX_DECOMPRESSED_BYTES, batch.length)
         if self._time_slice.is_over:
             await self._time_slice.yield_to_loop()
-        if self._may_match is not None and not self._may_match(bytes(decompress(batch.codec, batch.payload, largest))):
+        if self._may_match is not None and not self._may_match(
+            bytes(decompress(batch.codec, batch.payload, max_bytes))
+        ):
             return
-        for number, record in enumerate(read_records(batch, largest)):
+        for number, record in enumerate(read_records(batch, max_bytes)):
             if record.offset in wanted and (self._is_wanted is None or self._is_wanted(record)):
                 read.found.append(record)
             if number % budgets.SCAN_RECORDS == 0 and self._time_slice.is_over:
                 await self._time_slice.yield_to_loop()
 
-    async def _fetch(self, strand: _Strand[T], at: int, size: int) -> Answer:
+    async def _fetch(self, cursor: _PartitionScan[T], fetch_offset: int, size: int) -> RawFetchResult:
         """Fetch from an offset, retrying a few times before accepting an empty result."""
-        leader, place = strand.extent.leader, (self._topic.name, strand.partition)
-        link = self._links.get(leader)
-        if link is None:
-            link = self._links[leader] = self._cluster.connection_to(leader)
+        leader, topic_partition = cursor.extent.leader, (self._topic.name, cursor.partition)
+        connection = self._connections.get(leader)
+        if connection is None:
+            connection = self._connections[leader] = self._cluster.connection_to(leader)
         topic_ids = {self._topic.name: self._topic.id}
-        await asyncio.sleep(max(self._rest_ends.get(leader, 0.0) - self._clock.monotonic(), 0))
-        for _ in range(EMPTY_ANSWERS):
-            for _ in range(HELD_BACK):
-                asked = self._clock.monotonic()
-                answers = await self._consumer.ask(
-                    leader, topic_ids, {place: at}, link, max_wait_ms=0, partition_max_bytes=size
+        await asyncio.sleep(max(self._next_fetch_at.get(leader, 0.0) - self._clock.monotonic(), 0))
+        for _ in range(MAX_EMPTY_RESPONSES):
+            for _ in range(MAX_THROTTLED_RESPONSES):
+                started = self._clock.monotonic()
+                results = await self._consumer.fetch_raw(
+                    leader,
+                    topic_ids,
+                    {topic_partition: fetch_offset},
+                    connection,
+                    max_wait_ms=0,
+                    partition_max_bytes=size,
                 )
-                if answers:
+                if results:
                     break  # A response without partitions means that a quota throttles this client.
             else:
                 raise ClientError(
-                    f"broker {leader} returned no data for {place[0]}-{place[1]}: the client is throttled by a quota"
+                    f"broker {leader} returned no data for {topic_partition[0]}-{topic_partition[1]}: the client is throttled by a quota"
                 )
-            (answer,) = answers
-            if answer.code != ErrorCode.OFFSET_OUT_OF_RANGE:
-                check(answer.code, f"fetching {place[0]}-{place[1]} at offset {at}")
-            if len(answer.batches) > LEAST_FETCH_BYTES:
+            (result,) = results
+            if result.code != ErrorCode.OFFSET_OUT_OF_RANGE:
+                check(result.code, f"fetching {topic_partition[0]}-{topic_partition[1]} at offset {fetch_offset}")
+            if len(result.batches) > MIN_FETCH_BYTES:
                 now = self._clock.monotonic()
-                self._rest_ends[leader] = now + min(now - asked, LONGEST_REST_S)
-            if answer.batches or answer.code != ErrorCode.NONE:
+                self._next_fetch_at[leader] = now + min(now - started, MAX_FETCH_DELAY_S)
+            if result.batches or result.code != ErrorCode.NONE:
                 break
-            await asyncio.sleep(EMPTY_PAUSE_S)
-        return answer
+            await asyncio.sleep(EMPTY_BACKOFF_S)
+        return result

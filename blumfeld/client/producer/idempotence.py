@@ -24,37 +24,37 @@ from blumfeld.protocol.errors import ErrorCode
 
 MAX_IN_FLIGHT: Final = 5
 """The number of batches per producer that a broker remembers for duplicate detection."""
-LAST_SEQUENCE: Final = 0x7FFFFFFF
-LAST_EPOCH: Final = 0x7FFF - 1
+MAX_SEQUENCE: Final = 0x7FFFFFFF
+MAX_EPOCH: Final = 0x7FFF - 1
 """The highest usable epoch. The coordinator reserves the next one for fencing."""
 
 WRITTEN: Final = frozenset({ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER})
-OUT_OF_STEP: Final = frozenset(
+SEQUENCE_ERRORS: Final = frozenset(
     {ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID, ErrorCode.INVALID_PRODUCER_EPOCH}
 )
 """Errors for an unexpected sequence number or epoch. A retry may succeed once an earlier batch has arrived."""
-NOT_WRITTEN: Final = frozenset({ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.CORRUPT_MESSAGE, *OUT_OF_STEP})
+NOT_WRITTEN: Final = frozenset({ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.CORRUPT_MESSAGE, *SEQUENCE_ERRORS})
 """The retriable errors that guarantee that the batch was not written."""
 
 
-class Fate(Enum):
+class DeliveryStatus(Enum):
     """The final delivery status of a batch."""
 
     ACKNOWLEDGED = auto()
-    REFUSED = auto()
+    REJECTED = auto()
     """The batch is not in the log and never will be."""
     UNKNOWN = auto()
     """The batch may or may not be in the log, at most once."""
 
 
-class Identity(NamedTuple):
+class ProducerIdAndEpoch(NamedTuple):
     """A producer ID and epoch, as returned by InitProducerId."""
 
     producer_id: int
     epoch: int
 
 
-NOBODY: Final = Identity(-1, -1)
+NO_PRODUCER_ID: Final = ProducerIdAndEpoch(-1, -1)
 """The identity of a non-idempotent producer, whose batches have no sequence numbers."""
 
 
@@ -63,12 +63,12 @@ class Batch:
     """The delivery state of a record batch, which is written atomically."""
 
     count: int = 0
-    identity: Identity = NOBODY
+    identity: ProducerIdAndEpoch = NO_PRODUCER_ID
     sequence: int = -1
     order: int = -1
     """The position of the batch in the send order of its partition."""
     on_wire: bool = False
-    was_next: bool = False
+    was_oldest: bool = False
     """Whether the batch was the oldest one in flight when it was sent."""
     uncertain: bool = False
     """Whether an earlier attempt may have written the batch without an acknowledgement."""
@@ -77,7 +77,7 @@ class Batch:
 B = TypeVar("B", bound=Batch)
 
 
-class Lane(Generic[B]):
+class PartitionQueue(Generic[B]):
     """The queued and in-flight batches of one producer for one partition.
 
     Args:
@@ -86,76 +86,76 @@ class Lane(Generic[B]):
         may_bump_epoch: Whether to bump the epoch locally after a sequence error. Must be false for transactions.
     """
 
-    def __init__(self, identity: Identity | None, *, goes_on: bool = True) -> None:
+    def __init__(self, identity: ProducerIdAndEpoch | None, *, may_bump_epoch: bool = True) -> None:
         self.identity = identity
         self.waiting: deque[B] = deque()
-        self.flying: list[B] = []
-        self._goes_on = goes_on
-        self._next = 0
+        self.in_flight: list[B] = []
+        self._may_bump_epoch = may_bump_epoch
+        self._next_sequence = 0
         self._order = 0
-        self._is_known = False
+        self._has_acknowledgement = False
         """Whether the broker has acknowledged a batch with the current producer ID and epoch."""
         self._gap = -1
         """The `order` of the latest batch that was dropped unacknowledged, or -1 once a later one is acknowledged."""
-        self._is_out_of_step = False
+        self._has_sequence_error = False
 
     @property
     def is_busy(self) -> bool:
         """Whether any batch has no final status yet."""
-        return bool(self.flying or self.waiting)
+        return bool(self.in_flight or self.waiting)
 
     @property
-    def has_to_send(self) -> bool:
+    def has_unsent(self) -> bool:
         """Whether any batch is waiting to be sent or retried."""
-        return bool(self.waiting) or any(not batch.on_wire for batch in self.flying)
+        return bool(self.waiting) or any(not batch.on_wire for batch in self.in_flight)
 
     def next_to_send(self) -> B | None:
         """Return the next batch that may be sent, if any, and mark it as sent."""
-        if self.identity is None or self._must_renumber:
+        if self.identity is None or self._needs_new_epoch:
             return None
-        returned = next((batch for batch in self.flying if not batch.on_wire), None)
-        if self.identity == NOBODY:
-            batch = returned or self._take_off()
-        elif returned is not None:
-            batch = returned if returned is self.flying[0] else None
-        elif self._gap < 0 and len(self.flying) < (MAX_IN_FLIGHT if self._is_known else 1):
-            batch = self._take_off()
+        retry = next((batch for batch in self.in_flight if not batch.on_wire), None)
+        if self.identity == NO_PRODUCER_ID:
+            batch = retry or self._dequeue()
+        elif retry is not None:
+            batch = retry if retry is self.in_flight[0] else None
+        elif self._gap < 0 and len(self.in_flight) < (MAX_IN_FLIGHT if self._has_acknowledgement else 1):
+            batch = self._dequeue()
         else:
             batch = None
         if batch is not None:
             batch.on_wire = True
-            batch.was_next = batch is self.flying[0]
+            batch.was_oldest = batch is self.in_flight[0]
         return batch
 
-    def _take_off(self) -> B | None:
+    def _dequeue(self) -> B | None:
         if not self.waiting:
             return None
         batch = self.waiting.popleft()
         batch.order = self._order
         self._order += 1
-        self._number(batch)
-        self.flying.append(batch)
+        self._assign_sequence(batch)
+        self.in_flight.append(batch)
         return batch
 
-    def _number(self, batch: B) -> None:
+    def _assign_sequence(self, batch: B) -> None:
         assert self.identity is not None
-        if self.identity != NOBODY:
-            batch.identity, batch.sequence = self.identity, self._next
-            self._next = self._next + batch.count & LAST_SEQUENCE
+        if self.identity != NO_PRODUCER_ID:
+            batch.identity, batch.sequence = self.identity, self._next_sequence
+            self._next_sequence = self._next_sequence + batch.count & MAX_SEQUENCE
 
     # --- Responses ---
 
-    def answered(self, batch: B, code: ErrorCode) -> Fate | None:
+    def on_response(self, batch: B, code: ErrorCode) -> DeliveryStatus | None:
         """Process the response for a batch. Return its final status, or None if the batch must be retried."""
         batch.on_wire = False
         if code in WRITTEN:
-            self.flying.remove(batch)
-            self._is_known = True
+            self.in_flight.remove(batch)
+            self._has_acknowledgement = True
             if batch.order > self._gap:
                 self._gap = -1  # The broker has all earlier sequence numbers, so there is no gap.
-            return Fate.ACKNOWLEDGED
-        if code in OUT_OF_STEP and batch.identity != NOBODY:
-            self._is_out_of_step = self._is_out_of_step or batch.was_next
+            return DeliveryStatus.ACKNOWLEDGED
+        if code in SEQUENCE_ERRORS and batch.identity != NO_PRODUCER_ID:
+            self._has_sequence_error = self._has_sequence_error or batch.was_oldest
             return None
         if code.retriable:
             batch.uncertain = batch.uncertain or code not in NOT_WRITTEN
@@ -163,53 +163,57 @@ class Lane(Generic[B]):
         batch.uncertain = batch.uncertain or code == ErrorCode.UNKNOWN_SERVER_ERROR
         return self.drop(batch)
 
-    def returned(self, batch: B, *, unseen: bool) -> None:
+    def on_no_response(self, batch: B, *, never_sent: bool) -> None:
         """Record that a batch got no response. `never_sent` is true if the request was not written to the network."""
         batch.on_wire = False
-        batch.uncertain = batch.uncertain or not unseen
+        batch.uncertain = batch.uncertain or not never_sent
 
-    def drop(self, batch: B) -> Fate:
+    def drop(self, batch: B) -> DeliveryStatus:
         """Stop trying to deliver a batch and return its final status."""
         if batch in self.waiting:
             self.waiting.remove(batch)
-            return Fate.REFUSED
-        self.flying.remove(batch)
-        if batch.identity != NOBODY:
+            return DeliveryStatus.REJECTED
+        self.in_flight.remove(batch)
+        if batch.identity != NO_PRODUCER_ID:
             self._gap = max(self._gap, batch.order)
-        return Fate.UNKNOWN if batch.uncertain or batch.on_wire else Fate.REFUSED
+        return DeliveryStatus.UNKNOWN if batch.uncertain or batch.on_wire else DeliveryStatus.REJECTED
 
     # --- Epoch bumps ---
 
     @property
-    def _must_renumber(self) -> bool:
+    def _needs_new_epoch(self) -> bool:
         """Whether the sequence must restart, because the broker rejected it or a dropped batch may have left a gap.
 
         The value is false while responses are pending, because they may show that a batch was written.
         """
-        if self._is_out_of_step:
-            return not any(batch.on_wire for batch in self.flying)
-        return self._gap >= 0 and not self.flying
+        if self._has_sequence_error:
+            return not any(batch.on_wire for batch in self.in_flight)
+        return self._gap >= 0 and not self.in_flight
 
-    def renumber(self) -> list[tuple[B, Fate]]:
+    def bump_epoch_if_needed(self) -> list[tuple[B, DeliveryStatus]]:
         """Bump the epoch if necessary, and return the batches that this drops, with their status.
 
         Each partition has its own epoch, as brokers check it per partition. When the epochs are exhausted, `identity`
         becomes None. If the epoch may not be bumped, all batches are dropped.
         """
-        if not self._must_renumber:
+        if not self._needs_new_epoch:
             return []
-        lost = [batch for batch in self.flying if batch.uncertain] if self._goes_on else [*self.flying, *self.waiting]
-        fates = [(batch, self.drop(batch)) for batch in lost]
-        if self._goes_on:
+        lost = (
+            [batch for batch in self.in_flight if batch.uncertain]
+            if self._may_bump_epoch
+            else [*self.in_flight, *self.waiting]
+        )
+        statuses = [(batch, self.drop(batch)) for batch in lost]
+        if self._may_bump_epoch:
             assert self.identity is not None
             producer_id, epoch = self.identity
-            self.begin(Identity(producer_id, epoch + 1) if epoch < LAST_EPOCH else None)
-        return fates
+            self.begin(ProducerIdAndEpoch(producer_id, epoch + 1) if epoch < MAX_EPOCH else None)
+        return statuses
 
-    def begin(self, identity: Identity | None) -> None:
+    def begin(self, identity: ProducerIdAndEpoch | None) -> None:
         """Restart at sequence 0 with a new producer ID or epoch. No request may be outstanding."""
-        self.waiting.extendleft(reversed(self.flying))
-        self.flying.clear()
+        self.waiting.extendleft(reversed(self.in_flight))
+        self.in_flight.clear()
         self.identity = identity
-        self._next, self._gap = 0, -1
-        self._is_known = self._is_out_of_step = False
+        self._next_sequence, self._gap = 0, -1
+        self._has_acknowledgement = self._has_sequence_error = False

@@ -13,11 +13,11 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.client.consumer.membership import NOBODY as NOBODY
+from blumfeld.client.consumer.membership import NO_MEMBER as NO_MEMBER
 from blumfeld.client.consumer.membership import Member as Member
 from blumfeld.client.errors import ClientError, check
-from blumfeld.client.producer.idempotence import Identity
-from blumfeld.client.producer.sender import Delivery
+from blumfeld.client.producer.idempotence import ProducerIdAndEpoch
+from blumfeld.client.producer.sender import Sender
 from blumfeld.client.producing import Producer, records_of
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
@@ -34,11 +34,11 @@ if TYPE_CHECKING:
     from blumfeld.client.producing import Message
 
 TIMEOUT_MS = 60_000
-RAISING_LEVEL = 2
+TRANSACTION_V2_LEVEL = 2
 """The `transaction.version` level from which the epoch is bumped after each transaction."""
 
 
-class Ceilings(NamedTuple):
+class MaxVersions(NamedTuple):
     """The highest request versions that belong to one transaction protocol."""
 
     produce: int
@@ -46,9 +46,9 @@ class Ceilings(NamedTuple):
     end_txn: int
 
 
-OLD = Ceilings(11, 4, 4)
-RAISING = Ceilings(13, 5, 5)
-CLIENTS_ADD_PARTITIONS = 3
+TRANSACTION_V1 = MaxVersions(11, 4, 4)
+TRANSACTION_V2 = MaxVersions(13, 5, 5)
+MAX_CLIENT_ADD_PARTITIONS_VERSION = 3
 """The last AddPartitionsToTxn version for clients. Later versions are used only between brokers."""
 
 
@@ -71,10 +71,10 @@ class TransactionalProducer:
     ) -> None:
         self.transactional_id = transactional_id
         self._cluster = cluster
-        self._delivery = Delivery(cluster, transactional_id=transactional_id)
-        self._producer = Producer(cluster, self._delivery)
+        self._sender = Sender(cluster, transactional_id=transactional_id)
+        self._producer = Producer(cluster, self._sender)
         self._timeout_ms = timeout_ms
-        self._ceilings: Ceilings | None = OLD if old_protocol else None
+        self._max_versions: MaxVersions | None = TRANSACTION_V1 if old_protocol else None
         self._id, self._epoch = -1, -1
         self._added: set[tuple[str, int] | str] = set()
         """The partitions and group IDs in the current transaction."""
@@ -82,8 +82,10 @@ class TransactionalProducer:
 
     async def begin(self) -> None:
         """Fence earlier producers and abort their open transaction. The first write calls this if necessary."""
-        if self._ceilings is None:
-            self._ceilings = RAISING if await self._level() >= RAISING_LEVEL else OLD
+        if self._max_versions is None:
+            self._max_versions = (
+                TRANSACTION_V2 if await self._transaction_version() >= TRANSACTION_V2_LEVEL else TRANSACTION_V1
+            )
         request = InitProducerIdRequest(transactional_id=self.transactional_id, transaction_timeout_ms=self._timeout_ms)
 
         async def attempt() -> InitProducerIdResponse:
@@ -91,52 +93,52 @@ class TransactionalProducer:
             check(response.error_code, self._name)
             return response
 
-        given = await self._cluster.retry(attempt)
-        self._begin_with(given.producer_id, given.producer_epoch)
+        result = await self._cluster.retry(attempt)
+        self._begin_with(result.producer_id, result.producer_epoch)
 
     async def send(
         self, topic: str, messages: Sequence[Message], *, now_ms: int, codec: Codec = Codec.NONE
     ) -> list[tuple[int, int]]:
         """Produce messages in the transaction and return the (partition, offset) of each message."""
-        ceilings = await self._ready()
-        placed: list[tuple[int, int]] = [(-1, -1)] * len(messages)
+        max_versions = await self._ensure_initialized()
+        results: list[tuple[int, int]] = [(-1, -1)] * len(messages)
         by_partition = await self._producer.partitions_for(topic, messages)
         try:
-            if ceilings is OLD:
+            if max_versions is TRANSACTION_V1:
                 await self._add_partitions(topic, [p for p in by_partition if (topic, p) not in self._added])
             self._added.update((topic, partition) for partition in by_partition)
             sent = [
-                self._delivery.deliver(
+                self._sender.deliver(
                     topic, partition, records_of([messages[position] for position in positions], now_ms), codec=codec
                 )
                 for partition, positions in by_partition.items()
             ]
             outcomes = await asyncio.gather(*sent)
             for outcome, positions in zip(outcomes, by_partition.values(), strict=True):
-                partition, base = outcome.placed()
+                partition, base = outcome.partition_and_offset()
                 for delta, position in enumerate(positions):
-                    placed[position] = (partition, base + delta)
+                    results[position] = (partition, base + delta)
         except BaseException:
             self._failed = True
             raise
-        return placed
+        return results
 
     async def commit_offsets(
-        self, group_id: str, offsets: Mapping[tuple[str, int], int], member: Member = NOBODY
+        self, group_id: str, offsets: Mapping[tuple[str, int], int], member: Member = NO_MEMBER
     ) -> None:
         """Commit a group's offsets, keyed by (topic, partition), as part of the transaction."""
-        ceilings = await self._ready()
+        max_versions = await self._ensure_initialized()
         try:
-            if ceilings is OLD and group_id not in self._added:
+            if max_versions is TRANSACTION_V1 and group_id not in self._added:
                 await self._add_offsets(group_id)
             self._added.add(group_id)
-            await self._commit_offsets(group_id, offsets, member, ceilings)
+            await self._commit_offsets(group_id, offsets, member, max_versions)
         except BaseException:
             self._failed = True
             raise
 
     async def _commit_offsets(
-        self, group_id: str, offsets: Mapping[tuple[str, int], int], member: Member, ceilings: Ceilings
+        self, group_id: str, offsets: Mapping[tuple[str, int], int], member: Member, max_versions: MaxVersions
     ) -> None:
         topics: dict[str, list[TxnOffsetCommitRequest.Topic.Partition]] = {}
         for (topic, partition), offset in offsets.items():
@@ -153,46 +155,46 @@ class TransactionalProducer:
             generation_id_or_member_epoch=member.generation,
             member_id=member.member_id,
             group_instance_id=member.instance_id,
-            topics=[TxnOffsetCommitRequest.Topic(name=name, partitions=found) for name, found in topics.items()],
+            topics=[TxnOffsetCommitRequest.Topic(name=name, partitions=entries) for name, entries in topics.items()],
         )
 
         async def attempt() -> None:
             node = await self._cluster.coordinator(group_id)
-            response = await self._cluster.broker(node, request, max_version=ceilings.txn_offset_commit)
+            response = await self._cluster.broker(node, request, max_version=max_versions.txn_offset_commit)
             for topic in response.topics:
                 for partition in topic.partitions:
-                    place = f"{topic.name}-{partition.partition_index}"
-                    check(partition.error_code, f"committing {place} of group {group_id} in {self._name}")
+                    topic_partition = f"{topic.name}-{partition.partition_index}"
+                    check(partition.error_code, f"committing {topic_partition} of group {group_id} in {self._name}")
 
         await self._cluster.retry(attempt)
 
     async def end(self, *, committed: bool) -> None:
         """Commit or abort the open transaction. Do nothing if no transaction is open."""
-        if not self._added or self._ceilings is None:
+        if not self._added or self._max_versions is None:
             return
         if committed:
-            self._check()
+            self._raise_if_failed()
         request = EndTxnRequest(
             transactional_id=self.transactional_id,
             producer_id=self._id,
             producer_epoch=self._epoch,
             committed=committed,
         )
-        ceiling = self._ceilings.end_txn
+        max_version = self._max_versions.end_txn
 
         async def attempt() -> EndTxnResponse:
             response: EndTxnResponse = await self._cluster.broker(
-                await self._coordinator(), request, max_version=ceiling
+                await self._coordinator(), request, max_version=max_version
             )
             check(response.error_code, f"{'committing' if committed else 'aborting'} {self._name}")
             return response
 
-        ended = await self._cluster.retry(attempt)
+        result = await self._cluster.retry(attempt)
         self._added.clear()
         if self._failed:
             self._id, self._failed = -1, False  # The sequence numbers are unknown, so get a new epoch.
-        elif ended.producer_id >= 0:
-            self._begin_with(ended.producer_id, ended.producer_epoch)
+        elif result.producer_id >= 0:
+            self._begin_with(result.producer_id, result.producer_epoch)
 
     @property
     def _name(self) -> str:
@@ -200,21 +202,21 @@ class TransactionalProducer:
 
     def _begin_with(self, producer_id: int, epoch: int) -> None:
         self._id, self._epoch = producer_id, epoch
-        assert self._ceilings is not None
-        self._delivery.begin(Identity(producer_id, epoch), self._ceilings.produce)
+        assert self._max_versions is not None
+        self._sender.begin(ProducerIdAndEpoch(producer_id, epoch), self._max_versions.produce)
 
-    def _check(self) -> None:
+    def _raise_if_failed(self) -> None:
         if self._failed:
             raise ClientError(f"{self._name} had an error and can only be aborted")
 
-    async def _ready(self) -> Ceilings:
-        self._check()
+    async def _ensure_initialized(self) -> MaxVersions:
+        self._raise_if_failed()
         if self._id < 0:
             await self.begin()
-        assert self._ceilings is not None
-        return self._ceilings
+        assert self._max_versions is not None
+        return self._max_versions
 
-    async def _level(self) -> int:
+    async def _transaction_version(self) -> int:
         request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version="client")
         response = await self._cluster.retry(lambda: self._cluster.any_broker(request))
         levels = {feature.name: feature.max_version_level for feature in response.finalized_features}
@@ -235,7 +237,7 @@ class TransactionalProducer:
 
         async def attempt() -> None:
             node = await self._coordinator()
-            response = await self._cluster.broker(node, request, max_version=CLIENTS_ADD_PARTITIONS)
+            response = await self._cluster.broker(node, request, max_version=MAX_CLIENT_ADD_PARTITIONS_VERSION)
             for result in response.results_by_topic_v3_and_below[0].results_by_partition:
                 check(result.partition_error_code, f"adding {topic}-{result.partition_index} to {self._name}")
 

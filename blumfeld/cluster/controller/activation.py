@@ -15,8 +15,8 @@ from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.cluster.metadata.features import (
     ELIGIBLE_LEADER_REPLICAS_VERSION,
     METADATA_VERSION,
-    first_levels,
-    refuse_unsupported,
+    check_supported,
+    default_levels,
 )
 from blumfeld.protocol.messages.metadata_log import AbortTransactionRecord, ConfigRecord, FeatureLevelRecord
 
@@ -46,12 +46,12 @@ def activation_records(
         records.append(AbortTransactionRecord(reason="Controller failover"))
     if METADATA_VERSION not in image.features.levels:
         first = list(first)
-        said = [record for record in first if isinstance(record, FeatureLevelRecord)]
-        for record in said:
-            refuse_unsupported(record, SUPPORTED_FEATURES)
-        levels = {record.name: record.feature_level for record in said}
+        feature_level_records = [record for record in first if isinstance(record, FeatureLevelRecord)]
+        for record in feature_level_records:
+            check_supported(record, SUPPORTED_FEATURES)
+        levels = {record.name: record.feature_level for record in feature_level_records}
         if METADATA_VERSION not in levels:
-            levels = first_levels()
+            levels = default_levels()
             records += feature_records(levels)
         records += first
         if levels.get(ELIGIBLE_LEADER_REPLICAS_VERSION):

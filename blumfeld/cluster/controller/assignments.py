@@ -25,7 +25,7 @@ def new_partition(
     return PartitionRegistration(replicas, isr, isr[0], 0, 0, directories)
 
 
-def why_not_this_assignment(
+def validate_manual_assignment(
     cluster: ClusterImage, replicas: Sequence[int], replication_factor: int | None
 ) -> ApiError | None:
     """Return an error if a manual assignment is empty, has an unknown or duplicate broker, or has the wrong size."""
@@ -51,7 +51,7 @@ def why_not_this_assignment(
     return None
 
 
-def why_nobody_is_active(cluster: ClusterImage, replicas: Sequence[int], index: int) -> ApiError | None:
+def check_has_active_replica(cluster: ClusterImage, replicas: Sequence[int], index: int) -> ApiError | None:
     if any(cluster.is_active(replica) for replica in replicas):
         return None
     return ApiError(

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.cluster.controller.config_messages import why_not
+from blumfeld.cluster.controller.config_messages import validate_value
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
 from blumfeld.cluster.controller.default_replication import TARGETS
 from blumfeld.cluster.controller.other_configs import validate_client_metrics, validate_group
@@ -43,7 +43,7 @@ class ElectionRules(NamedTuple):
     """Whether an out-of-sync replica can be elected when no in-sync replica is available."""
 
 
-class _Effective:
+class _EffectiveConfig:
     """The node's configuration with dynamic broker configs applied, and cached values derived from it."""
 
     __slots__ = ("config", "defaults", "elections", "layers")
@@ -66,16 +66,16 @@ class ConfigRules:
     def __init__(self, config: Config, node_id: int) -> None:
         self._static = config
         self._node_id = node_id
-        self._seen: tuple[ConfigsImage, _Effective] | None = None
+        self._cache: tuple[ConfigsImage, _EffectiveConfig] | None = None
         """A cache that is replaced atomically, because worker threads also use it, possibly with an older image."""
 
     def for_elections(self, image: MetadataImage, topic: str) -> ElectionRules:
         """Return the effective election configs of a topic."""
-        rules, own = self._effective(image).elections, image.configs.of_topic(topic)
-        if _MIN_IN_SYNC in own:
-            rules = rules._replace(min_in_sync=int(own[_MIN_IN_SYNC]))
-        if _UNCLEAN in own:
-            rules = rules._replace(unclean=own[_UNCLEAN].strip().lower() == "true")
+        rules, overrides = self._effective(image).elections, image.configs.of_topic(topic)
+        if _MIN_IN_SYNC in overrides:
+            rules = rules._replace(min_in_sync=int(overrides[_MIN_IN_SYNC]))
+        if _UNCLEAN in overrides:
+            rules = rules._replace(unclean=overrides[_UNCLEAN].strip().lower() == "true")
         return rules
 
     @property
@@ -133,7 +133,7 @@ class ConfigRules:
         if error.is_failure:
             return error
         for key, text in configs.items():
-            reason = why_not(TOPIC_OPTIONS[key], text)
+            reason = validate_value(TOPIC_OPTIONS[key], text)
             if reason is not None:
                 return ApiError(ErrorCode.INVALID_CONFIG, reason)
         if configs.get("remote.storage.enable", "").strip().lower() == "true":
@@ -153,17 +153,17 @@ class ConfigRules:
         message = f"conflict topic config setting {names[0]} ({low}) > {names[1]} ({high})"
         return ApiError(ErrorCode.INVALID_CONFIG, message)
 
-    def _effective(self, image: MetadataImage) -> _Effective:
+    def _effective(self, image: MetadataImage) -> _EffectiveConfig:
         """Return the effective configuration for `image`. It is rebuilt only when dynamic broker configs change."""
-        seen, configs = self._seen, image.configs
-        if seen is not None and seen[0] is configs:
-            return seen[1]
+        cached, configs = self._cache, image.configs
+        if cached is not None and cached[0] is configs:
+            return cached[1]
         layers = (configs.cluster_defaults, configs.of_broker(self._node_id))
-        if seen is not None and seen[1].layers[0] is layers[0] and seen[1].layers[1] is layers[1]:
-            effective = seen[1]
+        if cached is not None and cached[1].layers[0] is layers[0] and cached[1].layers[1] is layers[1]:
+            effective = cached[1]
         else:
-            effective = _Effective(self._static, layers)
-        self._seen = configs, effective
+            effective = _EffectiveConfig(self._static, layers)
+        self._cache = configs, effective
         return effective
 
 
@@ -188,11 +188,11 @@ def type_name(resource_type: int) -> str:
         return ConfigResourceType.UNKNOWN.name
 
 
-def _validate_names(configs: Mapping[str, str], known: object, complaint: str) -> ApiError:
+def _validate_names(configs: Mapping[str, str], known: object, message_template: str) -> ApiError:
     assert isinstance(known, Mapping | frozenset)
     for name in configs:
         if name not in known:
-            return ApiError(ErrorCode.INVALID_CONFIG, complaint.format(name))
+            return ApiError(ErrorCode.INVALID_CONFIG, message_template.format(name))
     return NO_ERROR
 
 

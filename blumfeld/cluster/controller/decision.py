@@ -13,7 +13,7 @@ from blumfeld.protocol.errors import ErrorCode
 if TYPE_CHECKING:
     from blumfeld.cluster.controller.context import ControllerContext
     from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
-    from blumfeld.cluster.controller.mutation_quotas import Permits
+    from blumfeld.cluster.controller.mutation_quotas import MutationQuota
     from blumfeld.cluster.controller.settings import ControllerSettings
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.env.entropy import Entropy
@@ -58,7 +58,7 @@ class Decision(NamedTuple, Generic[_Response]):
     """Whether to also upgrade kraft.version. If there are no records, the upgrade is only validated."""
 
 
-class Turn(NamedTuple):
+class ControllerState(NamedTuple):
     """The controller state that a decider reads to make one decision.
 
     Args:
@@ -81,8 +81,8 @@ class Turn(NamedTuple):
     now: float
     next_offset: int
     time_ms: int = 0
-    permits: Permits | None = None
+    mutation_quota: MutationQuota | None = None
 
-    def why_not_change(self, partitions: int) -> ApiError | None:
+    def record_mutations(self, partitions: int) -> ApiError | None:
         """Charge created or deleted partitions to the client's mutation quota. Return an error if it is exceeded."""
-        return None if self.permits is None else self.permits.take(partitions)
+        return None if self.mutation_quota is None else self.mutation_quota.record(partitions)

@@ -17,7 +17,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.cluster.controller.placement import usable_brokers
-from blumfeld.config.sources import is_proposed
+from blumfeld.config.sources import is_implicit_origin
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
@@ -36,7 +36,7 @@ _DEFAULT_FACTOR: Final = "default.replication.factor"
 
 def is_defaulted(config: Config, name: str) -> bool:
     """Return whether a property has a value that the user did not choose."""
-    return not config.is_given(name) or is_proposed(config.origin(name))
+    return not config.is_given(name) or is_implicit_origin(config.origin(name))
 
 
 def factor_for(cluster: ClusterImage, minimum: int) -> int:
@@ -55,7 +55,7 @@ class ReplicationDefaults(NamedTuple):
     @classmethod
     def from_config(cls, config: Config) -> ReplicationDefaults:
         return cls(
-            follows_brokers=is_proposed(config.origin(_DEFAULT_FACTOR)),
+            follows_brokers=is_implicit_origin(config.origin(_DEFAULT_FACTOR)),
             is_broker="broker" in config.list("process.roles"),
             min_isr_is_defaulted=is_defaulted(config, MIN_ISR),
         )

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request, Response
 
 
-class Enclosed(NamedTuple):
+class ForwardedRequest(NamedTuple):
     """A client request decoded from an envelope, with its header and context."""
 
     header: RequestHeader
@@ -32,7 +32,7 @@ class Enclosed(NamedTuple):
     context: ControllerContext
 
 
-def open_envelope(envelope: EnvelopeRequest) -> Enclosed | ErrorCode:
+def unwrap_envelope(envelope: EnvelopeRequest) -> ForwardedRequest | ErrorCode:
     """Decode the request and the client identity in an envelope, or return an error code."""
     principal = _principal(envelope.request_principal)
     if principal is None:
@@ -50,7 +50,7 @@ def open_envelope(envelope: EnvelopeRequest) -> Enclosed | ErrorCode:
         client_id=header.client_id or "",
         forwarded=True,
     )
-    return Enclosed(header, request, context)
+    return ForwardedRequest(header, request, context)
 
 
 def _principal(data: bytes | None) -> Principal | None:
@@ -66,7 +66,7 @@ def _principal(data: bytes | None) -> Principal | None:
     return Principal(decoded.type, decoded.name, decoded.token_authenticated)
 
 
-def seal(enclosed: Enclosed, response: Response) -> EnvelopeResponse:
+def wrap_response(forwarded: ForwardedRequest, response: Response) -> EnvelopeResponse:
     """Encode a response in the client's API version and wrap it in an envelope response."""
-    parts = encode_response(enclosed.header.correlation_id, enclosed.header.request_api_version, response)
+    parts = encode_response(forwarded.header.correlation_id, forwarded.header.request_api_version, response)
     return EnvelopeResponse(response_data=b"".join(parts)[4:], error_code=ErrorCode.NONE)

@@ -15,18 +15,18 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request, Response
 
 
-def refusal(request: Request, code: ErrorCode, message: str | None = None) -> Response:
+def error_response(request: Request, code: ErrorCode, message: str | None = None) -> Response:
     """Return a response that rejects the whole request with the given error."""
     key = type(request).KEY
-    make = _PARTS.get(key)
+    build = _BUILDERS.get(key)
     response_type: Any = response_class(key)
-    response: Response = make(response_type, request, code, message) if make else response_type(error_code=code)
-    if make is None and hasattr(response, "error_message"):
+    response: Response = build(response_type, request, code, message) if build else response_type(error_code=code)
+    if build is None and hasattr(response, "error_message"):
         response.error_message = message
     return response
 
 
-def fitted(response: Response, version: int) -> Response:
+def adapt_to_version(response: Response, version: int) -> Response:
     """Adapt a response to the client's API version. ElectLeaders version 0 has no top-level error code."""
     if version == 0 and isinstance(response, ElectLeadersResponse):
         response.error_code = ErrorCode.NONE
@@ -125,9 +125,9 @@ def _client_quotas(response: Any, request: Any, code: ErrorCode, message: str | 
             entry(
                 error_code=code,
                 error_message=message,
-                entity=[entry.Entity(entity_type=e.entity_type, entity_name=e.entity_name) for e in wanted.entity],
+                entity=[entry.Entity(entity_type=e.entity_type, entity_name=e.entity_name) for e in requested.entity],
             )
-            for wanted in request.entries
+            for requested in request.entries
         ]
     )
 
@@ -148,7 +148,7 @@ def _delete_acls(response: Any, request: Any, code: ErrorCode, message: str | No
     )
 
 
-_PARTS = {
+_BUILDERS = {
     ApiKey.ALTER_CLIENT_QUOTAS: _client_quotas,
     ApiKey.CREATE_TOPICS: _create_topics,
     ApiKey.DELETE_TOPICS: _delete_topics,

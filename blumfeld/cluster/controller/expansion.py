@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.controller.api.elections import Changes, Placed
-from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.api.elections import PartitionChangeBuilder, PartitionEntry
+from blumfeld.cluster.controller.decision import ControllerState, Decision
 from blumfeld.cluster.controller.default_replication import (
     FULL_FACTOR,
     FULL_MIN_ISR,
@@ -20,7 +20,7 @@ from blumfeld.cluster.controller.default_replication import (
     TARGET_MIN_ISR,
     TARGETS,
 )
-from blumfeld.cluster.controller.min_isr import after_changes
+from blumfeld.cluster.controller.min_isr import clear_elr_records
 from blumfeld.cluster.controller.partition_change import Election, Target
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
@@ -45,20 +45,20 @@ class Expansion:
         """Return whether brokers, or topics that have targets, changed since `expand` last ran."""
         if len(image.cluster.brokers) <= 1 or not self._with_targets(image.configs):
             return False
-        state = self._state(image)
-        return len(state) != len(self._checked) or any(a is not b for a, b in zip(state, self._checked, strict=True))
+        inputs = self._inputs(image)
+        return len(inputs) != len(self._checked) or any(a is not b for a, b in zip(inputs, self._checked, strict=True))
 
-    def expand(self, turn: Turn) -> Decision[bool]:
+    def expand(self, state: ControllerState) -> Decision[bool]:
         """Start the reassignments that are possible now, and remove the targets that have been reached."""
-        self._checked = self._state(turn.image)
+        self._checked = self._inputs(state.image)
         records: list[Record] = []
-        for name in self._with_targets(turn.image.configs):
-            topic = turn.image.topics.get(name)
-            if topic is not None and len(records) < turn.settings.max_changes_per_turn:
-                records += _next_step(turn, topic)
+        for name in self._with_targets(state.image.configs):
+            topic = state.image.topics.get(name)
+            if topic is not None and len(records) < state.settings.max_changes_per_step:
+                records += _next_step(state, topic)
         return Decision(records, False, atomic=False)  # Any remaining work becomes due after these records.
 
-    def _state(self, image: MetadataImage) -> Sequence[object]:
+    def _inputs(self, image: MetadataImage) -> Sequence[object]:
         return [image.cluster, image.configs, *map(image.topics.get, self._with_targets(image.configs))]
 
     def _with_targets(self, configs: ConfigsImage) -> list[str]:
@@ -72,46 +72,48 @@ class Expansion:
         return self._names
 
 
-def _next_step(turn: Turn, topic: TopicImage) -> list[Record]:
-    configs = turn.image.configs.of_topic(topic.name)
+def _next_step(state: ControllerState, topic: TopicImage) -> list[Record]:
+    configs = state.image.configs.of_topic(topic.name)
     settled = min(0 if partition.is_reassigning else len(partition.replicas) for partition in topic.partitions.values())
     if TARGET_MIN_ISR in configs:
-        records = list(_min_isr_changes(turn, topic.name, configs, is_full=settled >= FULL_FACTOR))
+        records = list(_min_isr_changes(state, topic.name, configs, is_full=settled >= FULL_FACTOR))
         if records:  # Use a separate step, so that the partition changes see the new value.
-            return records + after_changes(turn, records)
+            return records + clear_elr_records(state, records)
     if TARGET_FACTOR not in configs:
         return []
     target = next((count for count in range(FULL_FACTOR + 1) if configs[TARGET_FACTOR] == str(count)), 0)
     if settled >= target:
         return [_set(topic.name, TARGET_FACTOR, None)]
-    return _added_replicas(turn, topic, target)
+    return _added_replicas(state, topic, target)
 
 
-def _min_isr_changes(turn: Turn, name: str, configs: Mapping[str, str], *, is_full: bool) -> Iterator[Record]:
+def _min_isr_changes(
+    state: ControllerState, name: str, configs: Mapping[str, str], *, is_full: bool
+) -> Iterator[Record]:
     if is_full:
         final = configs[TARGET_MIN_ISR] if configs[TARGET_MIN_ISR] == str(FULL_MIN_ISR) else None
         if configs.get(MIN_ISR) != final:
             yield _set(name, MIN_ISR, final)
         yield _set(name, TARGET_MIN_ISR, None)
-    elif MIN_ISR not in configs and turn.settings.replication.min_isr_is_defaulted:
-        rules = turn.settings.configs
-        if 1 < rules.for_elections(turn.image, name).min_in_sync == rules.static_min_in_sync:
+    elif MIN_ISR not in configs and state.settings.replication.min_isr_is_defaulted:
+        rules = state.settings.configs
+        if 1 < rules.for_elections(state.image, name).min_in_sync == rules.static_min_in_sync:
             yield _set(name, MIN_ISR, "1")
 
 
-def _added_replicas(turn: Turn, topic: TopicImage, target: int) -> list[Record]:
-    cluster, changes = turn.image.cluster, Changes(turn)
+def _added_replicas(state: ControllerState, topic: TopicImage, target: int) -> list[Record]:
+    cluster, changes = state.image.cluster, PartitionChangeBuilder(state)
     load = Counter(replica for partition in topic.partitions.values() for replica in partition.replicas)
     records: list[Record] = []
     for index, partition in topic.partitions.items():
-        if len(records) >= turn.settings.max_changes_per_turn:
+        if len(records) >= state.settings.max_changes_per_step:
             break
         if partition.is_reassigning or not partition.has_leader:
             continue
         adding = _choose_brokers(cluster, partition.replicas, target, load)
         if adding:
-            wanted = Target(replicas=[*partition.replicas, *adding], removing=[], adding=adding)
-            record = changes.change(Placed(topic, index, partition), wanted, election=Election.ONLINE)
+            target_state = Target(replicas=[*partition.replicas, *adding], removing=[], adding=adding)
+            record = changes.change(PartitionEntry(topic, index, partition), target_state, election=Election.ONLINE)
             if record is not None:
                 records.append(record)
     return records
@@ -119,7 +121,7 @@ def _added_replicas(turn: Turn, topic: TopicImage, target: int) -> list[Record]:
 
 def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int, load: Counter[int]) -> list[int]:
     """Choose brokers for the missing replicas: unused racks first, then the brokers with the least `load`."""
-    candidates = [b for b in cluster.brokers.values() if b.active and b.takes_replicas and b.id not in replicas]
+    candidates = [b for b in cluster.brokers.values() if b.active and b.accepts_replicas and b.id not in replicas]
     racks = {cluster.brokers[replica].rack for replica in replicas if replica in cluster.brokers}
     chosen: list[int] = []
     while candidates and len(replicas) + len(chosen) < target:
@@ -131,13 +133,15 @@ def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int,
     return chosen
 
 
-def after_reassignment(turn: Turn, name: str, index: int, replicas: Sequence[int] | None) -> dict[str, Record]:
+def after_reassignment(
+    state: ControllerState, name: str, index: int, replicas: Sequence[int] | None
+) -> dict[str, Record]:
     """Return the record that ends a topic's automatic expansion, keyed by topic name.
 
     Expansion ends when a user changes the replication factor, or changes or cancels an ongoing reassignment.
     """
-    topic = turn.image.topics.get(name)
-    if topic is None or TARGET_FACTOR not in turn.image.configs.of_topic(name):
+    topic = state.image.topics.get(name)
+    if topic is None or TARGET_FACTOR not in state.image.configs.of_topic(name):
         return {}
     partition = topic.partitions[index]
     is_move = replicas is not None and len(replicas) == len(partition.replicas) and not partition.is_reassigning

@@ -30,7 +30,7 @@ UNREACHABLE_TIMEOUT_S: Final = 0.1
 """The time that an unreachable broker has to send a heartbeat before it is fenced."""
 
 
-OVER: Final = float("-inf")
+EXPIRED_DEADLINE: Final = float("-inf")
 """A session deadline that stays in the past even when deadlines are extended."""
 
 REMEMBERED_INCARNATIONS: Final = 16
@@ -42,9 +42,9 @@ class BrokerSession:
 
     __slots__ = (
         "broker_epoch",
+        "connected",
         "controlled_shutdown_offset",
         "deadline",
-        "in_touch",
         "log_ends",
         "metadata_offset",
         "new_until",
@@ -62,7 +62,7 @@ class BrokerSession:
         self.controlled_shutdown_offset = -1
         self.stop_requested_at: float | None = None
         """The monotonic time of the broker's first shutdown request."""
-        self.in_touch = False
+        self.connected = False
         self.unreachable = False
         self.report: bytes | None = b""
         """The log end report in the last heartbeat."""
@@ -99,7 +99,7 @@ class BrokerSessions:
         }
         for broker in cluster.brokers.values():
             if not broker.fenced:
-                self.note_serving(broker.id, broker.incarnation_id)
+                self.record_serving(broker.id, broker.incarnation_id)
 
     def clear(self) -> None:
         self._sessions.clear()
@@ -119,10 +119,10 @@ class BrokerSessions:
             self.revision += 1
         session.deadline = now + self._timeout_s
         session.unreachable = False
-        session.in_touch = True
+        session.connected = True
         return session
 
-    def note_report(self, session: BrokerSession, report: bytes | None) -> None:
+    def record_report(self, session: BrokerSession, report: bytes | None) -> None:
         """Store the log end report of a heartbeat; None if the heartbeat had none."""
         if report == session.report:
             return
@@ -136,7 +136,7 @@ class BrokerSessions:
         session = self._sessions.get(broker_id)
         return session.log_ends if session is not None and session.broker_epoch == broker_epoch else {}
 
-    def note_serving(self, broker_id: int, incarnation_id: bytes) -> None:
+    def record_serving(self, broker_id: int, incarnation_id: bytes) -> None:
         """Remember that a process serves clients under this broker id."""
         incarnations = self._incarnations.setdefault(broker_id, [])
         if incarnation_id not in incarnations[-1:]:
@@ -159,25 +159,25 @@ class BrokerSessions:
         session = self._sessions.get(broker_id)
         return (
             session is not None
-            and session.in_touch
+            and session.connected
             and not session.unreachable
             and session.deadline - now > self._timeout_s / 2
         )
 
-    def out_of_touch(self, broker_id: int) -> None:
+    def mark_disconnected(self, broker_id: int) -> None:
         """Record that the broker's heartbeat connection has closed. The session deadline does not change."""
         session = self._sessions.get(broker_id)
         if session is not None:
-            session.in_touch = False
+            session.connected = False
 
-    def is_in_touch(self, broker_id: int) -> bool:
+    def is_connected(self, broker_id: int) -> bool:
         """Return whether the connection that carried the broker's last heartbeat is still open."""
         session = self._sessions.get(broker_id)
-        return session is not None and session.in_touch
+        return session is not None and session.connected
 
-    def give_up(self, broker_id: int, broker_epoch: int) -> None:
+    def expire(self, broker_id: int, broker_epoch: int) -> None:
         """Expire the session of a broker that is being fenced. Only a new heartbeat can renew it."""
-        self._sessions[broker_id] = BrokerSession(broker_epoch, OVER)
+        self._sessions[broker_id] = BrokerSession(broker_epoch, EXPIRED_DEADLINE)
 
     def remove(self, broker_id: int) -> None:
         self._sessions.pop(broker_id, None)
@@ -192,7 +192,7 @@ class BrokerSessions:
             and now < session.deadline
         )
 
-    def shorten(self, broker_id: int, now: float) -> bool:
+    def mark_unreachable(self, broker_id: int, now: float) -> bool:
         """Shorten the session of a broker that refuses connections to 100 ms. Return False if it has no session."""
         session = self._sessions.get(broker_id)
         if session is None:
@@ -201,7 +201,7 @@ class BrokerSessions:
         session.deadline = min(session.deadline, now + UNREACHABLE_TIMEOUT_S)
         return True
 
-    def forgive(self, seconds: float) -> None:
+    def extend_deadlines(self, seconds: float) -> None:
         """Extend all session deadlines, because the controller was paused and could not receive heartbeats."""
         for session in self._sessions.values():
             session.deadline += seconds

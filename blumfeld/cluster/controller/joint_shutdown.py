@@ -11,13 +11,13 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller.api.elections import Changes, partitions_where
+from blumfeld.cluster.controller.api.elections import PartitionChangeBuilder, partitions_where
 from blumfeld.cluster.controller.partition_change import Target
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from blumfeld.cluster.controller.decision import Turn
+    from blumfeld.cluster.controller.decision import ControllerState
     from blumfeld.cluster.controller.heartbeat_manager import BrokerSession
     from blumfeld.cluster.metadata.cluster import BrokerRegistration
     from blumfeld.protocol.schema import Record
@@ -26,36 +26,38 @@ PARTNER_TIMEOUT_S: Final = 0.5
 """How long the second to last broker waits for the last one to request its shutdown too."""
 
 
-def last_partner(turn: Turn, broker: BrokerRegistration) -> BrokerRegistration | None:
+def last_partner(state: ControllerState, broker: BrokerRegistration) -> BrokerRegistration | None:
     """Return the other active broker if `broker` is one of the last two.
 
     Return None for an Apache Kafka broker, which would repeat its request only after a whole heartbeat interval.
     """
-    if not broker.active or turn.sessions.log_ends(broker.id, broker.epoch) is None:
+    if not broker.active or state.sessions.log_ends(broker.id, broker.epoch) is None:
         return None
-    others = [other for other in turn.image.cluster.brokers.values() if other.active and other.id != broker.id]
+    others = [other for other in state.image.cluster.brokers.values() if other.active and other.id != broker.id]
     return others[0] if len(others) == 1 else None
 
 
-def is_stopping(turn: Turn, broker: BrokerRegistration) -> bool:
+def is_stopping(state: ControllerState, broker: BrokerRegistration) -> bool:
     """Return whether the broker has requested its shutdown."""
-    session = turn.sessions.get(broker.id)
+    session = state.sessions.get(broker.id)
     return session is not None and session.broker_epoch == broker.epoch and session.stop_requested_at is not None
 
 
-def should_wait_for_partner(turn: Turn, session: BrokerSession) -> bool:
+def should_wait_for_partner(state: ControllerState, session: BrokerSession) -> bool:
     """Return whether the shutdown request of this session is too recent to be granted alone."""
-    return session.stop_requested_at is not None and turn.now < session.stop_requested_at + PARTNER_TIMEOUT_S
+    return session.stop_requested_at is not None and state.now < session.stop_requested_at + PARTNER_TIMEOUT_S
 
 
-def joint_updates(turn: Turn, broker_ids: Collection[int]) -> list[Record]:
-    """Remove the brokers from each ISR in one change. `follow_brokers` continues if there are many partitions."""
-    changes = Changes(turn)
-    affected = partitions_where(turn.image, lambda partition: any(each in partition.isr for each in broker_ids))
+def joint_updates(state: ControllerState, broker_ids: Collection[int]) -> list[Record]:
+    """Remove the brokers from each ISR in one change. `reconcile_partitions` continues if there are many partitions."""
+    changes = PartitionChangeBuilder(state)
+    affected = partitions_where(
+        state.image, lambda partition: any(broker_id in partition.isr for broker_id in broker_ids)
+    )
     records: list[Record] = []
-    for placed in islice(affected, turn.settings.max_changes_per_turn):
-        isr = [replica for replica in placed.partition.isr if replica not in broker_ids]
-        record = changes.change(placed, Target(isr=isr), acceptable=lambda replica, directory: False)
+    for entry in islice(affected, state.settings.max_changes_per_step):
+        isr = [replica for replica in entry.partition.isr if replica not in broker_ids]
+        record = changes.change(entry, Target(isr=isr), acceptable=lambda replica, directory: False)
         if record is not None:
             records.append(record)
     return records

@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.controller.watch")
 
 
-PAUSES_S: Final = (0.0, 0.05, 0.1, 0.25, 0.5)
+PROBE_DELAYS_S: Final = (0.0, 0.05, 0.1, 0.25, 0.5)
 """The delay before each probe. A process that is being killed may still accept a few connections."""
 
 
-class BrokerWatch:
+class LivenessProbe:
     """Tracks the brokers' heartbeat connections and probes brokers whose connection has closed.
 
     Args:
@@ -49,11 +49,11 @@ class BrokerWatch:
         self._connections: dict[int, int] = {}
         self._probes: dict[int, asyncio.Task[None]] = {}
 
-    def heard(self, broker_id: int, connection_id: int) -> None:
+    def on_heartbeat(self, broker_id: int, connection_id: int) -> None:
         """Record that the connection carries the broker's heartbeats."""
         self._connections[connection_id] = broker_id
 
-    def lost(self, connection_id: int) -> None:
+    def on_connection_lost(self, connection_id: int) -> None:
         """Probe the broker if the closed connection was its last heartbeat connection."""
         broker_id = self._connections.pop(connection_id, None)
         if broker_id is not None and broker_id not in self._connections.values():
@@ -67,22 +67,22 @@ class BrokerWatch:
             self._probes[broker_id] = task
             task.add_done_callback(lambda _: self._probes.pop(broker_id, None))
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Clear the tracked connections and cancel all probes."""
         self._connections.clear()
         for task in list(self._probes.values()):
             task.cancel()
 
     async def stop(self) -> None:
-        self.forget()
+        self.reset()
         if self._probes:
             await asyncio.wait(list(self._probes.values()))
 
     async def _probe(self, broker_id: int) -> None:
         from blumfeld.rpc.node_client import Refused, probe  # A single node never needs this import.
 
-        for pause in PAUSES_S:
-            await asyncio.sleep(pause)
+        for delay_s in PROBE_DELAYS_S:
+            await asyncio.sleep(delay_s)
             broker = self._image().cluster.brokers.get(broker_id)
             if broker is None or broker_id in self._connections.values():
                 return

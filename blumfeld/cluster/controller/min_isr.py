@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.controller.decision import NO_ERROR, ApiError, Turn
+from blumfeld.cluster.controller.decision import NO_ERROR, ApiError, ControllerState
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionChangeRecord
@@ -23,42 +23,44 @@ if TYPE_CHECKING:
 MIN_IN_SYNC = "min.insync.replicas"
 
 
-def _of(broker: str, value: str | None) -> ConfigRecord:
+def _min_isr_record(broker: str, value: str | None) -> ConfigRecord:
     """Return the record that sets min.insync.replicas for one broker, or cluster-wide if `broker` is empty."""
     return ConfigRecord(resource_type=ConfigResourceType.BROKER, resource_name=broker, name=MIN_IN_SYNC, value=value)
 
 
-def as_configured(turn: Turn) -> ConfigRecord:
+def static_min_isr_record(state: ControllerState) -> ConfigRecord:
     """Return the record that sets the cluster-wide min.insync.replicas to this controller's static value."""
-    return _of("", str(turn.settings.configs.static_min_in_sync))
+    return _min_isr_record("", str(state.settings.configs.static_min_in_sync))
 
 
-def before_eligible_replicas(turn: Turn) -> Iterator[Record]:
+def records_to_enable_elr(state: ControllerState) -> Iterator[Record]:
     """Yield the records that set a cluster-wide min.insync.replicas and remove per-broker values, as ELR requires."""
-    configs = turn.image.configs
+    configs = state.image.configs
     if MIN_IN_SYNC not in configs.cluster_defaults:
-        yield as_configured(turn)
-    for resource, own in configs.resources.items():
-        if resource.type == ConfigResourceType.BROKER and resource.name and MIN_IN_SYNC in own:
-            yield _of(resource.name, None)
+        yield static_min_isr_record(state)
+    for resource, overrides in configs.resources.items():
+        if resource.type == ConfigResourceType.BROKER and resource.name and MIN_IN_SYNC in overrides:
+            yield _min_isr_record(resource.name, None)
 
 
-def min_in_sync_of_several(turn: Turn) -> list[Record]:
+def records_for_second_broker(state: ControllerState) -> list[Record]:
     """Return the record that raises the cluster-wide min.insync.replicas to the static value when a second broker
     joins.
 
     The lower value was set automatically at the first start, and had no effect while every partition had one replica.
     """
-    standing = turn.image.configs.cluster_defaults.get(MIN_IN_SYNC)
-    wanted = turn.settings.configs.static_min_in_sync
-    if not turn.image.features.has_eligible_replicas or standing is None or int(standing) >= wanted:
+    current = state.image.configs.cluster_defaults.get(MIN_IN_SYNC)
+    static_value = state.settings.configs.static_min_in_sync
+    if not state.image.features.has_eligible_replicas or current is None or int(current) >= static_value:
         return []
-    return [as_configured(turn)]
+    return [static_min_isr_record(state)]
 
 
-def why_not(turn: Turn, resource: ConfigResource, changes: Mapping[str, str | None]) -> ApiError:
+def validate_min_isr_change(
+    state: ControllerState, resource: ConfigResource, changes: Mapping[str, str | None]
+) -> ApiError:
     """Return an error if the change would override or remove the cluster-wide min.insync.replicas that ELR needs."""
-    is_set = turn.image.features.has_eligible_replicas and MIN_IN_SYNC in changes
+    is_set = state.image.features.has_eligible_replicas and MIN_IN_SYNC in changes
     if not is_set or resource.type != ConfigResourceType.BROKER:
         return NO_ERROR
     if resource.name:
@@ -70,7 +72,7 @@ def why_not(turn: Turn, resource: ConfigResource, changes: Mapping[str, str | No
     return ApiError(ErrorCode.INVALID_CONFIG, message)
 
 
-def after_changes(turn: Turn, records: Sequence[Record]) -> list[Record]:
+def clear_elr_records(state: ControllerState, records: Sequence[Record]) -> list[Record]:
     """Return the records that clear the ELRs affected by the min.insync.replicas changes in `records`.
 
     Leaderless partitions keep their ELR. Apache Kafka clears theirs too (ClearElrRecord), after which they need an
@@ -79,7 +81,7 @@ def after_changes(turn: Turn, records: Sequence[Record]) -> list[Record]:
     changed = [record for record in records if isinstance(record, ConfigRecord) and record.name == MIN_IN_SYNC]
     if not changed:
         return []
-    ids, topics = turn.image.topics
+    ids, topics = state.image.topics
     if all(record.resource_type == ConfigResourceType.TOPIC for record in changed):
         topics = {topic_id: topics[topic_id] for topic_id in (ids[record.resource_name] for record in changed)}
     return [

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller.config_messages import why_not
+from blumfeld.cluster.controller.config_messages import validate_value
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
 from blumfeld.config.durations import milliseconds
 from blumfeld.config.group_options import BOUNDS, GROUP_OPTIONS, OFFSET_RESET
@@ -23,9 +23,9 @@ CLIENT_METRICS_CONFIGS: Final = {
     MATCH: Option(MATCH, Type.LIST, None, "Patterns that select the subscribed clients"),
     "metrics": Option("metrics", Type.LIST, None, "Name prefixes of the requested metrics"),
 }
-SHORTEST_INTERVAL_MS: Final = 100
-LONGEST_INTERVAL_MS: Final = 3_600_000
-MATCHED: Final = frozenset(
+MIN_INTERVAL_MS: Final = 100
+MAX_INTERVAL_MS: Final = 3_600_000
+MATCH_SELECTORS: Final = frozenset(
     {
         "client_instance_id",
         "client_id",
@@ -43,33 +43,33 @@ def validate_group(config: Config, name: str, configs: Mapping[str, str]) -> Api
         return ApiError(ErrorCode.INVALID_REQUEST, "Default group resources are not allowed.")
     for key in configs:
         if key not in GROUP_OPTIONS:
-            return _invalid(f"Unknown group config name: {key}")
+            return _invalid_config(f"Unknown group config name: {key}")
     values = {}
     for option in GROUP_OPTIONS.values():
         text = configs.get(option.name)
-        reason = None if text is None else _why_not_for_group(option, text)
+        reason = None if text is None else _validate_group_value(option, text)
         if reason is not None:
-            return _invalid(reason)
+            return _invalid_config(reason)
         if option.synonyms:
             values[option.name] = config.int(option.synonyms[0][0]) if text is None else int(text)
     for name in configs:
         limits = BOUNDS.get(name)
-        if limits is not None and limits.least is not None and values[name] < config.int(limits.least):
-            return _invalid(f"{name} must be greater than or equal to {limits.least}")
-        if limits is not None and values[name] > config.int(limits.most):
-            return _invalid(f"{name} must be less than or equal to {limits.most}")
+        if limits is not None and limits.minimum is not None and values[name] < config.int(limits.minimum):
+            return _invalid_config(f"{name} must be greater than or equal to {limits.minimum}")
+        if limits is not None and values[name] > config.int(limits.maximum):
+            return _invalid_config(f"{name} must be less than or equal to {limits.maximum}")
     for kind in ("consumer", "share", "streams"):
         session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
         if values[session] <= values[heartbeat]:
-            return _invalid(f"{session} must be greater than {heartbeat}")
+            return _invalid_config(f"{session} must be greater than {heartbeat}")
     return NO_ERROR
 
 
-def _why_not_for_group(option: Option, text: str) -> str | None:
+def _validate_group_value(option: Option, text: str) -> str | None:
     if option.name != OFFSET_RESET:
-        return why_not(option, text)
-    how, _, duration = text.strip().partition(":")
-    if how == "by_duration":
+        return validate_value(option, text)
+    strategy, _, duration = text.strip().partition(":")
+    if strategy == "by_duration":
         try:
             milliseconds(duration)
         except ValueError:
@@ -87,30 +87,30 @@ def _why_not_for_group(option: Option, text: str) -> str | None:
 def validate_client_metrics(name: str, configs: Mapping[str, str]) -> ApiError:
     """Validate the complete set of configs of a client metrics subscription."""
     if not name:
-        return _bad("Subscription name can't be empty")
+        return _invalid_request("Subscription name can't be empty")
     for key, text in configs.items():
         option = CLIENT_METRICS_CONFIGS.get(key)
         if option is None:
-            return _bad(f"Unknown client metrics configuration: {key}")
-        reason = why_not(option, text)
+            return _invalid_request(f"Unknown client metrics configuration: {key}")
+        reason = validate_value(option, text)
         if reason is not None:
-            return _invalid(reason)
+            return _invalid_config(reason)
     interval = configs.get(INTERVAL)
-    if interval is not None and not SHORTEST_INTERVAL_MS <= int(interval) <= LONGEST_INTERVAL_MS:
-        return _bad(
-            f"Invalid value {interval} for {INTERVAL}, interval must be between {SHORTEST_INTERVAL_MS} and"
-            f" {LONGEST_INTERVAL_MS} (1 hour)"
+    if interval is not None and not MIN_INTERVAL_MS <= int(interval) <= MAX_INTERVAL_MS:
+        return _invalid_request(
+            f"Invalid value {interval} for {INTERVAL}, interval must be between {MIN_INTERVAL_MS} and"
+            f" {MAX_INTERVAL_MS} (1 hour)"
         )
     for pattern in split_list(configs.get(MATCH, "")):
-        if not _is_match(pattern):
-            return _invalid(f"Illegal client matching pattern: {pattern}")
+        if not _is_valid_match_pattern(pattern):
+            return _invalid_config(f"Illegal client matching pattern: {pattern}")
     return NO_ERROR
 
 
-def _is_match(pattern: str) -> bool:
+def _is_valid_match_pattern(pattern: str) -> bool:
     """Return whether `pattern` has the form `selector=regex` with a known selector and a valid regex."""
     parts = pattern.split("=")
-    if len(parts) != 2 or parts[0].strip() not in MATCHED:
+    if len(parts) != 2 or parts[0].strip() not in MATCH_SELECTORS:
         return False
     try:
         re.compile(parts[1].strip())
@@ -119,9 +119,9 @@ def _is_match(pattern: str) -> bool:
     return True
 
 
-def _invalid(message: str) -> ApiError:
+def _invalid_config(message: str) -> ApiError:
     return ApiError(ErrorCode.INVALID_CONFIG, message)
 
 
-def _bad(message: str) -> ApiError:
+def _invalid_request(message: str) -> ApiError:
     return ApiError(ErrorCode.INVALID_REQUEST, message)

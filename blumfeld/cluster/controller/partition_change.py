@@ -137,7 +137,7 @@ def change_partition(
             last_known = () if may_commit else tuple(r for r in last_known if has_log(r, partition.directory(r)))
         if last_known != partition.last_known_elr:
             record.last_known_elr = list(last_known)
-    return record if _changes_something(record) else None
+    return record if _has_changes(record) else None
 
 
 def _may_commit(leader: int, isr: Sequence[int], replicas: Sequence[int], min_in_sync: int | None) -> bool:
@@ -203,14 +203,14 @@ def _set_assignment(
     directories: Mapping[int, bytes] | None,
     default_directory: Callable[[int], bytes],
 ) -> None:
-    stay = replicas == partition.replicas
-    if directories or not stay:
+    same_replicas = replicas == partition.replicas
+    if directories or not same_replicas:
         known = dict(zip(partition.replicas, partition.directories, strict=True))
         known.update(directories or {})
-        wanted = [known[replica] if replica in known else default_directory(replica) for replica in replicas]
-        if wanted != list(partition.directories):
-            record.directories = wanted
-    if not stay:
+        new_directories = [known[replica] if replica in known else default_directory(replica) for replica in replicas]
+        if new_directories != list(partition.directories):
+            record.directories = new_directories
+    if not same_replicas:
         record.replicas = list(replicas)
     if removing != partition.removing_replicas:
         record.removing_replicas = list(removing)
@@ -218,7 +218,7 @@ def _set_assignment(
         record.adding_replicas = list(adding)
 
 
-def _changes_something(record: PartitionChangeRecord) -> bool:
+def _has_changes(record: PartitionChangeRecord) -> bool:
     return (
         record.leader != NO_LEADER_CHANGE
         or record.isr is not None

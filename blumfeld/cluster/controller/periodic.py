@@ -15,16 +15,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.cluster.controller.api.brokers import fence_silent_broker
+from blumfeld.cluster.controller.api.brokers import fence_expired_broker
 from blumfeld.cluster.controller.api.elections import (
-    Places,
+    PartitionScan,
     balance_leaders,
     elect_unclean_leaders,
-    follow_brokers,
     needs_balancing,
     needs_unclean_election,
+    reconcile_partitions,
 )
-from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.decision import ControllerState, Decision
 from blumfeld.cluster.controller.expansion import Expansion
 from blumfeld.protocol.messages.metadata_log import NoOpRecord
 
@@ -34,9 +34,9 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
     from blumfeld.cluster.metadata.image import MetadataImage
 
-PeriodicDecider = Callable[[Turn], Decision[Any]]
+PeriodicDecider = Callable[[ControllerState], Decision[Any]]
 
-AT_ONCE: Final = 0.0
+IMMEDIATELY: Final = 0.0
 """A deadline that is always in the past."""
 STALL_S: Final = 0.05
 """The timer delay above which the controller assumes that its process was paused."""
@@ -44,13 +44,13 @@ GRACE_S: Final = 0.25
 """Extra session time after a pause, for reading the heartbeats that arrived during it."""
 
 
-def write_no_op(turn: Turn) -> Decision[bool]:
+def write_no_op(state: ControllerState) -> Decision[bool]:
     """Write a NoOpRecord, so that the metadata offset advances in an idle cluster (KIP-835)."""
-    del turn
+    del state
     return Decision([NoOpRecord()], False)
 
 
-class Periodic:
+class PeriodicTasks:
     """The schedule of the active controller's periodic tasks."""
 
     def __init__(self, settings: ControllerSettings, sessions: BrokerSessions, now: float) -> None:
@@ -60,18 +60,18 @@ class Periodic:
         self._balance_at = now + settings.balance_interval_s
         self._unclean_at = now + settings.unclean_interval_s
         self._sweep_at = now + self._sweep_interval_s
-        self._followed: ClusterImage | None = None
+        self._reconciled: ClusterImage | None = None
         """The broker states with which partitions were last reconciled."""
-        self._followed_revision = sessions.revision
-        self._follow_at = AT_ONCE
-        self._places = Places()
+        self._reconciled_revision = sessions.revision
+        self._reconcile_at = IMMEDIATELY
+        self._scan = PartitionScan()
         self._expansion = Expansion()
 
-    def adopt(self, settings: ControllerSettings) -> None:
+    def update_settings(self, settings: ControllerSettings) -> None:
         """Replace the settings after the voter set or kraft.version has changed."""
         self._settings = settings
 
-    def appended(self, now: float) -> None:
+    def on_append(self, now: float) -> None:
         """Postpone the next NoOpRecord, because other records were just appended."""
         self._no_op_at = now + self._settings.no_op_interval_s
 
@@ -83,10 +83,10 @@ class Periodic:
             deadlines.append(session)
         if self._writes_no_ops(image):
             deadlines.append(self._no_op_at)
-        if self._is_behind(image):
-            return self._follow_at if session is None else min(self._follow_at, session)
+        if self._needs_reconciliation(image):
+            return self._reconcile_at if session is None else min(self._reconcile_at, session)
         if self._expansion.is_due(image):
-            deadlines.append(AT_ONCE)
+            deadlines.append(IMMEDIATELY)
         if len(image.cluster.brokers) > 1:
             if self._settings.balance_interval_s:
                 deadlines.append(self._balance_at)
@@ -96,28 +96,28 @@ class Periodic:
             deadlines.append(self._sweep_at)
         return min(deadlines, default=None)
 
-    def on_time(self, image: MetadataImage, now: float, deadline: float) -> Iterator[PeriodicDecider]:
+    def due_tasks(self, image: MetadataImage, now: float, deadline: float) -> Iterator[PeriodicDecider]:
         """Yield the deciders that are due. The caller must run each one before requesting the next.
 
         `deadline` is the time for which this call was scheduled; it is used to detect a pause of the process.
         """
         late = now - deadline
         if late > STALL_S:
-            self._sessions.forgive(late + GRACE_S)
+            self._sessions.extend_deadlines(late + GRACE_S)
         session = self._sessions.next_deadline()
         if session is not None and session <= now:
             yield self.fence
             session = self._sessions.next_deadline()
             if session is not None and session <= now:
                 return  # A broker that is being fenced still counts as active, so other tasks could elect it again.
-        if self._is_behind(image):
-            if now < self._follow_at:
+        if self._needs_reconciliation(image):
+            if now < self._reconcile_at:
                 return
-            self._followed, self._followed_revision = image.cluster, self._sessions.revision
+            self._reconciled, self._reconciled_revision = image.cluster, self._sessions.revision
             # A broker that has returned may be a candidate for an unclean election.
             self._unclean_at = min(self._unclean_at, now)
-            yield self.follow
-            if self._is_behind(image):
+            yield self.reconcile
+            if self._needs_reconciliation(image):
                 return  # Finish reconciling before running other tasks.
         if self._expansion.is_due(image):
             yield self._expansion.expand
@@ -138,18 +138,18 @@ class Periodic:
             self._sweep_at = now + self._sweep_interval_s
             yield sweep_expired_tokens
 
-    def fence(self, turn: Turn) -> Decision[bool]:
-        return fence_silent_broker(turn, self._places)
+    def fence(self, state: ControllerState) -> Decision[bool]:
+        return fence_expired_broker(state, self._scan)
 
-    def follow(self, turn: Turn) -> Decision[bool]:
-        return follow_brokers(turn, self._places)
+    def reconcile(self, state: ControllerState) -> Decision[bool]:
+        return reconcile_partitions(state, self._scan)
 
-    def again(self, decider: PeriodicDecider, now: float) -> None:
+    def reschedule(self, decider: PeriodicDecider, now: float) -> None:
         """Schedule a decider that has more work to run again at `now`. An expired session is already due."""
-        if decider in (self.fence, self.follow):
+        if decider in (self.fence, self.reconcile):
             # Reconcile again: the broker may send a heartbeat while it is being fenced and become electable.
-            self._followed = None
-            self._follow_at = now
+            self._reconciled = None
+            self._reconcile_at = now
         elif decider is balance_leaders:
             self._balance_at = now
         elif decider is elect_unclean_leaders:
@@ -162,15 +162,15 @@ class Periodic:
         tokens = self._settings.tokens
         return 0.0 if tokens is None else tokens.rules.sweep_interval_ms / 1000
 
-    def _is_behind(self, image: MetadataImage) -> bool:
+    def _needs_reconciliation(self, image: MetadataImage) -> bool:
         """Return whether partitions may need to be reconciled with broker states.
 
         This is not needed for a single broker with few partitions, because they change in the same decision as the
         broker.
         """
-        if image.cluster is self._followed and self._sessions.revision == self._followed_revision:
+        if image.cluster is self._reconciled and self._sessions.revision == self._reconciled_revision:
             return False
-        limit = self._settings.max_changes_per_turn
+        limit = self._settings.max_changes_per_step
         topics = image.topics.by_id
         return (
             len(image.cluster.brokers) > 1
@@ -182,5 +182,5 @@ class Periodic:
         return self._settings.tokens is not None and bool(image.security.tokens)
 
     def _writes_no_ops(self, image: MetadataImage) -> bool:
-        alone = len(self._settings.voter_ids) <= 1 and len(image.cluster.brokers) <= 1
-        return bool(self._settings.no_op_interval_s) and not alone
+        is_single_node = len(self._settings.voter_ids) <= 1 and len(image.cluster.brokers) <= 1
+        return bool(self._settings.no_op_interval_s) and not is_single_node

@@ -37,31 +37,31 @@ def usable_brokers(cluster: ClusterImage) -> list[UsableBroker]:
     return [
         UsableBroker(broker.id, broker.rack, broker.fenced)
         for broker in cluster.brokers.values()
-        if (broker.fenced or not broker.in_controlled_shutdown) and broker.takes_replicas
+        if (broker.fenced or not broker.in_controlled_shutdown) and broker.accepts_replicas
     ]
 
 
 class _Ring:
     """A round-robin list of the fenced or unfenced brokers of a rack. Each partition starts one broker further."""
 
-    __slots__ = ("_dealt", "_offset", "_partition", "ids")
+    __slots__ = ("_offset", "_partition", "_used", "ids")
 
     def __init__(self, ids: list[int]) -> None:
         self.ids = ids
         self._partition = -1
         self._offset = -1
-        self._dealt = 0
+        self._used = 0
 
     def next(self, partition: int) -> int | None:
         """Return the next broker for the partition, or None if the partition has used every broker in the list."""
         if self._partition != partition:
             self._partition = partition
             self._offset += 1
-            self._dealt = 0
-        if self._dealt == len(self.ids):
+            self._used = 0
+        if self._used == len(self.ids):
             return None
-        broker = self.ids[(self._offset + self._dealt) % len(self.ids)]
-        self._dealt += 1
+        broker = self.ids[(self._offset + self._used) % len(self.ids)]
+        self._used += 1
         return broker
 
 
@@ -77,7 +77,7 @@ class _Rack:
         return self.fenced.next(partition) if unfenced is None else unfenced
 
 
-class Placement:
+class ReplicaPlacer:
     """Assigns replicas to new partitions (Kafka's `StripedReplicaPlacer`)."""
 
     def __init__(self, brokers: Iterable[UsableBroker], entropy: Entropy) -> None:
@@ -94,13 +94,13 @@ class Placement:
 
     def place(self, count: int, replication_factor: int) -> list[list[int]] | ApiError:
         """Return the replica lists of `count` new partitions, or an error if there are not enough brokers."""
-        error = self._why_not(replication_factor)
+        error = self._validate(replication_factor)
         if error is not None:
             return error
         self._shuffle()
         return [self._next(replication_factor) for _ in range(count)]
 
-    def _why_not(self, replication_factor: int) -> ApiError | None:
+    def _validate(self, replication_factor: int) -> ApiError | None:
         code = ErrorCode.INVALID_REPLICATION_FACTOR
         if replication_factor <= 0:
             return ApiError(

@@ -16,14 +16,14 @@ from blumfeld.protocol.messages.metadata_log import decode_metadata_record
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from blumfeld.cluster.controller.decision import Decision, Turn
+    from blumfeld.cluster.controller.decision import ControllerState, Decision
     from blumfeld.protocol.schema import Request
 
-LONG: Final = 250
+EXPENSIVE_PARTITION_COUNT: Final = 250
 """The number of new partitions that take about 5 ms to compute."""
 
 
-class Ahead(NamedTuple):
+class PrecomputedDecision(NamedTuple):
     """A decision together with its encoded records and metadata delta, ready to append."""
 
     decision: Decision[Any]
@@ -31,20 +31,25 @@ class Ahead(NamedTuple):
     delta: MetadataDelta
 
 
-def is_long(request: Any) -> bool:
+def is_expensive(request: Any) -> bool:
     """Return whether a CreateTopics or CreatePartitions request asks for many partitions of a single topic.
 
     The number of topics is not checked, because brokers split requests for many topics.
     """
     return any(
-        len(topic.assignments or ()) > LONG or getattr(topic, "num_partitions", getattr(topic, "count", 0)) > LONG
+        len(topic.assignments or ()) > EXPENSIVE_PARTITION_COUNT
+        or getattr(topic, "num_partitions", getattr(topic, "count", 0)) > EXPENSIVE_PARTITION_COUNT
         for topic in request.topics
     )
 
 
-def work_out(decide: Callable[[Turn, Any], Decision[Any]], turn: Turn, request: Request) -> Ahead:
+def precompute_decision(
+    decide: Callable[[ControllerState, Any], Decision[Any]], state: ControllerState, request: Request
+) -> PrecomputedDecision:
     """Run a decider, encode its records, and build the metadata delta from the decoded records."""
-    decision = decide(turn, request)
-    version = turn.image.features.metadata_version
+    decision = decide(state, request)
+    version = state.image.features.metadata_version
     encoded = [encode_record(record, version) for record in decision.records]
-    return Ahead(decision, encoded, MetadataDelta(turn.image).replay_all(map(decode_metadata_record, encoded)))
+    return PrecomputedDecision(
+        decision, encoded, MetadataDelta(state.image).replay_all(map(decode_metadata_record, encoded))
+    )

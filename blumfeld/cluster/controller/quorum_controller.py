@@ -24,15 +24,15 @@ from collections.abc import Awaitable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from blumfeld.cluster.controller.activation import activation_records
-from blumfeld.cluster.controller.api.brokers import changes_many
-from blumfeld.cluster.controller.api_table import SERVED, Answers, decider
+from blumfeld.cluster.controller.api.brokers import is_expensive_registration
+from blumfeld.cluster.controller.api_table import CONTROLLER_APIS, HandlerKind, decider
 from blumfeld.cluster.controller.context import ControllerContext
-from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, Decision, Turn
-from blumfeld.cluster.controller.error_responses import refusal
+from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, ControllerState, Decision
+from blumfeld.cluster.controller.error_responses import error_response
 from blumfeld.cluster.controller.events import EventLog
 from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
-from blumfeld.cluster.controller.liveness_probe import BrokerWatch
-from blumfeld.cluster.controller.periodic import Periodic, PeriodicDecider
+from blumfeld.cluster.controller.liveness_probe import LivenessProbe
+from blumfeld.cluster.controller.periodic import PeriodicDecider, PeriodicTasks
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.features import UnsupportedFeature
 from blumfeld.cluster.metadata.image import MetadataImage
@@ -49,8 +49,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from blumfeld.cluster.controller.api_table import Decider
-    from blumfeld.cluster.controller.mutation_quotas import MutationQuotas, Permits
-    from blumfeld.cluster.controller.precompute import Ahead
+    from blumfeld.cluster.controller.mutation_quotas import MutationQuota, MutationQuotaManager
+    from blumfeld.cluster.controller.precompute import PrecomputedDecision
     from blumfeld.cluster.controller.settings import ControllerSettings
     from blumfeld.cluster.metadata.loader import MetadataLoader
     from blumfeld.cluster.raft.core.voters import VoterSet
@@ -61,9 +61,9 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.cluster.controller.shell")
 
-_OWN_CONTEXT: Final = ControllerContext(0)
-_MAY_BE_LONG: Final = frozenset((ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS))
-_ATTEMPTS: Final = 3
+_INTERNAL_CONTEXT: Final = ControllerContext(0)
+_EXPENSIVE_APIS: Final = frozenset((ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS))
+_MAX_PRECOMPUTE_ATTEMPTS: Final = 3
 """The number of attempts to compute a decision in a thread before it is computed on the event loop instead."""
 
 
@@ -74,7 +74,7 @@ class Quorum(Protocol):
 
     def resign(self, epoch: int) -> None: ...
 
-    def upgrade(self, epoch: int, *, is_dry: bool = False) -> str | None: ...
+    def upgrade(self, epoch: int, *, dry_run: bool = False) -> str | None: ...
 
     def handle(
         self, request: Request, api_version: int | None = None, listener: str | None = None
@@ -93,7 +93,7 @@ class Quorum(Protocol):
     def log_end_offset(self) -> int: ...
 
 
-class _Waiting(NamedTuple):
+class _PendingResponse(NamedTuple):
     """A response that is held until `offset` is committed."""
 
     offset: int
@@ -107,7 +107,7 @@ class _Term(NamedTuple):
 
     epoch: int
     sessions: BrokerSessions
-    periodic: Periodic
+    periodic: PeriodicTasks
     events: EventLog
 
 
@@ -143,13 +143,13 @@ class QuorumController:
         self._image: MetadataImage = loader.image
         self._last_appended = -1
         self._appending = False
-        self._waiting: deque[_Waiting] = deque()
-        self._mutation_quotas: MutationQuotas | None = None  # Created once any client has a quota.
-        self._long: set[asyncio.Task[Any]] = set()
+        self._pending: deque[_PendingResponse] = deque()
+        self._mutation_quotas: MutationQuotaManager | None = None  # Created once any client has a quota.
+        self._precompute_tasks: set[asyncio.Task[Any]] = set()
         self._timer: asyncio.TimerHandle | None = None
-        self._armed_for = 0.0
-        self._watch = BrokerWatch(
-            env, self._brokers, disconnected=self._broker_disconnected, unreachable=self.broker_unreachable
+        self._timer_deadline = 0.0
+        self._liveness_probe = LivenessProbe(
+            env, self._current_image, disconnected=self._broker_disconnected, unreachable=self.broker_unreachable
         )
 
     # Public interface
@@ -173,79 +173,90 @@ class QuorumController:
         key = ApiKey(type(request).KEY)
         decide = decider(key)
         if decide is None:
-            assert SERVED[key].answers is Answers.RAFT, f"{type(request).__name__} is not a controller request"
+            assert CONTROLLER_APIS[key].handler_kind is HandlerKind.RAFT, (
+                f"{type(request).__name__} is not a controller request"
+            )
             return self._quorum.handle(request, context.api_version, context.listener)
         if term is None:
-            return _done(refusal(request, ErrorCode.NOT_CONTROLLER))
+            return _completed_future(error_response(request, ErrorCode.NOT_CONTROLLER))
         if context.connection_id >= 0 and isinstance(request, BrokerHeartbeatRequest):
-            self._watch.heard(request.broker_id, context.connection_id)
-        turn = self._turn(term, context)
-        permits = self._permits(key, turn) if self._image.security.quotas else None
-        if permits is None and self._is_long(key, request):
-            task = asyncio.get_running_loop().create_task(self._handle_long(term, request, context, decide))
-            self._long.add(task)
-            task.add_done_callback(self._long.discard)
+            self._liveness_probe.on_heartbeat(request.broker_id, context.connection_id)
+        state = self._controller_state(term, context)
+        mutation_quota = self._mutation_quota(key, state) if self._image.security.quotas else None
+        if mutation_quota is None and self._is_expensive(key, request):
+            task = asyncio.get_running_loop().create_task(self._handle_expensive(term, request, context, decide))
+            self._precompute_tasks.add(task)
+            task.add_done_callback(self._precompute_tasks.discard)
             return asyncio.shield(task)  # Finish the operation even if the caller is cancelled.
-        return self._decide(term, turn, permits, request, decide)
+        return self._decide(term, state, mutation_quota, request, decide)
 
-    def _is_long(self, key: ApiKey, request: Request) -> bool:
+    def _is_expensive(self, key: ApiKey, request: Request) -> bool:
         if isinstance(request, BrokerRegistrationRequest):
-            return changes_many(self._image, request)
-        if key not in _MAY_BE_LONG:
+            return is_expensive_registration(self._image, request)
+        if key not in _EXPENSIVE_APIS:
             return False
-        from blumfeld.cluster.controller.precompute import is_long
+        from blumfeld.cluster.controller.precompute import is_expensive
 
-        return is_long(request)
+        return is_expensive(request)
 
     def _decide(
-        self, term: _Term, turn: Turn, permits: Permits | None, request: Request, decide: Decider
+        self,
+        term: _Term,
+        state: ControllerState,
+        mutation_quota: MutationQuota | None,
+        request: Request,
+        decide: Decider,
     ) -> Awaitable[Any]:
         try:
-            decision = decide(turn if permits is None else turn._replace(permits=permits), request)
+            decision = decide(
+                state if mutation_quota is None else state._replace(mutation_quota=mutation_quota), request
+            )
         except Exception:  # noqa: BLE001  A decider has no effect on metadata, so it is safe to continue.
-            return _done(_failed(request))
-        if permits is not None:
-            decision.response.throttle_time_ms = permits.throttle_ms
-        return self._answer(term, request, decision)
+            return _completed_future(_internal_error_response(request))
+        if mutation_quota is not None:
+            decision.response.throttle_time_ms = mutation_quota.throttle_ms
+        return self._append_and_respond(term, request, decision)
 
-    async def _handle_long(self, term: _Term, request: Request, context: ControllerContext, decide: Decider) -> Any:
+    async def _handle_expensive(
+        self, term: _Term, request: Request, context: ControllerContext, decide: Decider
+    ) -> Any:
         """Compute a decision in a worker thread, retrying if the metadata changes in the meantime."""
-        from blumfeld.cluster.controller.precompute import work_out
+        from blumfeld.cluster.controller.precompute import precompute_decision
 
-        for _ in range(_ATTEMPTS):
-            turn = self._turn(term, context)
+        for _ in range(_MAX_PRECOMPUTE_ATTEMPTS):
+            state = self._controller_state(term, context)
             try:
-                ahead = await run_in_thread(work_out, decide, turn, request)
+                precomputed = await run_in_thread(precompute_decision, decide, state, request)
             except Exception:  # noqa: BLE001  A decider has no effect on metadata, so it is safe to continue.
-                return _failed(request)
+                return _internal_error_response(request)
             if self._term is not term:
-                return refusal(request, ErrorCode.NOT_CONTROLLER)
-            if self._image is turn.image and self._quorum.log_end_offset == turn.next_offset:
-                return await self._answer(term, request, ahead.decision, ahead)
-        return await self._decide(term, self._turn(term, context), None, request, decide)
+                return error_response(request, ErrorCode.NOT_CONTROLLER)
+            if self._image is state.image and self._quorum.log_end_offset == state.next_offset:
+                return await self._append_and_respond(term, request, precomputed.decision, precomputed)
+        return await self._decide(term, self._controller_state(term, context), None, request, decide)
 
-    def _permits(self, key: ApiKey, turn: Turn) -> Permits | None:
+    def _mutation_quota(self, key: ApiKey, state: ControllerState) -> MutationQuota | None:
         """Return the mutation quota that applies to the request, or None."""
         if self._mutation_quotas is None:
-            from blumfeld.cluster.controller.mutation_quotas import MutationQuotas
+            from blumfeld.cluster.controller.mutation_quotas import MutationQuotaManager
 
-            self._mutation_quotas = MutationQuotas(self._settings)
-        return self._mutation_quotas.permits(key, turn.context, turn.image.security.quotas, turn.now)
+            self._mutation_quotas = MutationQuotaManager(self._settings)
+        return self._mutation_quotas.for_request(key, state.context, state.image.security.quotas, state.now)
 
     def broker_unreachable(self, broker_id: int) -> None:
         """Fence a broker that refuses connections, unless it sends a heartbeat within 100 ms."""
-        if self._term is not None and self._term.sessions.shorten(broker_id, self._now()):
+        if self._term is not None and self._term.sessions.mark_unreachable(broker_id, self._now()):
             _log.warning("Broker %d refuses connections and will be fenced unless it sends a heartbeat", broker_id)
-            self._arm()
+            self._schedule_timer()
 
     def _broker_disconnected(self, broker_id: int) -> None:
         if self._term is not None:
-            self._term.sessions.out_of_touch(broker_id)
+            self._term.sessions.mark_disconnected(broker_id)
 
     def connection_lost(self, connection_id: int) -> None:
         """Handle a closed controller connection. If it carried a broker's heartbeats, probe that broker."""
         if self._term is not None:
-            self._watch.lost(connection_id)
+            self._liveness_probe.on_connection_lost(connection_id)
 
     def write(self, decide: PeriodicDecider) -> int | None:
         """Run a decider and append its records (for tests). Return the last appended offset, or None if inactive."""
@@ -256,8 +267,8 @@ class QuorumController:
     async def stop(self) -> None:
         """Fail pending requests with NOT_CONTROLLER and stop all background tasks."""
         self._resign()
-        await self._watch.stop()
-        await asyncio.gather(*self._long, return_exceptions=True)
+        await self._liveness_probe.stop()
+        await asyncio.gather(*self._precompute_tasks, return_exceptions=True)
 
     # Raft listener callbacks
 
@@ -267,10 +278,10 @@ class QuorumController:
         term, settings = self._term, self._with_quorum()
         if term is not None and settings is not self._settings:
             self._settings = settings
-            term.periodic.adopt(settings)
-            self._arm()
+            term.periodic.update_settings(settings)
+            self._schedule_timer()
         if not self._appending:
-            self._release()
+            self._complete_pending()
 
     def on_load_snapshot(self, snapshot: Snapshot) -> None:
         """Ignore the snapshot: the metadata loader handles it, and a leader never receives one."""
@@ -279,13 +290,13 @@ class QuorumController:
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         """Become active if this node is the new quorum leader, and resign otherwise."""
         if leader.is_leader(self._settings.node_id):
-            self._take_over(leader.epoch)
+            self._activate(leader.epoch)
         else:
             self._resign()
 
     # Activation and request processing
 
-    def _take_over(self, epoch: int) -> None:
+    def _activate(self, epoch: int) -> None:
         self._resign()
         if self._loader.has_failed:
             return
@@ -295,7 +306,7 @@ class QuorumController:
         self._last_appended = self._quorum.log_end_offset - 1
         sessions = BrokerSessions(self._settings.session_timeout_s, own_id=self._settings.node_id)
         sessions.start(self._image.cluster, now)
-        self._term = _Term(epoch, sessions, Periodic(self._settings, sessions, now), EventLog(self._image))
+        self._term = _Term(epoch, sessions, PeriodicTasks(self._settings, sessions, now), EventLog(self._image))
         _log.info("Controller %d is active in epoch %d", self._settings.node_id, epoch)
         try:
             records = activation_records(
@@ -313,8 +324,8 @@ class QuorumController:
             self._register_self(self._term, self._registration)
         for broker in self._image.cluster.brokers.values():
             if not broker.fenced and broker.id != self._settings.node_id:
-                self._watch.probe(broker.id)
-        self._arm()
+                self._liveness_probe.probe(broker.id)
+        self._schedule_timer()
 
     def _with_quorum(self) -> ControllerSettings:
         """Return the settings, updated with the quorum's current voters and kraft.version."""
@@ -328,7 +339,9 @@ class QuorumController:
         if known is None or known.incarnation_id != registration.incarnation_id:
             decide = decider(ApiKey.CONTROLLER_REGISTRATION)
             assert decide is not None
-            self._append(term, decide(self._turn(term, _OWN_CONTEXT), registration).records, atomic=True)
+            self._append(
+                term, decide(self._controller_state(term, _INTERNAL_CONTEXT), registration).records, atomic=True
+            )
 
     def _resign(self) -> None:
         if self._term is not None:
@@ -336,17 +349,17 @@ class QuorumController:
             self._term.events.close()
         self._term = None
         self._image = self._loader.image
-        self._watch.forget()
+        self._liveness_probe.reset()
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        waiting, self._waiting = self._waiting, deque()
-        for entry in waiting:
+        pending, self._pending = self._pending, deque()
+        for entry in pending:
             if not entry.future.done():
-                entry.future.set_result(refusal(entry.request, ErrorCode.NOT_CONTROLLER))
+                entry.future.set_result(error_response(entry.request, ErrorCode.NOT_CONTROLLER))
 
-    def _turn(self, term: _Term, context: ControllerContext) -> Turn:
-        return Turn(
+    def _controller_state(self, term: _Term, context: ControllerContext) -> ControllerState:
+        return ControllerState(
             self._image,
             term.sessions,
             self._settings,
@@ -357,27 +370,31 @@ class QuorumController:
             self._env.clock.time_ms(),
         )
 
-    def _answer(
-        self, term: _Term, request: Request, decision: Decision[Any], ahead: Ahead | None = None
+    def _append_and_respond(
+        self, term: _Term, request: Request, decision: Decision[Any], precomputed: PrecomputedDecision | None = None
     ) -> Awaitable[Any]:
         try:
             if decision.upgrades_quorum:
-                why_not = self._quorum.upgrade(term.epoch, is_dry=not decision.records)
-                if why_not is not None:
-                    return _done(refusal(request, ErrorCode.INVALID_UPDATE_VERSION, why_not))
-            if decision.records and not self._append(term, decision.records, atomic=decision.atomic, ahead=ahead):
-                return _done(refusal(request, ErrorCode.NOT_CONTROLLER))
+                error_message = self._quorum.upgrade(term.epoch, dry_run=not decision.records)
+                if error_message is not None:
+                    return _completed_future(error_response(request, ErrorCode.INVALID_UPDATE_VERSION, error_message))
+            if decision.records and not self._append(
+                term, decision.records, atomic=decision.atomic, precomputed=precomputed
+            ):
+                return _completed_future(error_response(request, ErrorCode.NOT_CONTROLLER))
         except BatchTooLargeError as error:
             _log.warning("Rejected %s: %s", type(request).__name__, error)
-            return _done(refusal(request, ErrorCode.RECORD_LIST_TOO_LARGE, str(error)))
-        self._arm()
+            return _completed_future(error_response(request, ErrorCode.RECORD_LIST_TOO_LARGE, str(error)))
+        self._schedule_timer()
         if self._last_appended < self._quorum.high_watermark:
-            return _done(decision.response)
+            return _completed_future(decision.response)
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Waiting(self._last_appended, future, request, decision.response))
+        self._pending.append(_PendingResponse(self._last_appended, future, request, decision.response))
         return future
 
-    def _append(self, term: _Term, records: list[Record], *, atomic: bool, ahead: Ahead | None = None) -> bool:
+    def _append(
+        self, term: _Term, records: list[Record], *, atomic: bool, precomputed: PrecomputedDecision | None = None
+    ) -> bool:
         """Append records and replay them onto the image. Return False if the controller had to resign.
 
         Raises:
@@ -389,8 +406,8 @@ class QuorumController:
         self._appending = True
         try:
             for start in range(0, len(records), step):
-                if ahead is not None:
-                    batch = ahead.encoded[start : start + step]
+                if precomputed is not None:
+                    batch = precomputed.encoded[start : start + step]
                 else:
                     batch = [encode_record(record, version) for record in records[start : start + step]]
                 last = self._quorum.append(batch, term.epoch)
@@ -404,29 +421,29 @@ class QuorumController:
         finally:
             self._appending = False
         try:
-            if ahead is not None:
-                delta = ahead.delta
+            if precomputed is not None:
+                delta = precomputed.delta
             else:
                 # The records of an aborted transaction were never applied to this image.
                 replayed = (record for record in records if not isinstance(record, AbortTransactionRecord))
                 delta = MetadataDelta(self._image).replay_all(replayed)
             self._image = delta.apply(last, term.epoch)
             if delta.features is None:  # The loader must validate feature changes itself.
-                self._loader.foresee(delta, self._image)
+                self._loader.add_precomputed(delta, self._image)
         except Exception as error:
             self._on_fault(f"the controller failed to replay its own metadata records: {error}")
             raise
         self._last_appended = last
         term.events.record(delta, self._image)
-        term.periodic.appended(self._now())
-        self._release()
+        term.periodic.on_append(self._now())
+        self._complete_pending()
         return True
 
-    def _release(self) -> None:
+    def _complete_pending(self) -> None:
         """Complete the pending responses whose records are committed."""
         committed = self._quorum.high_watermark
-        while self._waiting and self._waiting[0].offset < committed:
-            entry = self._waiting.popleft()
+        while self._pending and self._pending[0].offset < committed:
+            entry = self._pending.popleft()
             if not entry.future.done():
                 entry.future.set_result(entry.response)
         if self._loader.image.offset >= self._last_appended and not self._loader.in_transaction:
@@ -434,7 +451,7 @@ class QuorumController:
 
     # Periodic tasks
 
-    def _arm(self) -> None:
+    def _schedule_timer(self) -> None:
         """Schedule `_on_timer` for the next deadline. An earlier timer is kept, since it reschedules itself."""
         term = self._term
         deadline = None if term is None else term.periodic.next_deadline(self._image)
@@ -443,10 +460,10 @@ class QuorumController:
         now = self._now()
         deadline = max(deadline, now)
         if self._timer is not None:
-            if self._armed_for <= deadline:
+            if self._timer_deadline <= deadline:
                 return
             self._timer.cancel()
-        self._armed_for = deadline
+        self._timer_deadline = deadline
         self._timer = asyncio.get_running_loop().call_later(deadline - now, self._on_timer)
 
     def _on_timer(self) -> None:
@@ -455,15 +472,15 @@ class QuorumController:
         if term is None:
             return
         now = self._now()
-        for decide in term.periodic.on_time(self._image, now, self._armed_for):
+        for decide in term.periodic.due_tasks(self._image, now, self._timer_deadline):
             if not self._run(term, decide, now):
                 return
-        self._arm()
+        self._schedule_timer()
 
     def _run(self, term: _Term, decide: PeriodicDecider, now: float) -> bool:
         """Run one periodic decider. Return False if the controller had to resign."""
         try:
-            decision = decide(self._turn(term, _OWN_CONTEXT))
+            decision = decide(self._controller_state(term, _INTERNAL_CONTEXT))
         except Exception:  # noqa: BLE001  No metadata has changed, and the other tasks must still run.
             _log.exception("Periodic controller task %r failed", decide)
             return True
@@ -471,22 +488,22 @@ class QuorumController:
             return False
         if decision.response:
             done = self._now()
-            term.periodic.again(decide, done + (done - now))  # Leave half of the event loop time for other work.
+            term.periodic.reschedule(decide, done + (done - now))  # Leave half of the event loop time for other work.
         return True
 
-    def _brokers(self) -> MetadataImage:
+    def _current_image(self) -> MetadataImage:
         return self._image
 
     def _now(self) -> float:
         return self._env.clock.monotonic()
 
 
-def _failed(request: Request) -> Response:
+def _internal_error_response(request: Request) -> Response:
     _log.exception("The controller failed to process %s", type(request).__name__)
-    return refusal(request, ErrorCode.UNKNOWN_SERVER_ERROR)
+    return error_response(request, ErrorCode.UNKNOWN_SERVER_ERROR)
 
 
-def _done(response: Response) -> Awaitable[Any]:
+def _completed_future(response: Response) -> Awaitable[Any]:
     future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
     future.set_result(response)
     return future

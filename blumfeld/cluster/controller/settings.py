@@ -46,7 +46,7 @@ class ControllerSettings(NamedTuple):
     """The interval between periodic unclean elections (Kafka's unclean.leader.election.interval.ms)."""
     no_op_interval_s: float = 0.5
     """The value of metadata.max.idle.interval.ms in seconds; 0 disables NoOp records."""
-    max_changes_per_turn: int = 200
+    max_changes_per_step: int = 200
     """The number of partitions to change before yielding to the event loop, about 5 ms of work."""
     tokens: DelegationTokens | None = None
     """The delegation token settings, or None if delegation.token.secret.key is not set."""

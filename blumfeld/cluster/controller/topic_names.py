@@ -28,7 +28,7 @@ def has_collision_characters(name: str) -> bool:
     return "." in name or "_" in name
 
 
-def unified(name: str) -> str:
+def normalize_name(name: str) -> str:
     """Return the topic name with '.' replaced by '_', so that colliding names compare equal."""
     return name.replace(".", "_")
 
@@ -36,18 +36,20 @@ def unified(name: str) -> str:
 class CollisionIndex:
     """An index of existing topics by normalized name, built only when a new name could collide."""
 
-    __slots__ = ("_by_unified", "_topics")
+    __slots__ = ("_by_normalized_name", "_topics")
 
     def __init__(self, topics: TopicsImage) -> None:
         self._topics = topics
-        self._by_unified: dict[str, str] | None = None
+        self._by_normalized_name: dict[str, str] | None = None
 
     def colliding(self, name: str) -> str | None:
         """Return the name of an existing topic that collides with `name`, or None."""
         if not has_collision_characters(name):
             return None
-        if self._by_unified is None:
-            self._by_unified = {
-                unified(existing): existing for existing in self._topics.ids if has_collision_characters(existing)
+        if self._by_normalized_name is None:
+            self._by_normalized_name = {
+                normalize_name(existing): existing
+                for existing in self._topics.ids
+                if has_collision_characters(existing)
             }
-        return self._by_unified.get(unified(name))
+        return self._by_normalized_name.get(normalize_name(name))

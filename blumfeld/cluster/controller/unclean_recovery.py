@@ -59,7 +59,7 @@ class Replica(NamedTuple):
     end_offset: int = -1
 
 
-def survey(
+def collect_log_states(
     cluster: ClusterImage,
     sessions: BrokerSessions,
     key: PartitionKey,
@@ -120,7 +120,7 @@ def _is_unconfirmed(best: Replica, surviving: Sequence[Replica]) -> bool:
     if best.status is Status.UNKNOWN:
         return False
     end = (best.last_epoch, best.end_offset)
-    return best.end_offset <= 0 or sum((each.last_epoch, each.end_offset) == end for each in surviving) == 1
+    return best.end_offset <= 0 or sum((replica.last_epoch, replica.end_offset) == end for replica in surviving) == 1
 
 
 def choose_uncleanly(replicas: Sequence[Replica], candidates: Sequence[int]) -> int:
@@ -137,7 +137,9 @@ def _best(replicas: Sequence[Replica], candidates: Sequence[int]) -> Replica | N
     if not active or any(replica.status is Status.AWAITED for replica in active):
         return None
     reported = [replica for replica in active if replica.status is Status.REPORTED]
-    best = max(reported, key=lambda each: (each.last_epoch, each.end_offset, each.id in candidates), default=None)
+    best = max(
+        reported, key=lambda replica: (replica.last_epoch, replica.end_offset, replica.id in candidates), default=None
+    )
     if len(reported) == len(active):
         return best
     active.sort(key=lambda replica: candidates.index(replica.id) if replica.id in candidates else len(candidates))

@@ -46,11 +46,11 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.cluster.lifecycle")
 
-FIRST_RETRY_S: Final = 0.05
-LAST_RETRY_S: Final = 1.0
+INITIAL_BACKOFF_S: Final = 0.05
+MAX_BACKOFF_S: Final = 1.0
 SHUTDOWN_HEARTBEAT_S: Final = 0.05
 """The heartbeat interval during a controlled shutdown, while the controller moves leadership off this broker."""
-FATAL: Final = frozenset(
+FATAL_REGISTRATION_ERRORS: Final = frozenset(
     {
         ErrorCode.INCONSISTENT_CLUSTER_ID,
         ErrorCode.UNSUPPORTED_VERSION,
@@ -59,11 +59,11 @@ FATAL: Final = frozenset(
     }
 )
 """Registration errors that are not retriable."""
-FORGOTTEN: Final = frozenset({ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED})
+UNKNOWN_REGISTRATION_ERRORS: Final = frozenset({ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED})
 """Heartbeat errors which mean that the controller has no registration for this broker epoch."""
 
 
-class State(Enum):
+class BrokerState(Enum):
     """The lifecycle state of a broker, like Kafka's `BrokerState`."""
 
     NOT_RUNNING = auto()
@@ -74,7 +74,7 @@ class State(Enum):
     SHUTTING_DOWN = auto()
 
 
-class Identity(NamedTuple):
+class BrokerIdentity(NamedTuple):
     """The fields of a broker's registration, except for its listeners.
 
     `log_directories` holds directory ids. `previous_broker_epoch` is -1 unless the last shutdown was clean.
@@ -88,7 +88,7 @@ class Identity(NamedTuple):
     previous_broker_epoch: int = -1
 
 
-class RegistrationRefused(Exception):
+class RegistrationRejected(Exception):
     """The controller rejected the broker's registration with an error that is not retriable."""
 
 
@@ -113,7 +113,7 @@ class BrokerLifecycle:
     def __init__(
         self,
         env: Env,
-        identity: Identity,
+        identity: BrokerIdentity,
         channel: ControllerChannel,
         config: Config,
         *,
@@ -124,16 +124,16 @@ class BrokerLifecycle:
         log_ends: Callable[[], bytes] | None = None,
         on_superseded: Callable[[str], None] = _log.error,
     ) -> None:
-        self.state = State.NOT_RUNNING
+        self.state = BrokerState.NOT_RUNNING
         self.broker_epoch = -1
         self.incarnation_id = env.entropy.uuid()
         self.is_fenced = True
-        self.refusal = ""
+        self.registration_error = ""
         """The last retriable error that the controller returned for a registration."""
         self._clock = env.clock
         self._identity = identity
         self._listeners: Sequence[Endpoint] = ()
-        self._answered_at = 0.0
+        self._last_response_at = 0.0
         self._channel = channel
         self._interval_s = config.int("broker.heartbeat.interval.ms") / 1000
         self._registration_timeout_s = config.int("initial.broker.registration.timeout.ms") / 1000
@@ -143,7 +143,7 @@ class BrokerLifecycle:
         self._cordoned_directories = cordoned_directories
         self._log_ends = log_ends
         self._on_superseded = on_superseded
-        self._listed: BrokerRegistration | None = None
+        self._current_registration: BrokerRegistration | None = None
         """The registration of this broker id in the latest metadata."""
         self._last_epoch = -1
         """The latest broker epoch of this process, also while `broker_epoch` is -1."""
@@ -155,19 +155,19 @@ class BrokerLifecycle:
         self._is_only_controller = True
         self._has_new_listeners = False
         self._ready = False
-        self._released = False
+        self._shutdown_approved = False
         self._wake = asyncio.Event()
-        self._moved = asyncio.Condition()
+        self._state_changed = asyncio.Condition()
         self._task: asyncio.Task[None] | None = None
 
     # --- Public interface ---
 
     def start(self, listeners: Sequence[Endpoint]) -> None:
         """Register the broker with these advertised listeners, then send heartbeats until `stop` is called."""
-        assert self.state is State.NOT_RUNNING
+        assert self.state is BrokerState.NOT_RUNNING
         self._listeners = listeners
-        self.state = State.STARTING
-        self._task = asyncio.get_running_loop().create_task(self._live())
+        self.state = BrokerState.STARTING
+        self._task = asyncio.get_running_loop().create_task(self._run())
 
     def update_listeners(self, listeners: Sequence[Endpoint]) -> None:
         """Amend the registration with new listeners. A broker that is still starting stays fenced until then."""
@@ -180,29 +180,29 @@ class BrokerLifecycle:
 
         A superseded broker must not apply that metadata: it would lead the partitions of its successor.
         """
-        self._listed = cluster.brokers.get(self._identity.node_id)
+        self._current_registration = cluster.brokers.get(self._identity.node_id)
         self._is_only_controller = cluster.controllers.keys() <= {self._identity.node_id}
-        return self._notice_successor()
+        return self._detect_successor()
 
     def may_accept_writes(self) -> bool:
         """Return False if this process is superseded, or was frozen for so long that it may be."""
         return not self._is_superseded and (self._is_only_controller or self._clock.monotonic() < self._lease_end)
 
-    def _notice_successor(self) -> bool:
-        listed = self._listed
-        if self._is_superseded or listed is None or self._last_epoch < 0:
+    def _detect_successor(self) -> bool:
+        registration = self._current_registration
+        if self._is_superseded or registration is None or self._last_epoch < 0:
             return self._is_superseded
-        if listed.incarnation_id == self.incarnation_id or listed.epoch < self._last_epoch:
+        if registration.incarnation_id == self.incarnation_id or registration.epoch < self._last_epoch:
             return False
-        if listed.fenced and not self._has_caught_up:
+        if registration.fenced and not self._has_caught_up:
             return False  # this may be a late request of a dead predecessor
         self._is_superseded = True
-        self.state = State.SHUTTING_DOWN
+        self.state = BrokerState.SHUTTING_DOWN
         self.is_fenced = True
         self._wake.set()
-        addresses = ", ".join(f"{endpoint.host}:{endpoint.port}" for endpoint in listed.listeners.values())
+        addresses = ", ".join(f"{endpoint.host}:{endpoint.port}" for endpoint in registration.listeners.values())
         self._on_superseded(
-            f"Another process ({addresses}) has registered as broker {listed.id}, so this process is fenced and stops."
+            f"Another process ({addresses}) has registered as broker {registration.id}, so this process is fenced and stops."
             " Run only one process per node.id. Do not restart this one from its data directory: its logs lack the"
             " records that the other process has acknowledged."
         )
@@ -212,13 +212,13 @@ class BrokerLifecycle:
         """Record that the metadata is applied up to `offset`, and send a heartbeat early if the broker was waiting for
         that.
         """
-        waiting = self.state is State.STARTING or (self.is_fenced and self._ready)
+        waiting = self.state is BrokerState.STARTING or (self.is_fenced and self._ready)
         if waiting and 0 <= self.broker_epoch <= offset:
             self._wake.set()
 
-    def hurry(self) -> None:
+    def heartbeat_now(self) -> None:
         """Send a heartbeat immediately instead of waiting for the next interval, if the broker is running."""
-        if self.state is State.RUNNING:
+        if self.state is BrokerState.RUNNING:
             self._wake.set()
 
     def ready(self) -> None:
@@ -233,16 +233,18 @@ class BrokerLifecycle:
             RegistrationRejected: the controller rejected the registration permanently.
             ControllerUnavailable: initial.broker.registration.timeout.ms expired.
         """
-        await self._until(lambda: self.state not in (State.NOT_RUNNING, State.STARTING) and not self._is_superseded)
+        await self._wait_until(
+            lambda: self.state not in (BrokerState.NOT_RUNNING, BrokerState.STARTING) and not self._is_superseded
+        )
 
     async def unfenced(self) -> None:
         """Wait until the controller unfences the broker. Raises the same exceptions as `caught_up`."""
-        await self._until(lambda: not self.is_fenced)
+        await self._wait_until(lambda: not self.is_fenced)
 
     @property
-    def unanswered_s(self) -> float:
+    def seconds_since_response(self) -> float:
         """The seconds since the last heartbeat response, or since the controlled shutdown began if that is later."""
-        return self._clock.monotonic() - self._answered_at
+        return self._clock.monotonic() - self._last_response_at
 
     async def controlled_shutdown(self, timeout_s: float) -> bool:
         """Ask the controller to move partition leadership off this broker, then stop sending heartbeats.
@@ -252,61 +254,61 @@ class BrokerLifecycle:
         if self._task is None or self._task.done() or self.broker_epoch < 0 or self._is_superseded:
             await self.stop()
             return False
-        self.state = State.PENDING_CONTROLLED_SHUTDOWN
-        self._answered_at = self._clock.monotonic()
+        self.state = BrokerState.PENDING_CONTROLLED_SHUTDOWN
+        self._last_response_at = self._clock.monotonic()
         self._wake.set()
         try:
             async with asyncio.timeout(timeout_s):
-                await self._until(lambda: self.state is State.SHUTTING_DOWN)
+                await self._wait_until(lambda: self.state is BrokerState.SHUTTING_DOWN)
         except TimeoutError:
             _log.warning("Controlled shutdown did not complete within %g s; shutting down anyway", timeout_s)
-        except (RegistrationRefused, ControllerUnavailable):
+        except (RegistrationRejected, ControllerUnavailable):
             pass
-        released = self._released
+        approved = self._shutdown_approved
         await self.stop()
-        return released
+        return approved
 
     async def stop(self) -> None:
         """Stop sending heartbeats."""
-        self.state = State.SHUTTING_DOWN
+        self.state = BrokerState.SHUTTING_DOWN
         if self._task is not None and not self._task.done():
             self._task.cancel()
             await asyncio.wait([self._task])
 
-    async def _until(self, reached: Callable[[], bool]) -> None:
+    async def _wait_until(self, reached: Callable[[], bool]) -> None:
         """Wait until `reached` returns True. If the lifecycle task ends first, raise its exception or
         ControllerUnavailable.
         """
         assert self._task is not None, "the lifecycle has not been started"
-        async with self._moved:
+        async with self._state_changed:
             while not reached():
                 if self._task.done():
                     self._task.result()
                     raise ControllerUnavailable("the broker lifecycle has stopped")
-                await self._moved.wait()
+                await self._state_changed.wait()
 
     # --- Requests to the controller ---
 
-    async def _live(self) -> None:
+    async def _run(self) -> None:
         try:
             await self._register()
-            while self.state is not State.SHUTTING_DOWN:
+            while self.state is not BrokerState.SHUTTING_DOWN:
                 try:
                     delay_s = await self._heartbeat()
                 except Exception:  # noqa: BLE001  a bug here must not stop heartbeats and get the broker fenced
                     _log.exception("Unexpected error while sending a broker heartbeat")
-                    delay_s = min(self._interval_s, LAST_RETRY_S)
+                    delay_s = min(self._interval_s, MAX_BACKOFF_S)
                 if delay_s > 0:
                     await self._sleep(delay_s)
         finally:
-            asyncio.get_running_loop().call_soon(self._spread_the_end)
+            asyncio.get_running_loop().call_soon(self._schedule_notify)
 
-    def _spread_the_end(self) -> None:
-        self._announcing = asyncio.get_running_loop().create_task(self._announce())
+    def _schedule_notify(self) -> None:
+        self._notify_task = asyncio.get_running_loop().create_task(self._notify_waiters())
 
-    async def _announce(self) -> None:
-        async with self._moved:
-            self._moved.notify_all()
+    async def _notify_waiters(self) -> None:
+        async with self._state_changed:
+            self._state_changed.notify_all()
 
     async def _sleep(self, seconds: float) -> None:
         try:
@@ -318,23 +320,23 @@ class BrokerLifecycle:
 
     async def _register(self) -> None:
         deadline = self._clock.monotonic() + self._registration_timeout_s
-        request = self._registration()
-        backoff = Backoff(FIRST_RETRY_S, LAST_RETRY_S)
+        request = self._registration_request()
+        backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         while not self._is_superseded:
             remaining_ms = (deadline - self._clock.monotonic()) * 1000
             response: BrokerRegistrationResponse = await self._channel.send(request, timeout_ms=max(remaining_ms, 1.0))
             error = ErrorCode(response.error_code)
             if error is ErrorCode.NONE:
                 self.broker_epoch = self._last_epoch = response.broker_epoch
-                self.refusal = ""
+                self.registration_error = ""
                 _log.info("Registered as broker %d with broker epoch %d", self._identity.node_id, self.broker_epoch)
                 self._on_registered(self.broker_epoch)
                 return
             if self.broker_epoch >= 0:  # usually another process has registered with this id
                 self.broker_epoch = -1
                 self._on_registered(-1)
-            if error in FATAL:
-                raise RegistrationRefused(
+            if error in FATAL_REGISTRATION_ERRORS:
+                raise RegistrationRejected(
                     f"the controller rejected this broker's registration: {error.name}: {error.text}"
                 )
             if self._clock.monotonic() + backoff.next_delay_s() >= deadline:
@@ -342,10 +344,10 @@ class BrokerLifecycle:
                     f"the broker could not register within initial.broker.registration.timeout.ms: {error.name}"
                 )
             _log.info("Broker registration failed with %s; retrying", error.name)
-            self.refusal = f"{error.name}: {error.text}"
+            self.registration_error = f"{error.name}: {error.text}"
             await asyncio.sleep(backoff.delay_s)
 
-    def _registration(self) -> BrokerRegistrationRequest:
+    def _registration_request(self) -> BrokerRegistrationRequest:
         identity = self._identity
         return BrokerRegistrationRequest(
             broker_id=identity.node_id,
@@ -369,25 +371,25 @@ class BrokerLifecycle:
     async def _heartbeat(self) -> float:
         """Send one heartbeat and return the delay in seconds before the next one."""
         offset = self._metadata_offset()
-        if self.state is State.STARTING and offset < self.broker_epoch:
+        if self.state is BrokerState.STARTING and offset < self.broker_epoch:
             return self._interval_s  # `metadata_applied` ends this delay early
-        leaving = self.state is State.PENDING_CONTROLLED_SHUTDOWN
-        is_ready = self._ready and not (self._has_new_listeners and self.state is State.RECOVERY)
+        shutting_down = self.state is BrokerState.PENDING_CONTROLLED_SHUTDOWN
+        is_ready = self._ready and not (self._has_new_listeners and self.state is BrokerState.RECOVERY)
         request = BrokerHeartbeatRequest(
             broker_id=self._identity.node_id,
             broker_epoch=self.broker_epoch,
             current_metadata_offset=offset,
             want_fence=not is_ready,
-            want_shut_down=leaving,
+            want_shut_down=shutting_down,
             offline_log_dirs=self._offline_directories(),
-            cordoned_log_dirs=None if self.state is State.STARTING else self._cordoned_directories(),
+            cordoned_log_dirs=None if self.state is BrokerState.STARTING else self._cordoned_directories(),
         )
         if self._log_ends is not None:
             request.unknown_tagged_fields = {LOG_ENDS_TAG: self._log_ends() if self._ready else b""}
         sent_at = self._clock.monotonic()
         try:
             response: BrokerHeartbeatResponse = await self._channel.send(
-                request, timeout_ms=self._interval_s * 1000, while_possible=leaving
+                request, timeout_ms=self._interval_s * 1000, fail_fast=shutting_down
             )
         except NoController:
             await self._shut_down()
@@ -396,20 +398,20 @@ class BrokerLifecycle:
             _log.info("Could not send a heartbeat to the controller: %s", error)
             self._extend_unbroken_lease(sent_at)
             return 0.0
-        self._answered_at = self._clock.monotonic()
+        self._last_response_at = self._clock.monotonic()
         if response.error_code != ErrorCode.NONE:
             _log.warning("The controller rejected a heartbeat: %s", ErrorCode(response.error_code).name)
-            if response.error_code not in FORGOTTEN:
+            if response.error_code not in UNKNOWN_REGISTRATION_ERRORS:
                 self._extend_unbroken_lease(sent_at)
-            elif not leaving and self._may_register_again():
+            elif not shutting_down and self._may_register_again():
                 return await self._register_again()
-            return min(self._interval_s, LAST_RETRY_S)
+            return min(self._interval_s, MAX_BACKOFF_S)
         self._lease_end = sent_at + self._lease_s
-        delay_s = await self._heed(response, leaving)
+        delay_s = await self._handle_heartbeat_response(response, shutting_down)
         if self._clock.monotonic() >= self._lease_end:
             return 0.0  # the process was frozen while it waited for this response
-        if self._has_new_listeners and not leaving and not self._is_superseded:
-            return 0.0 if await self._amend_registration() else min(delay_s, LAST_RETRY_S)
+        if self._has_new_listeners and not shutting_down and not self._is_superseded:
+            return 0.0 if await self._amend_registration() else min(delay_s, MAX_BACKOFF_S)
         return delay_s
 
     def _extend_unbroken_lease(self, sent_at: float) -> None:
@@ -419,8 +421,10 @@ class BrokerLifecycle:
 
     def _may_register_again(self) -> bool:
         """Return False for a superseded broker, and while the metadata does not yet show why a heartbeat failed."""
-        is_still_listed = self._listed is not None and self._listed.epoch == self.broker_epoch
-        return not self._notice_successor() and not (is_still_listed and self._has_caught_up)
+        is_still_registered = (
+            self._current_registration is not None and self._current_registration.epoch == self.broker_epoch
+        )
+        return not self._detect_successor() and not (is_still_registered and self._has_caught_up)
 
     async def _amend_registration(self) -> bool:
         """Register the new listeners and return whether that succeeded.
@@ -430,7 +434,7 @@ class BrokerLifecycle:
         listeners = self._listeners
         try:
             response: BrokerRegistrationResponse = await self._channel.send(
-                self._registration(), timeout_ms=self._interval_s * 1000
+                self._registration_request(), timeout_ms=self._interval_s * 1000
             )
         except ControllerUnavailable as error:
             _log.info("New listeners are not registered yet: %s", error)
@@ -448,33 +452,33 @@ class BrokerLifecycle:
         """
         try:
             await self._register()
-        except (ControllerUnavailable, RegistrationRefused) as error:
+        except (ControllerUnavailable, RegistrationRejected) as error:
             _log.error("This broker is no longer registered, and registering again failed: %s", error)
-            return LAST_RETRY_S
+            return MAX_BACKOFF_S
         return 0.0
 
     async def _shut_down(self) -> None:
         """Enter SHUTTING_DOWN without approval, because no controller is available to move partition leadership."""
-        async with self._moved:
-            self.state = State.SHUTTING_DOWN
-            self._moved.notify_all()
+        async with self._state_changed:
+            self.state = BrokerState.SHUTTING_DOWN
+            self._state_changed.notify_all()
 
-    async def _heed(self, response: BrokerHeartbeatResponse, leaving: bool) -> float:
+    async def _handle_heartbeat_response(self, response: BrokerHeartbeatResponse, shutting_down: bool) -> float:
         if self._is_superseded:
             return 0.0
-        async with self._moved:
-            if self.state is State.STARTING and response.is_caught_up:
-                self.state = State.RECOVERY
+        async with self._state_changed:
+            if self.state is BrokerState.STARTING and response.is_caught_up:
+                self.state = BrokerState.RECOVERY
                 self._has_caught_up = True
-            if not response.is_fenced and self.state is State.RECOVERY:
-                self.state = State.RUNNING
+            if not response.is_fenced and self.state is BrokerState.RECOVERY:
+                self.state = BrokerState.RUNNING
             if response.is_fenced != self.is_fenced:
                 _log.info(
                     "The controller fenced this broker" if response.is_fenced else "The controller unfenced this broker"
                 )
             self.is_fenced = response.is_fenced
-            if leaving and response.should_shut_down:
-                self.state = State.SHUTTING_DOWN
-                self._released = True
-            self._moved.notify_all()
-        return SHUTDOWN_HEARTBEAT_S if leaving else self._interval_s
+            if shutting_down and response.should_shut_down:
+                self.state = BrokerState.SHUTTING_DOWN
+                self._shutdown_approved = True
+            self._state_changed.notify_all()
+        return SHUTDOWN_HEARTBEAT_S if shutting_down else self._interval_s

@@ -21,28 +21,28 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.membership.envelope import unwrap, wrap
-from blumfeld.cluster.membership.producer_id_manager import ProducerIds
+from blumfeld.cluster.membership.producer_id_manager import ProducerIdManager
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
 from blumfeld.protocol.messages.envelope import EnvelopeResponse
-from blumfeld.rpc.node_client import Link, LinkError, TimedOut, UnsupportedByPeer
-from blumfeld.security.access import OPEN
+from blumfeld.rpc.node_client import LinkError, NodeClient, TimedOut, UnsupportedByPeer
+from blumfeld.security.access import PLAINTEXT_SECURITY
 from blumfeld.security.principal import ANONYMOUS, Principal
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.protocol.messages.header import RequestHeader
     from blumfeld.protocol.schema import Request
-    from blumfeld.security.access import GivesAccess
+    from blumfeld.security.access import ClientSecurityProvider
 
-FIRST_RETRY_S: Final = 0.02
-LAST_RETRY_S: Final = 0.2
-LOOK_AT_LEADER_S: Final = 0.1
+INITIAL_BACKOFF_S: Final = 0.02
+MAX_BACKOFF_S: Final = 0.2
+LEADER_CHECK_INTERVAL_S: Final = 0.1
 ALLOCATE_TIMEOUT_MS: Final = 5_000.0
-SMALLEST_TIMEOUT_MS: Final = 1.0
+MIN_TIMEOUT_MS: Final = 1.0
 NEVER: Final = float("inf")
-PATIENCE_MS: Final = 1_000.0
+MIN_CONNECTION_TIMEOUT_MS: Final = 1_000.0
 """The minimum time that a forwarded request waits before its timeout closes the shared connection as dead.
 
 A forwarded request with a shorter timeout fails without closing the connection.
@@ -110,19 +110,19 @@ class ControllerChannel:
         node_id: int,
         quorum: QuorumView,
         local: LocalController | None = None,
-        access: GivesAccess = OPEN,
+        access: ClientSecurityProvider = PLAINTEXT_SECURITY,
     ) -> None:
         self._env = env
         self._node_id = node_id
         self._quorum = quorum
         self._local = local
         self._access = access
-        self._link: Link | None = None
+        self._client: NodeClient | None = None
         self.broker_epoch = -1
         """Set by the lifecycle when the broker has registered."""
-        self.trouble: str | None = None
+        self.last_error: str | None = None
         """The reason why the last attempt to reach the controller failed, or None once a request has succeeded."""
-        self._producer_ids = ProducerIds(self._allocate_producer_ids)
+        self._producer_ids = ProducerIdManager(self._allocate_producer_ids)
 
     @property
     def leader_id(self) -> int | None:
@@ -134,7 +134,7 @@ class ControllerChannel:
         """The kraft.version feature level of the metadata quorum."""
         return self._quorum.kraft_version
 
-    async def send(self, request: Request, *, timeout_ms: float, while_possible: bool = False) -> Any:
+    async def send(self, request: Request, *, timeout_ms: float, fail_fast: bool = False) -> Any:
         """Send one of the broker's own requests, such as a heartbeat or AlterPartition, and return the response.
 
         With `fail_fast`, the request fails before its timeout if a majority of the controllers is down.
@@ -144,7 +144,7 @@ class ControllerChannel:
             NoController: `fail_fast` is set and no controller can become active.
         """
         context = ControllerContext(type(request).VERSIONS.high)
-        return await self._until_answered(request, request, context, timeout_ms, while_possible=while_possible)
+        return await self._send_with_retries(request, request, context, timeout_ms, fail_fast=fail_fast)
 
     async def forward(
         self,
@@ -169,7 +169,7 @@ class ControllerChannel:
             forwarded=True,
         )
         enveloped = wrap(request, header, client_host=client_host, principal=principal)
-        return await self._until_answered(request, enveloped, context, timeout_ms)
+        return await self._send_with_retries(request, enveloped, context, timeout_ms)
 
     async def next_producer_id(self) -> int | ErrorCode:
         """Return an unused producer id, or the controller's error code if it rejects AllocateProducerIds.
@@ -177,51 +177,53 @@ class ControllerChannel:
         Raises:
             ControllerUnavailable: a new block of ids was needed and the controller did not respond in time.
         """
-        taken = self._producer_ids.take()
-        return taken if taken is not None else await self._producer_ids.next()
+        producer_id = self._producer_ids.take()
+        return producer_id if producer_id is not None else await self._producer_ids.next()
 
     def close(self) -> None:
         """Close the connection. In-flight requests fail and are retried until they time out."""
-        if self._link is not None:
-            self._link.close()
+        if self._client is not None:
+            self._client.close()
 
     async def _allocate_producer_ids(self) -> Any:
         request = AllocateProducerIdsRequest(broker_id=self._node_id, broker_epoch=self.broker_epoch)
         return await self.send(request, timeout_ms=ALLOCATE_TIMEOUT_MS)
 
-    async def _until_answered(
+    async def _send_with_retries(
         self,
         request: Request,
-        on_the_wire: Request,
+        wire_request: Request,
         context: ControllerContext,
         timeout_ms: float,
         *,
-        while_possible: bool = False,
+        fail_fast: bool = False,
     ) -> Any:
         clock = self._env.clock
         deadline = clock.monotonic() + timeout_ms / 1000
-        backoff = Backoff(FIRST_RETRY_S, LAST_RETRY_S)
+        backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         while True:
             try:
-                answer = await self._ask(request, on_the_wire, context, (deadline - clock.monotonic()) * 1000)
-                if isinstance(answer, EnvelopeResponse) and answer.error_code != ErrorCode.NOT_CONTROLLER:
-                    answer = unwrap(answer, type(request).KEY, context.api_version)
-                if not says_not_controller(answer):
-                    self.trouble = None
-                    return answer
+                response = await self._send_once(request, wire_request, context, (deadline - clock.monotonic()) * 1000)
+                if isinstance(response, EnvelopeResponse) and response.error_code != ErrorCode.NOT_CONTROLLER:
+                    response = unwrap(response, type(request).KEY, context.api_version)
+                if not is_not_controller_error(response):
+                    self.last_error = None
+                    return response
                 reason = "the contacted node is not the active controller"
             except UnsupportedByPeer as error:
                 raise ControllerUnavailable(str(error)) from error
             except (LinkError, ProtocolError, NoLeader) as error:
                 reason = str(error)
-                if while_possible and self._quorum.majority_is_gone:
+                if fail_fast and self._quorum.majority_is_gone:
                     raise NoController(reason) from error
-            self.trouble = reason
+            self.last_error = reason
             if clock.monotonic() + backoff.next_delay_s() >= deadline:
                 raise ControllerUnavailable(reason)
             await asyncio.sleep(backoff.delay_s)
 
-    async def _ask(self, request: Request, on_the_wire: Request, context: ControllerContext, timeout_ms: float) -> Any:
+    async def _send_once(
+        self, request: Request, wire_request: Request, context: ControllerContext, timeout_ms: float
+    ) -> Any:
         """Make one attempt to send the request to the current leader."""
         if self._local is not None and self._local.is_active:
             return await self._local.handle(request, context)
@@ -229,46 +231,48 @@ class ControllerChannel:
         endpoint = None if leader is None else self._quorum.controller_endpoint(leader)
         if endpoint is None or leader == self._node_id:
             raise NoLeader("no active controller is known")
-        link = self._link_to(*endpoint)
+        client = self._client_for(*endpoint)
         now = self._env.clock.monotonic
-        leaves_at = NEVER  # the connection enforces the timeout
-        if on_the_wire is not request and timeout_ms < PATIENCE_MS:
-            leaves_at = now() + timeout_ms / 1000
-        link_timeout_ms = max(timeout_ms, SMALLEST_TIMEOUT_MS) if leaves_at == NEVER else PATIENCE_MS
-        answering = asyncio.ensure_future(link.send(on_the_wire, timeout_ms=link_timeout_ms))
+        deadline = NEVER  # the connection enforces the timeout
+        if wire_request is not request and timeout_ms < MIN_CONNECTION_TIMEOUT_MS:
+            deadline = now() + timeout_ms / 1000
+        client_timeout_ms = max(timeout_ms, MIN_TIMEOUT_MS) if deadline == NEVER else MIN_CONNECTION_TIMEOUT_MS
+        pending = asyncio.ensure_future(client.send(wire_request, timeout_ms=client_timeout_ms))
         try:
-            while not (await asyncio.wait([answering], timeout=min(LOOK_AT_LEADER_S, leaves_at - now())))[0]:
+            while not (await asyncio.wait([pending], timeout=min(LEADER_CHECK_INTERVAL_S, deadline - now())))[0]:
                 if self._quorum.leader_id not in (leader, None):
                     raise NoLeader(f"controller {leader} lost leadership before it responded")
-                if now() >= leaves_at:
+                if now() >= deadline:
                     raise TimedOut(f"controller {leader} did not respond within {timeout_ms:g} ms")
-            return answering.result()
+            return pending.result()
         finally:
-            answering.cancel()
+            pending.cancel()
 
-    def _link_to(self, host: str, port: int) -> Link:
-        link = self._link
-        if link is None or (link.host, link.port) != (host, port):
-            if link is not None:
-                link.close()
-            link = self._link = Link(self._env, host, port, client_id=f"broker-{self._node_id}", access=self._access)
-        return link
+    def _client_for(self, host: str, port: int) -> NodeClient:
+        client = self._client
+        if client is None or (client.host, client.port) != (host, port):
+            if client is not None:
+                client.close()
+            client = self._client = NodeClient(
+                self._env, host, port, client_id=f"broker-{self._node_id}", access=self._access
+            )
+        return client
 
 
 class NoLeader(Exception):
     """No active controller is known at the moment."""
 
 
-def says_not_controller(answer: Any) -> bool:
+def is_not_controller_error(response: Any) -> bool:
     """Return whether a response has the error NOT_CONTROLLER.
 
     A response without a top-level error code is judged by its first entry.
     """
-    code = getattr(answer, "error_code", None)
+    code = getattr(response, "error_code", None)
     if code is not None:
         return bool(code == ErrorCode.NOT_CONTROLLER)
     for name in ("topics", "responses", "results", "resources", "entries", "filter_results"):
-        parts = getattr(answer, name, None)
+        parts = getattr(response, name, None)
         if parts:
             return getattr(parts[0], "error_code", 0) == ErrorCode.NOT_CONTROLLER
     return False

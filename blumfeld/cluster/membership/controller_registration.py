@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.cluster.controller.registration")
 
-RETRY_S: Final = 1.0
+RETRY_BACKOFF_S: Final = 1.0
 TIMEOUT_MS: Final = 30_000
 
 
@@ -74,20 +74,20 @@ class ControllerRegistrar:
         self._registration = registration
         self._is_active = is_active
         self._registered = False
-        self._sending: asyncio.Task[None] | None = None
+        self._send_task: asyncio.Task[None] | None = None
 
     def __call__(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Start sending the registration if the new metadata image does not contain it."""
         del delta
         known = image.cluster.controllers.get(self._registration.controller_id)
         self._registered = known is not None and known.incarnation_id == self._registration.incarnation_id
-        if not self._registered and self._sending is None and not self._is_active():
-            self._sending = asyncio.get_running_loop().create_task(self._send())
+        if not self._registered and self._send_task is None and not self._is_active():
+            self._send_task = asyncio.get_running_loop().create_task(self._send())
 
     async def stop(self) -> None:
-        if self._sending is not None:
-            self._sending.cancel()
-            await asyncio.wait([self._sending])
+        if self._send_task is not None:
+            self._send_task.cancel()
+            await asyncio.wait([self._send_task])
 
     async def _send(self) -> None:
         from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
@@ -104,6 +104,6 @@ class ControllerRegistrar:
                     )
                 except ControllerUnavailable as error:
                     _log.info("This controller is not registered yet: %s", error)
-                await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(RETRY_BACKOFF_S)
         finally:
-            self._sending = None
+            self._send_task = None

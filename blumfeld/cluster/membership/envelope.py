@@ -23,7 +23,7 @@ PRINCIPAL_VERSION: Final = b"\x00\x00"
 UNKNOWN_ADDRESS: Final = bytes(4)
 
 
-class EnvelopeRefused(Exception):
+class EnvelopeRejected(Exception):
     """The controller rejected an Envelope request. `code` is the error that it returned."""
 
     def __init__(self, code: int) -> None:
@@ -50,7 +50,7 @@ def unwrap(response: EnvelopeResponse, key: ApiKey, version: int) -> Any:
     malformed.
     """
     if response.error_code != ErrorCode.NONE:
-        raise EnvelopeRefused(response.error_code)
+        raise EnvelopeRejected(response.error_code)
     if response.response_data is None:
         raise ProtocolError("the controller's Envelope response contains no data")
     return decode_response(response.response_data, key, version)[1]

@@ -14,7 +14,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsResponse
 
 
-class ProducerIds:
+class ProducerIdManager:
     """Hands out producer ids from one broker's current block.
 
     Args:
@@ -46,16 +46,16 @@ class ProducerIds:
 
     async def next(self) -> int | ErrorCode:
         """Return an unused producer id, allocating a new block if needed, or the controller's error code."""
-        while (taken := self.take()) is None:
-            waits_for_another = self._refill.locked()
+        while (producer_id := self.take()) is None:
+            allocation_in_progress = self._refill.locked()
             async with self._refill:
                 if self._next < self._end:
                     continue  # an earlier waiter has allocated a block
-                if waits_for_another and self._failure is not None:
+                if allocation_in_progress and self._failure is not None:
                     raise self._failure
                 block = await self._try_to_allocate()
                 if block.error_code != ErrorCode.NONE:
                     return ErrorCode(block.error_code)
                 self._next = block.producer_id_start
                 self._end = block.producer_id_start + block.producer_id_len
-        return taken
+        return producer_id

@@ -61,7 +61,7 @@ class BrokerRegistration(NamedTuple):
         return not self.fenced and not self.in_controlled_shutdown
 
     @property
-    def takes_replicas(self) -> bool:
+    def accepts_replicas(self) -> bool:
         """Whether new replicas may be placed on the broker: it has an uncordoned log directory or reports no
         directories.
         """
@@ -196,15 +196,15 @@ class ClusterDelta:
         self.changed_brokers[record.broker_id] = BrokerRegistration.from_record(record)
 
     def replay_unregister_broker(self, broker_id: int, broker_epoch: int) -> None:
-        self._known(broker_id, broker_epoch)
+        self._require_broker(broker_id, broker_epoch)
         self.changed_brokers[broker_id] = None
 
     def replay_fencing(self, broker_id: int, broker_epoch: int, fenced: bool) -> None:
         """Replay a FenceBrokerRecord or UnfenceBrokerRecord, which occur only in old metadata logs."""
-        self.changed_brokers[broker_id] = self._known(broker_id, broker_epoch)._replace(fenced=fenced)
+        self.changed_brokers[broker_id] = self._require_broker(broker_id, broker_epoch)._replace(fenced=fenced)
 
     def replay_registration_change(self, record: BrokerRegistrationChangeRecord) -> None:
-        broker = self._known(record.broker_id, record.broker_epoch)
+        broker = self._require_broker(record.broker_id, record.broker_epoch)
         assert record.fenced in (-1, 0, 1), f"invalid fencing change {record.fenced}"
         if record.fenced:
             broker = broker._replace(fenced=record.fenced == 1)
@@ -222,7 +222,7 @@ class ClusterDelta:
     def replay_unregister_controller(self, controller_id: int) -> None:
         self.changed_controllers[controller_id] = None
 
-    def _known(self, broker_id: int, broker_epoch: int) -> BrokerRegistration:
+    def _require_broker(self, broker_id: int, broker_epoch: int) -> BrokerRegistration:
         broker = self.broker(broker_id)
         assert broker is not None, f"a record changes broker {broker_id}, which is not registered"
         assert broker.epoch == broker_epoch, (

@@ -42,7 +42,7 @@ class ConfigResource(NamedTuple):
         return cls(ConfigResourceType.BROKER, "" if broker_id is None else str(broker_id))
 
 
-_NONE: Mapping[str, str] = {}
+_NO_CONFIGS: Mapping[str, str] = {}
 _TOPIC: Final = ConfigResourceType.TOPIC
 
 
@@ -52,20 +52,22 @@ class ConfigsImage(NamedTuple):
     resources: Mapping[ConfigResource, Mapping[str, str]] = {}
 
     def of(self, resource: ConfigResource) -> Mapping[str, str]:
-        return self.resources.get(resource, _NONE)
+        return self.resources.get(resource, _NO_CONFIGS)
 
     def of_topic(self, name: str) -> Mapping[str, str]:
         resources: Mapping[Any, Mapping[str, str]] = self.resources
-        return resources.get((_TOPIC, name), _NONE)  # a plain tuple equals a ConfigResource and is faster to build
+        return resources.get(
+            (_TOPIC, name), _NO_CONFIGS
+        )  # a plain tuple equals a ConfigResource and is faster to build
 
     def of_broker(self, broker_id: int) -> Mapping[str, str]:
         """Return the dynamic configs of one broker, excluding the cluster-wide defaults."""
-        return self.resources.get(ConfigResource(ConfigResourceType.BROKER, str(broker_id)), _NONE)
+        return self.resources.get(ConfigResource(ConfigResourceType.BROKER, str(broker_id)), _NO_CONFIGS)
 
     @property
     def cluster_defaults(self) -> Mapping[str, str]:
         """The dynamic configs that apply to all brokers."""
-        return self.resources.get(ConfigResource(ConfigResourceType.BROKER, ""), _NONE)
+        return self.resources.get(ConfigResource(ConfigResourceType.BROKER, ""), _NO_CONFIGS)
 
     def to_records(self) -> Iterator[Record]:
         for resource, configs in self.resources.items():
@@ -89,16 +91,16 @@ class ConfigsDelta:
     def replay_topic_removed(self, name: str) -> None:
         """Delete the configs of a removed topic. The metadata log has no separate records for that."""
         resource = ConfigResource.topic(name)
-        standing: dict[str, str | None] = dict.fromkeys(self.image.of(resource))
-        if standing:
-            self.changed[resource] = standing
+        deletions: dict[str, str | None] = dict.fromkeys(self.image.of(resource))
+        if deletions:
+            self.changed[resource] = deletions
         else:
             self.changed.pop(resource, None)
 
     def apply(self) -> ConfigsImage:
         resources = dict(self.image.resources)
         for resource, changes in self.changed.items():
-            merged = {**resources.get(resource, _NONE), **changes}
+            merged = {**resources.get(resource, _NO_CONFIGS), **changes}
             configs = {name: value for name, value in merged.items() if value is not None}
             if configs:
                 resources[resource] = configs

@@ -34,7 +34,7 @@ MINIMUM_METADATA_VERSION: Final = 17
 LATEST_METADATA_VERSION: Final = 30
 """The highest supported metadata.version, 4.3-IV0, which is the default for new clusters."""
 
-CHANGED_RECORDS: Final = (17, 23, 30)
+FORMAT_CHANGE_VERSIONS: Final = (17, 23, 30)
 """The supported metadata versions that changed a record format. A downgrade cannot cross these versions."""
 
 LEVELS: Final[Mapping[str, tuple[int, ...]]] = {
@@ -45,37 +45,37 @@ LEVELS: Final[Mapping[str, tuple[int, ...]]] = {
     TRANSACTION_VERSION: (24, 24),
 }
 """For each feature and each of its levels from 1, the metadata.version from which new clusters use that level."""
-NEEDS: Final[Mapping[tuple[str, int], int]] = {(ELIGIBLE_LEADER_REPLICAS_VERSION, 1): 23}
+REQUIRED_METADATA_VERSIONS: Final[Mapping[tuple[str, int], int]] = {(ELIGIBLE_LEADER_REPLICAS_VERSION, 1): 23}
 """The minimum metadata.version that a (feature, level) pair requires."""
 
 
-def first_levels(metadata_version: int = LATEST_METADATA_VERSION) -> dict[str, int]:
+def default_levels(metadata_version: int = LATEST_METADATA_VERSION) -> dict[str, int]:
     """Return the feature levels of a new cluster at `metadata_version`.
 
     metadata.version comes first in the result, because it determines how the other records are written.
     """
-    since = {name: sum(first <= metadata_version for first in levels) for name, levels in LEVELS.items()}
-    return {METADATA_VERSION: metadata_version, **{name: level for name, level in since.items() if level}}
+    defaults = {name: sum(first <= metadata_version for first in levels) for name, levels in LEVELS.items()}
+    return {METADATA_VERSION: metadata_version, **{name: level for name, level in defaults.items() if level}}
 
 
 class UnsupportedFeature(Exception):
     """A feature is finalized at a level that this version does not support. The message states the fix."""
 
 
-def refuse_unsupported(record: FeatureLevelRecord, supported: Mapping[str, Container[object]]) -> None:
+def check_supported(record: FeatureLevelRecord, supported: Mapping[str, Container[object]]) -> None:
     """Raise UnsupportedFeature if the record sets an unsupported feature level. Level 0 is always supported."""
     name, level = record.name, record.feature_level
     if level == 0 or level in supported.get(name, ()):
         return
     if name == METADATA_VERSION:
         known = f"{MINIMUM_METADATA_VERSION} to {LATEST_METADATA_VERSION} (Apache Kafka 4.3)"
-        lower = "--release-version 4.3"
+        downgrade_option = "--release-version 4.3"
     else:
         known = "other levels" if name in supported else "no level"
-        lower = f"--feature {name}=0"
+        downgrade_option = f"--feature {name}=0"
     raise UnsupportedFeature(
         f"This cluster has {name} at level {level}, but this version supports {known} of that feature. "
-        f"Downgrade the feature with the version that set it (kafka-features.sh downgrade {lower}), or run "
+        f"Downgrade the feature with the version that set it (kafka-features.sh downgrade {downgrade_option}), or run "
         "a version that supports it"
     )
 

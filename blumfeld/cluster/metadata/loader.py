@@ -17,7 +17,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Final, Protocol
 
 from blumfeld.cluster.metadata.delta import MetadataDelta, difference
-from blumfeld.cluster.metadata.features import UnsupportedFeature, refuse_unsupported
+from blumfeld.cluster.metadata.features import UnsupportedFeature, check_supported
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
 from blumfeld.protocol.messages.metadata_log import (
     AbortTransactionRecord,
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.cluster.loader")
 
-_LOOKED_AT: Final = frozenset(
+_LOADER_RECORD_TYPES: Final = frozenset(
     (BeginTransactionRecord, EndTransactionRecord, AbortTransactionRecord, FeatureLevelRecord)
 )
 """The record types that the loader handles or validates itself before replay."""
@@ -65,7 +65,7 @@ class MetadataLoader:
         self._supported = supported
         self._delta: MetadataDelta | None = None
         self._transaction: list[Record] | None = None
-        self._foreseen: deque[tuple[MetadataDelta, MetadataImage]] = deque()
+        self._precomputed: deque[tuple[MetadataDelta, MetadataImage]] = deque()
         self._failed = False
 
     @property
@@ -78,7 +78,7 @@ class MetadataLoader:
         """Whether replay has failed. If so, `image` is out of date and must not be used for decisions."""
         return self._failed
 
-    def publish_to(self, publisher: Publisher) -> None:
+    def add_publisher(self, publisher: Publisher) -> None:
         """Register a publisher, which first receives the current image and then every later delta.
 
         Publishers are called in registration order.
@@ -87,42 +87,42 @@ class MetadataLoader:
         if self.image is not EMPTY_IMAGE:
             publisher(difference(EMPTY_IMAGE, self.image), self.image)
 
-    def foresee(self, delta: MetadataDelta, image: MetadataImage) -> None:
+    def add_precomputed(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Store the delta and image that the local controller computed for a batch that it appended.
 
         If the batch is committed on top of the same image, the loader publishes them without replaying the batch.
         """
-        self._foreseen.append((delta, image))
+        self._precomputed.append((delta, image))
 
-    def _tell_foreseen(self, batches: Sequence[CommittedBatch]) -> Sequence[CommittedBatch]:
+    def _publish_precomputed(self, batches: Sequence[CommittedBatch]) -> Sequence[CommittedBatch]:
         """Publish the leading batches that match precomputed images, and return the batches that must still be
         replayed.
         """
-        foreseen, taken = self._foreseen, 0
-        while foreseen and taken < len(batches) and self._transaction is None:
-            (delta, image), batch = foreseen[0], batches[taken]
+        precomputed, published = self._precomputed, 0
+        while precomputed and published < len(batches) and self._transaction is None:
+            (delta, image), batch = precomputed[0], batches[published]
             is_next = delta.image is self.image and batch.base_offset == self.image.offset + 1
             if not is_next or (batch.last_offset, batch.epoch) != (image.offset, image.epoch):
                 break
-            foreseen.popleft()
-            self._tell(delta, image)
-            taken += 1
-        while foreseen and foreseen[0][1].offset <= batches[-1].last_offset:
-            foreseen.popleft()
-        return batches[taken:]
+            precomputed.popleft()
+            self._publish(delta, image)
+            published += 1
+        while precomputed and precomputed[0][1].offset <= batches[-1].last_offset:
+            precomputed.popleft()
+        return batches[published:]
 
     def on_commit(self, batches: Sequence[CommittedBatch]) -> None:
         """Replay committed batches, and publish the new image unless a metadata transaction is open."""
         if self._failed or not batches:
             return
-        if self._foreseen:
-            batches = self._tell_foreseen(batches)
+        if self._precomputed:
+            batches = self._publish_precomputed(batches)
             if not batches:
                 return
         delta = self._delta or MetadataDelta(self.image)
         try:
             for batch in batches:
-                delta.replay_all(self._effective(map(decode_metadata_record, batch.records)))
+                delta.replay_all(self._replayable(map(decode_metadata_record, batch.records)))
         except UnsupportedFeature as error:
             self._fail(str(error))
             return
@@ -132,18 +132,18 @@ class MetadataLoader:
         if self._transaction is None:
             self._delta = None
             last = batches[-1]
-            self._tell(delta, delta.apply(last.last_offset, last.epoch))
+            self._publish(delta, delta.apply(last.last_offset, last.epoch))
         else:
             self._delta = delta
 
     def on_load_snapshot(self, snapshot: Snapshot) -> None:
         """Replace the image with the snapshot's contents and publish the difference."""
         self._delta, self._transaction = None, None
-        self._foreseen.clear()
+        self._precomputed.clear()
         delta = MetadataDelta(EMPTY_IMAGE)
         try:
             for records in snapshot.batches():
-                delta.replay_all(self._effective(map(decode_metadata_record, records)))
+                delta.replay_all(self._replayable(map(decode_metadata_record, records)))
             assert self._transaction is None, "the snapshot ends inside a metadata transaction"
         except UnsupportedFeature as error:
             self._fail(str(error))
@@ -152,15 +152,15 @@ class MetadataLoader:
             self._fail(f"metadata snapshot {snapshot.id} cannot be replayed: {error}")
             return
         image = delta.apply(snapshot.id.offset - 1, snapshot.id.epoch)
-        self._tell(difference(self.image, image), image)
+        self._publish(difference(self.image, image), image)
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         """Ignore the leader change, which does not affect the metadata."""
 
-    def _effective(self, records: Iterable[Record]) -> Iterator[Record]:
+    def _replayable(self, records: Iterable[Record]) -> Iterator[Record]:
         """Yield the records to replay now, holding back those of a metadata transaction until it ends."""
         for record in records:
-            if self._transaction is None and type(record) not in _LOOKED_AT:
+            if self._transaction is None and type(record) not in _LOADER_RECORD_TYPES:
                 yield record
             elif isinstance(record, BeginTransactionRecord):
                 assert self._transaction is None, "a metadata transaction begins inside another one"
@@ -168,7 +168,7 @@ class MetadataLoader:
             elif isinstance(record, EndTransactionRecord):
                 assert self._transaction is not None, "EndTransactionRecord without an open metadata transaction"
                 held, self._transaction = self._transaction, None
-                yield from self._effective(held)
+                yield from self._replayable(held)
             elif isinstance(record, AbortTransactionRecord):
                 assert self._transaction is not None, "AbortTransactionRecord without an open metadata transaction"
                 self._transaction = None
@@ -177,15 +177,15 @@ class MetadataLoader:
             else:
                 assert isinstance(record, FeatureLevelRecord)
                 if self._supported is not None:
-                    refuse_unsupported(record, self._supported)
+                    check_supported(record, self._supported)
                 yield record
 
-    def _tell(self, delta: MetadataDelta, image: MetadataImage) -> None:
+    def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self.image = image
         for publisher in self._publishers:
             publisher(delta, image)
 
-    def _fail(self, what: str) -> None:
+    def _fail(self, message: str) -> None:
         self._failed = True
-        _log.critical("%s", what)
-        self._on_fault(what)
+        _log.critical("%s", message)
+        self._on_fault(message)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-FIRST: Final = {
+FIRST_LEVEL_BY_RELEASE: Final = {
     "4.3": 30,
     "4.2": 28,
     "4.1": 26,
@@ -21,12 +21,12 @@ FIRST: Final = {
     "3.3": 7,
 }
 """The first metadata.version of each Kafka release, newest release first."""
-LAST: Final = 30
+LATEST_LEVEL: Final = 30
 
 
 def release_of(level: int) -> str:
     """Return the Kafka release of a metadata.version, or the nearest known release if the level is out of range."""
-    return next((release for release, first in FIRST.items() if level >= first), "3.3")
+    return next((release for release, first in FIRST_LEVEL_BY_RELEASE.items() if level >= first), "3.3")
 
 
 def level_of(name: str) -> int | None:
@@ -36,10 +36,13 @@ def level_of(name: str) -> int | None:
     """
     release, dash, internal = name.partition("-IV")
     release = ".".join(release.split(".")[:2])
-    if release not in FIRST:
+    if release not in FIRST_LEVEL_BY_RELEASE:
         return None
-    last = min((first - 1 for first in FIRST.values() if first > FIRST[release]), default=LAST)
+    last = min(
+        (first - 1 for first in FIRST_LEVEL_BY_RELEASE.values() if first > FIRST_LEVEL_BY_RELEASE[release]),
+        default=LATEST_LEVEL,
+    )
     if not dash:
         return last
-    level = FIRST[release] + int(internal) if internal.isascii() and internal.isdigit() else last + 1
+    level = FIRST_LEVEL_BY_RELEASE[release] + int(internal) if internal.isascii() and internal.isdigit() else last + 1
     return level if level <= last else None

@@ -38,7 +38,7 @@ class SnapshotWriter(Protocol):
     ) -> Awaitable[bool]: ...
 
 
-class Snapshots:
+class SnapshotGenerator:
     """A Raft listener that writes metadata snapshots when they are due.
 
     Args:
@@ -49,15 +49,15 @@ class Snapshots:
     def __init__(self, writer: SnapshotWriter, loader: MetadataLoader) -> None:
         self._writer = writer
         self._loader = loader
-        self._writing: asyncio.Task[None] | None = None
+        self._write_task: asyncio.Task[None] | None = None
 
     def on_commit(self, batches: Sequence[CommittedBatch]) -> None:
         """Start writing a snapshot if one is due."""
-        if not batches or self._writing is not None or self._loader.in_transaction or not self._writer.snapshot_due:
+        if not batches or self._write_task is not None or self._loader.in_transaction or not self._writer.snapshot_due:
             return
         image = self._loader.image
         if image.offset == batches[-1].last_offset:
-            self._writing = asyncio.get_running_loop().create_task(self._write(image, batches[-1].timestamp_ms))
+            self._write_task = asyncio.get_running_loop().create_task(self._write(image, batches[-1].timestamp_ms))
 
     def on_load_snapshot(self, snapshot: Snapshot) -> None:
         """Ignore a loaded snapshot, which is already on disk."""
@@ -69,8 +69,8 @@ class Snapshots:
 
     async def stop(self) -> None:
         """Wait for the snapshot in progress, if there is one."""
-        if self._writing is not None:
-            await self._writing
+        if self._write_task is not None:
+            await self._write_task
 
     async def _write(self, image: MetadataImage, timestamp_ms: int) -> None:
         version = image.features.metadata_version
@@ -82,4 +82,4 @@ class Snapshots:
         except OSError as error:
             _log.warning("Could not write a metadata snapshot at offset %d: %s", snapshot_id.offset, error)
         finally:
-            self._writing = None
+            self._write_task = None

@@ -47,14 +47,14 @@ class PartitionRegistration(NamedTuple):
 
     @classmethod
     def from_record(cls, record: PartitionRecord) -> PartitionRegistration:
-        replicas = _shared(tuple(record.replicas))
+        replicas = _intern(tuple(record.replicas))
         return cls(
             replicas,
-            _shared(tuple(record.isr)),
+            _intern(tuple(record.isr)),
             record.leader,
             record.leader_epoch,
             record.partition_epoch,
-            _shared(tuple(record.directories) or (UNASSIGNED_DIRECTORY,) * len(replicas)),
+            _intern(tuple(record.directories) or (UNASSIGNED_DIRECTORY,) * len(replicas)),
             tuple(record.removing_replicas),
             tuple(record.adding_replicas),
             record.leader_recovery_state,
@@ -86,14 +86,14 @@ class PartitionRegistration(NamedTuple):
         """
         replicas, isr, leader, leader_epoch, epoch, directories, removing, adding, recovery, elr, last_known_elr = self
         if change.isr is not None:
-            isr = _shared(tuple(change.isr))
+            isr = _intern(tuple(change.isr))
         if change.leader != NO_LEADER_CHANGE:
             leader, leader_epoch = change.leader, leader_epoch + 1
         if change.replicas is not None:
-            replicas = _shared(tuple(change.replicas))
-            directories = _shared(tuple(self.directory(replica) for replica in replicas))
+            replicas = _intern(tuple(change.replicas))
+            directories = _intern(tuple(self.directory(replica) for replica in replicas))
         if change.directories is not None:
-            directories = _shared(tuple(change.directories))
+            directories = _intern(tuple(change.directories))
         if change.removing_replicas is not None:
             removing = tuple(change.removing_replicas)
         if change.adding_replicas is not None:
@@ -133,7 +133,7 @@ class PartitionRegistration(NamedTuple):
 
 
 @lru_cache(1024)
-def _shared(values: _Values) -> _Values:
+def _intern(values: _Values) -> _Values:
     """Intern a tuple to save memory, because thousands of partitions share a few distinct values."""
     return values
 
@@ -225,8 +225,10 @@ class TopicsDelta:
 
     def replay_topic(self, record: TopicRecord) -> None:
         name, topic_id = record.name, record.topic_id
-        standing = self.image.ids.get(name)
-        assert standing is None or standing in self.deleted, f"a record creates topic {name!r}, which already exists"
+        existing_id = self.image.ids.get(name)
+        assert existing_id is None or existing_id in self.deleted, (
+            f"a record creates topic {name!r}, which already exists"
+        )
         assert name not in self._new_ids, f"topic {name!r} is created twice"
         assert topic_id not in self.image.by_id, f"topic id of {name!r} is used twice"
         assert topic_id not in self.changed, f"topic id of {name!r} is used twice"
@@ -274,10 +276,10 @@ class TopicsDelta:
             for index in sorted(indexes):
                 partition = self._partition(topic_id, index)
                 if partition.elr or partition.last_known_elr:
-                    nobody = PartitionChangeRecord(
+                    clear_elr = PartitionChangeRecord(
                         partition_id=index, topic_id=topic_id, eligible_leader_replicas=[], last_known_elr=[]
                     )
-                    self._topic(topic_id).partitions[index] = partition.merge(nobody)
+                    self._topic(topic_id).partitions[index] = partition.merge(clear_elr)
 
     def _partition(self, topic_id: bytes, index: int) -> PartitionRegistration:
         known = self.changed.get(topic_id)
@@ -299,8 +301,8 @@ class TopicsDelta:
         created = {topic.name: topic_id for topic_id, topic in self.changed.items() if topic.created}
         if self.deleted or created:
             ids = dict(ids)
-            for topic_id, gone in self.deleted.items():
-                del ids[gone.name]
+            for topic_id, deleted_topic in self.deleted.items():
+                del ids[deleted_topic.name]
                 del by_id[topic_id]
             ids.update(created)
         for topic_id, topic in self.changed.items():

@@ -17,7 +17,7 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
-from blumfeld.cluster.raft.history import History, Verdict
+from blumfeld.cluster.raft.history import HistoryChecker, Verdict
 from blumfeld.cluster.raft.io import marks
 from blumfeld.cluster.raft.io.integrity import DamagedLogError
 from blumfeld.cluster.raft.io.recovery import InconsistentLogError
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.log_outline import LogOutline
     from blumfeld.cluster.raft.core.messages import Response
     from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, VoterSet
-    from blumfeld.cluster.raft.io.network_channel import Calls
+    from blumfeld.cluster.raft.io.network_channel import NetworkChannel
     from blumfeld.cluster.raft.io.storage import RaftStorage
     from blumfeld.cluster.raft.io.threads import Threads
     from blumfeld.cluster.raft.quorum_state import ElectionState
@@ -71,7 +71,7 @@ class Admission:
         env: Env,
         storage: RaftStorage,
         threads: Threads,
-        calls: Calls,
+        channel: NetworkChannel,
         *,
         key: ReplicaKey,
         static_voters: VoterSet,
@@ -84,7 +84,7 @@ class Admission:
         self._env = env
         self._storage = storage
         self._threads = threads
-        self._calls = calls
+        self._channel = channel
         self._key = key
         self._static_voters = static_voters
         self._servers = servers
@@ -93,7 +93,7 @@ class Admission:
         self._high_watermark = high_watermark
         self._on_conflict = on_conflict
         self._outline: LogOutline
-        self._history: History
+        self._history: HistoryChecker
 
     async def open(self) -> _Opened:
         """Open the log. Raises OSError, HistoryConflictError, or the damage that was found in a sole voter's log."""
@@ -114,8 +114,8 @@ class Admission:
 
     def _watch(self, outline: LogOutline) -> None:
         self._outline = outline
-        self._history = History(outline, self._storage.read_batch, self._calls.fetch)
-        self._calls.accepts = self._accepts
+        self._history = HistoryChecker(outline, self._storage.read_batch, self._channel.fetch)
+        self._channel.accepts = self._accepts
 
     def _other_voters(self) -> list[Endpoint]:
         others = [voter.endpoints for voter in self._outline.voters if voter.id != self._key.id and voter.endpoints]

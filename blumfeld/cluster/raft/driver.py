@@ -26,29 +26,29 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.admission import Admission, HistoryConflictError
 from blumfeld.cluster.raft.core.events import (
     Append,
-    Clean,
+    CleanLog,
     Effect,
     Event,
     PersistElection,
-    Received,
+    RequestReceived,
     Resign,
     Shutdown,
     ShutdownComplete,
     SnapshotTaken,
-    Upgrade,
+    UpgradeKRaftVersion,
 )
-from blumfeld.cluster.raft.core.log_outline import Position
+from blumfeld.cluster.raft.core.log_outline import FetchPosition
 from blumfeld.cluster.raft.core.messages import sender_of
 from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.roles import Follower, Leader
 from blumfeld.cluster.raft.core.state_machine import RaftCore
-from blumfeld.cluster.raft.core.voter_changes import voters_told
+from blumfeld.cluster.raft.core.voter_changes import voters_for_upgrade
 from blumfeld.cluster.raft.core.voters import NO_VOTERS, Endpoint, ReplicaKey
-from blumfeld.cluster.raft.io.checkpoint import Contents
+from blumfeld.cluster.raft.io.checkpoint import SnapshotContents
 from blumfeld.cluster.raft.io.delivery import Delivery
-from blumfeld.cluster.raft.io.effect_executor import Carrier
-from blumfeld.cluster.raft.io.event_pump import Pump
-from blumfeld.cluster.raft.io.network_channel import Calls, PeerLinks
+from blumfeld.cluster.raft.io.effect_executor import EffectExecutor
+from blumfeld.cluster.raft.io.event_pump import EventPump
+from blumfeld.cluster.raft.io.network_channel import NetworkChannel, PeerLinks
 from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.io.threads import Threads
 from blumfeld.cluster.raft.listener import BatchTooLargeError, LeaderAndEpoch, OffsetAndEpoch, RaftListener
@@ -56,7 +56,7 @@ from blumfeld.cluster.raft.quorum_state import encode
 from blumfeld.cluster.raft.rpc import apis
 from blumfeld.cluster.raft.rpc.describe_quorum import describe_quorum, state_of
 from blumfeld.concurrency.executor import run_in_thread
-from blumfeld.config.listeners import is_every_address, is_loopback
+from blumfeld.config.listeners import is_loopback, is_wildcard_address
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.fetch import FetchRequest
@@ -105,7 +105,7 @@ class RaftDriver:
         links: PeerLinks,
         listeners: Sequence[Endpoint] = (),
         derived: Sequence[Endpoint] = (),
-        dials: str = "",
+        peer_listener: str = "",
         bootstrap: Sequence[tuple[str, int]] = (),
         static_voters: VoterSet | None = None,
         options: RaftOptions | None = None,
@@ -117,23 +117,23 @@ class RaftDriver:
         self._cluster_id = cluster_id
         self._endpoints = tuple(listeners)
         self._derived = tuple(derived)
-        self._listener = dials or (listeners[0].name if listeners else "CONTROLLER")
+        self._listener = peer_listener or (listeners[0].name if listeners else "CONTROLLER")
         self._bootstrap = tuple(Endpoint(self._listener, host, port) for host, port in bootstrap)
         self._static_voters = static_voters or NO_VOTERS
         self._options = options or RaftOptions()
         self._on_fault = on_fault
         self._storage = RaftStorage(env, directory, self._options)
         self._delivery = Delivery(self._storage.open_snapshot)
-        self._calls = Calls(links, cluster_id, self._listener, self._post)
+        self._channel = NetworkChannel(links, cluster_id, self._listener, self._post)
         self._core: RaftCore | None = None
-        self._carrier: Carrier
-        self._pump: Pump | None = None
+        self._executor: EffectExecutor
+        self._pump: EventPump | None = None
         self._threads = Threads(env.threads, volatile=getattr(env.disk, "volatile", False), on_error=self._fail)
         self._admission = Admission(
             env,
             self._storage,
             self._threads,
-            self._calls,
+            self._channel,
             key=self._key,
             static_voters=self._static_voters,
             servers=[end for end in self._bootstrap if end not in self._endpoints],
@@ -142,7 +142,7 @@ class RaftDriver:
             high_watermark=lambda: self.high_watermark,
             on_conflict=self._fail,
         )
-        self._over = self._stopping = False
+        self._stopped = self._stopping = False
         self._started = asyncio.Event()
         self._leading = asyncio.Event()
         self._may_stop = asyncio.Event()
@@ -181,19 +181,19 @@ class RaftDriver:
             bootstrap=self._bootstrap,
             vote_floor=self._storage.vote_floor,
         )
-        self._carrier = Carrier(
+        self._executor = EffectExecutor(
             core,
             self._storage,
             self._delivery,
-            self._calls,
+            self._channel,
             self._clock,
             post=self._post,
             in_thread=self._threads.run,
-            on_bytes=self._delivered,
+            on_bytes=self._on_delivered,
         )
         self._core = core
-        pump = self._pump = Pump(
-            core, self._clock, carry_out=self._carry_out, persist=self._persist, on_error=self._fail
+        pump = self._pump = EventPump(
+            core, self._clock, execute=self._execute, persist=self._persist, on_error=self._fail
         )
         self._last_snapshot_at = pump.now()
         _log.info(
@@ -203,12 +203,12 @@ class RaftDriver:
             outline.end,
         )
         if core.high_watermark > 0:
-            self._carrier.deliver()
+            self._executor.deliver()
         self._started.set()
         pump.start()
-        if core.log.voters.is_only(self._key) and core.may_stand:
+        if core.log.voters.is_only(self._key) and core.can_be_candidate:
             await self._leading.wait()
-        if self._over:
+        if self._stopped:
             raise OSError("the metadata log failed during startup")
 
     def _own_endpoints(self, voters: VoterSet) -> tuple[Endpoint, ...]:
@@ -218,20 +218,22 @@ class RaftDriver:
         the derived address.
         """
         known = voters.get(self._key.id)
-        told = {} if known is None else {end.name: end for end in known.endpoints if _is_dialable(end)}
-        if len(told) == 1 and self._endpoints and not any(end.name in told for end in self._endpoints):
+        recorded = {} if known is None else {end.name: end for end in known.endpoints if _is_connectable(end)}
+        if len(recorded) == 1 and self._endpoints and not any(end.name in recorded for end in self._endpoints):
             # formatting recorded the address under another listener name
-            [only], first = told.values(), self._endpoints[0].name
-            told = {first: only._replace(name=first)}
+            [only], first = recorded.values(), self._endpoints[0].name
+            recorded = {first: only._replace(name=first)}
         derived = {end.name: end for end in self._derived}
         found = []
         for end in self._endpoints:
             own = derived.get(end.name)
-            if own is not None and not _is_dialable(end):
-                word = told.get(end.name)
-                is_usable = word is not None and (not is_loopback(word.host) or is_loopback(own.host))
-                found.append(word if word is not None and is_usable else own)
-            elif _is_dialable(end):
+            if own is not None and not _is_connectable(end):
+                recorded_endpoint = recorded.get(end.name)
+                is_usable = recorded_endpoint is not None and (
+                    not is_loopback(recorded_endpoint.host) or is_loopback(own.host)
+                )
+                found.append(recorded_endpoint if recorded_endpoint is not None and is_usable else own)
+            elif _is_connectable(end):
                 found.append(end)
         return tuple(found)
 
@@ -252,9 +254,9 @@ class RaftDriver:
             await asyncio.wait_for(self._may_stop.wait(), timeout_ms / 1000)
         except TimeoutError:
             _log.info("Not all voters acknowledged the resignation of replica %d before shutdown", self._key.id)
-        failed, self._over = self._over, True
+        failed, self._stopped = self._stopped, True
         self._pump.stop()
-        await self._calls.close()
+        await self._channel.close()
         await self._threads.close()
         if failed:
             self._storage.abandon()
@@ -273,9 +275,9 @@ class RaftDriver:
             BatchTooLargeError: the records exceed the maximum batch size.
         """
         core, pump = self._core, self._pump
-        if core is None or pump is None or self._over:
+        if core is None or pump is None or self._stopped:
             raise NotLeaderError("the replica is not running")
-        pump.catch_up()
+        pump.drain()
         if not isinstance(core.role, Leader) or core.role.epoch != epoch:
             raise NotLeaderError(
                 f"this replica is not the leader of epoch {epoch}; the current state is {core.leader_and_epoch}"
@@ -291,7 +293,7 @@ class RaftDriver:
         last_offset = core.log.end_offset - 1
         if self._uncommitted is None:
             self._uncommitted = last_offset, self._clock.monotonic()
-        pump.catch_up()
+        pump.drain()
         return last_offset
 
     def resign(self, epoch: int) -> None:
@@ -319,7 +321,7 @@ class RaftDriver:
         return None if voted is None else voted.id
 
     @property
-    def hears_leader(self) -> bool:
+    def has_leader_contact(self) -> bool:
         """Whether this replica is the leader or has fetched from it. `leader_id` alone may be stale on an isolated
         node.
         """
@@ -346,46 +348,46 @@ class RaftDriver:
         """The kraft.version: 0 if the voter set is configured statically, 1 if it is in the log and can change."""
         return 0 if self._core is None else self._core.log.kraft_version
 
-    def upgrade(self, epoch: int, *, is_dry: bool = False) -> str | None:
+    def upgrade(self, epoch: int, *, dry_run: bool = False) -> str | None:
         """Upgrade kraft.version from 0 to 1 as the leader of `epoch`. With `dry_run`, only check that this is possible.
 
         Returns None on success, and otherwise an error message. Raises NotLeaderError if this replica does not lead
         `epoch`.
         """
         core, pump = self._core, self._pump
-        if core is None or pump is None or self._over:
+        if core is None or pump is None or self._stopped:
             raise NotLeaderError("the replica is not running")
-        pump.catch_up()
+        pump.drain()
         if not isinstance(core.role, Leader) or core.role.epoch != epoch:
             raise NotLeaderError(
                 f"this replica is not the leader of epoch {epoch}; the current state is {core.leader_and_epoch}"
             )
         if core.log.kraft_version > 0:
             return None
-        voters = voters_told(core, core.role)
+        voters = voters_for_upgrade(core, core.role)
         if isinstance(voters, str):
             return voters
-        if not is_dry:
-            pump.step(Upgrade(epoch))
-            pump.catch_up()
+        if not dry_run:
+            pump.step(UpgradeKRaftVersion(epoch))
+            pump.drain()
         return None
 
     @property
     def majority_is_gone(self) -> bool:
         """Whether so many voters refuse connections that no leader can be elected."""
         voters = self.voters
-        gone = self._calls.refusing.intersection(voters.ids) - {self._key.id}
-        return len(gone) > len(voters.ids) - voters.majority
+        down = self._channel.refusing.intersection(voters.ids) - {self._key.id}
+        return len(down) > len(voters.ids) - voters.majority
 
-    def unanswered(self) -> list[str]:
+    def unreachable_controllers(self) -> list[str]:
         """Describe each other controller that has not responded, with its address and the reason."""
         known = [(f"controller {v.id}", v.endpoints[0]) for v in self.voters if v.id != self._key.id and v.endpoints]
-        unanswered = []
-        for who, end in known or [("a controller", end) for end in self._bootstrap]:
-            why = self._calls.troubles.get((end.host, end.port), f"{end.host}:{end.port}: no response yet")
-            if why is not None:
-                unanswered.append(f"{who} at {why}")
-        return unanswered
+        descriptions = []
+        for name, end in known or [("a controller", end) for end in self._bootstrap]:
+            reason = self._channel.last_errors.get((end.host, end.port), f"{end.host}:{end.port}: no response yet")
+            if reason is not None:
+                descriptions.append(f"{name} at {reason}")
+        return descriptions
 
     def vote_restriction(self) -> str | None:
         """Explain why this replica withholds its vote, if it does."""
@@ -444,16 +446,16 @@ class RaftDriver:
             OSError: the snapshot could not be written.
         """
         core = self._core
-        if core is None or self._over or self._writing_snapshot:
+        if core is None or self._stopped or self._writing_snapshot:
             return False
         latest = core.log.latest_snapshot
         if latest is not None and latest.offset >= snapshot_id.offset:
             return False
         position, _ = core.log.locate(*snapshot_id)
-        if position is not Position.VALID or snapshot_id.offset > core.high_watermark:
+        if position is not FetchPosition.VALID or snapshot_id.offset > core.high_watermark:
             raise ValueError(f"{snapshot_id} is not in the committed log; the high watermark is {core.high_watermark}")
         voters, kraft_version = core.log.voters_at(snapshot_id.offset - 1)
-        contents = Contents(voters, kraft_version, last_contained_log_timestamp, records)
+        contents = SnapshotContents(voters, kraft_version, last_contained_log_timestamp, records)
         self._bytes_since_snapshot = 0
         self._last_snapshot_at = self._now()
         self._writing_snapshot = True
@@ -461,18 +463,18 @@ class RaftDriver:
         if self._is_running:
             self._post(SnapshotTaken(snapshot_id))
             self._storage.roll_large_segment()
-            start = self._storage.to_be_cleaned(core.log, self._clock.time_ms())
+            start = self._storage.retention_start(core.log, self._clock.time_ms())
             if start is not None:
-                self._post(Clean(start))
+                self._post(CleanLog(start))
         return True
 
-    def _write_snapshot(self, snapshot_id: OffsetAndEpoch, contents: Contents) -> None:
+    def _write_snapshot(self, snapshot_id: OffsetAndEpoch, contents: SnapshotContents) -> None:
         try:
             self._storage.write_snapshot(snapshot_id, contents)
         finally:
             self._writing_snapshot = False
 
-    def _delivered(self, size: int) -> None:
+    def _on_delivered(self, size: int) -> None:
         assert self._core is not None
         self._bytes_since_snapshot += size
         if self._core.log.voters is not self._known_voters:
@@ -491,7 +493,7 @@ class RaftDriver:
             return
         if len(known):
             _log.info("The voters of the metadata quorum are now %s", core.log.voters.text)
-        if core.may_vote and not core.is_voter and core.log.kraft_version > 0 and not core.joins:
+        if core.may_vote and not core.is_voter and core.log.kraft_version > 0 and not core.wants_to_join:
             _log.info(
                 "This controller is not one of the voters (%s) and cannot become active. Add it with "
                 "kafka-metadata-quorum.sh add-controller, or set controller.quorum.auto.join.enable=true",
@@ -515,7 +517,7 @@ class RaftDriver:
         version = type(request).VERSIONS.high if api_version is None else api_version
         if self._core is None and _is_anonymous_fetch(request):
             # Replicas that start together query each other for the leader, so waiting for startup here could deadlock.
-            future.set_result(apis.refuse(request, ErrorCode.NOT_LEADER_OR_FOLLOWER))
+            future.set_result(apis.error_response(request, ErrorCode.NOT_LEADER_OR_FOLLOWER))
         elif self._core is None:
             return self._handle_when_started(request, version, listener)
         elif isinstance(request, DescribeQuorumRequest):
@@ -529,21 +531,21 @@ class RaftDriver:
         return await self.handle(request, version, listener)
 
     def _receive(self, request: Request, version: int, listener: str | None, future: asyncio.Future[Response]) -> None:
-        def answer(response: messages.Response) -> None:
+        def respond(response: messages.Response) -> None:
             if not future.done():
                 if listener and len(response.endpoints) > 1:
-                    there = tuple(end for end in response.endpoints if end.name == listener)
-                    response = response._replace(endpoints=there)
+                    matching = tuple(end for end in response.endpoints if end.name == listener)
+                    response = response._replace(endpoints=matching)
                 future.set_result(apis.write_response(request, response, version))
 
         received = apis.read_request(request, self._cluster_id)
         if isinstance(received, ErrorCode):
-            future.set_result(apis.refuse(request, received))
-        elif self._over:
-            future.set_result(apis.refuse(request, ErrorCode.BROKER_NOT_AVAILABLE))
+            future.set_result(apis.error_response(request, received))
+        elif self._stopped:
+            future.set_result(apis.error_response(request, ErrorCode.BROKER_NOT_AVAILABLE))
         else:
-            self._calls.refusing.discard(sender_of(received))
-            self._post(Received(received, answer))
+            self._channel.refusing.discard(sender_of(received))
+            self._post(RequestReceived(received, respond))
 
     def _wall_ms(self, time_ms: float) -> int:
         return self._clock.time_ms() - round(self._now() - time_ms)
@@ -555,17 +557,17 @@ class RaftDriver:
 
     @property
     def _is_running(self) -> bool:
-        return not self._over
+        return not self._stopped
 
     def _post(self, event: Event) -> None:
         if self._pump is not None:
             self._pump.post(event)
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _execute(self, effect: Effect) -> None:
         if isinstance(effect, ShutdownComplete):
             self._may_stop.set()
         else:
-            self._carrier.carry_out(effect)
+            self._executor.execute(effect)
 
     def _persist(self, effect: PersistElection, then: Callable[[], None]) -> None:
         assert self._core is not None
@@ -574,14 +576,14 @@ class RaftDriver:
         self._threads.run(self._storage.persist_election, contents, then=lambda _: then())
 
     def _deliver(self) -> None:
-        if not self._over:
-            self._carrier.deliver()
+        if not self._stopped:
+            self._executor.deliver()
 
     def _fail(self, error: BaseException) -> None:
         """Stop participating in the quorum after a fatal error, and ask the node to shut down."""
-        if self._over:
+        if self._stopped:
             return
-        self._over = True
+        self._stopped = True
         if self._pump is not None:
             self._pump.stop()
         self._may_stop.set()
@@ -600,6 +602,6 @@ def _is_anonymous_fetch(request: Request) -> bool:
     return isinstance(request, FetchRequest) and max(request.replica_id, request.replica_state.replica_id) < 0
 
 
-def _is_dialable(endpoint: Endpoint) -> bool:
+def _is_connectable(endpoint: Endpoint) -> bool:
     """Return whether peers can connect to the endpoint as written, which rules out wildcard addresses and port 0."""
-    return not is_every_address(endpoint.host) and endpoint.port > 0
+    return not is_wildcard_address(endpoint.host) and endpoint.port > 0

@@ -63,7 +63,7 @@ def leader_query() -> FetchRequest:
     return FetchRequest(0, _ANONYMOUS, 0, 0, 0, 1)
 
 
-class History:
+class HistoryChecker:
     """Compares one replica's log with those of its leaders.
 
     Args:
@@ -132,7 +132,7 @@ class History:
         for position in self._committed_position(epoch), START if self._log.start_offset == 0 else None:
             if position is None:
                 continue
-            own = self._read_batch(position.offset) if position.offset < self._log.end_offset else None
+            local_batch = self._read_batch(position.offset) if position.offset < self._log.end_offset else None
             try:
                 response = await self._fetch(leader, FetchRequest(epoch, _ANONYMOUS, *position, 0, 1))
             except (LinkError, ProtocolError, ValueError):
@@ -141,9 +141,13 @@ class History:
                 return None
             if response.diverging is not None:
                 return Verdict.DIVERGED
-            theirs = next(iterate_batches(response.records, torn_tail=True)) if response.batches else None
-            if own is not None and theirs is not None and own.leader_epoch == theirs.leader_epoch:
-                if own.crc != theirs.crc:
+            leader_batch = next(iterate_batches(response.records, torn_tail=True)) if response.batches else None
+            if (
+                local_batch is not None
+                and leader_batch is not None
+                and local_batch.leader_epoch == leader_batch.leader_epoch
+            ):
+                if local_batch.crc != leader_batch.crc:
                     return Verdict.DIVERGED
                 break
         self._verified_epoch = epoch

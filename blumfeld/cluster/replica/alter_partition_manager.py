@@ -19,7 +19,7 @@ from collections.abc import Callable
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.replica.isr import Answered, IsrProposal
+from blumfeld.cluster.replica.isr import IsrProposal, ProposalOutcome
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
@@ -32,38 +32,38 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.cluster.isr_changes")
 
-RETRY_S: Final = 0.05
+RETRY_BACKOFF_S: Final = 0.05
 REQUEST_TIMEOUT_MS: Final = 10_000.0
 
-_Asked = AlterPartitionRequest.Topic.Partition
+_PartitionRequest = AlterPartitionRequest.Topic.Partition
 
 
-class IsrQueue:
+class AlterPartitionQueue:
     """The ISR proposals that are waiting to be sent or are in flight."""
 
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
-        self._waiting: dict[Partition, IsrProposal] = {}
+        self._unsent: dict[Partition, IsrProposal] = {}
         self._in_flight: dict[tuple[bytes, int], IsrProposal] = {}
         self.has_retries = False
         """Whether the queue contains a retried proposal, in which case the sender must back off first."""
 
     def submit(self, proposal: IsrProposal) -> None:
         """Queue a proposal for the next request."""
-        self._waiting[proposal.partition] = proposal
+        self._unsent[proposal.partition] = proposal
 
     def next_request(self) -> AlterPartitionRequest | None:
         """Build a request from the queued proposals. Return None if there are none or a request is in flight."""
         if self._in_flight:
             return None
-        topics: dict[bytes, list[_Asked]] = {}
-        members: dict[tuple[int, int], _Asked.BrokerState] = {}
-        while self._waiting and not topics:
-            for partition in list(islice(self._waiting, budgets.ALTER_PARTITION_CHANGES)):
-                proposal = self._waiting.pop(partition)
+        topics: dict[bytes, list[_PartitionRequest]] = {}
+        members: dict[tuple[int, int], _PartitionRequest.BrokerState] = {}
+        while self._unsent and not topics:
+            for partition in list(islice(self._unsent, budgets.ALTER_PARTITION_CHANGES)):
+                proposal = self._unsent.pop(partition)
                 if partition.isr.is_current(proposal):
                     self._in_flight[partition.topic_id, partition.index] = proposal
-                    topics.setdefault(partition.topic_id, []).append(_asked(proposal, members))
+                    topics.setdefault(partition.topic_id, []).append(_to_partition_request(proposal, members))
         self.has_retries = False
         if not topics:
             return None
@@ -73,51 +73,53 @@ class IsrQueue:
             topics=[AlterPartitionRequest.Topic(topic_id=i, partitions=p) for i, p in topics.items()],
         )
 
-    def failed(self, error: ErrorCode) -> list[Partition]:
+    def handle_failure(self, error: ErrorCode) -> list[Partition]:
         """Apply an error to every proposal in flight, and return the partitions whose proposals were rolled back."""
         in_flight, self._in_flight = self._in_flight, {}
-        return [p.partition for p in in_flight.values() if self._refused(p, error)]
+        return [p.partition for p in in_flight.values() if self._handle_error(p, error)]
 
-    def answered(self, response: AlterPartitionResponse, now: float) -> list[Partition]:
+    def handle_response(self, response: AlterPartitionResponse, now: float) -> list[Partition]:
         """Apply the controller's response, and return the partitions whose state changed."""
         if response.error_code != ErrorCode.NONE:
-            return self.failed(ErrorCode(response.error_code))
+            return self.handle_failure(ErrorCode(response.error_code))
         in_flight, self._in_flight = self._in_flight, {}
         changed = []
         for topic in response.topics:
-            for answer in topic.partitions:
-                proposal = in_flight.pop((topic.topic_id, answer.partition_index), None)
-                if proposal is not None and self._heed(proposal, answer, now):
+            for result in topic.partitions:
+                proposal = in_flight.pop((topic.topic_id, result.partition_index), None)
+                if proposal is not None and self._handle_result(proposal, result, now):
                     changed.append(proposal.partition)
         for proposal in in_flight.values():
             _log.warning("The controller's AlterPartition response has no result for %r", proposal.partition)
-            self._refused(proposal, ErrorCode.UNKNOWN_SERVER_ERROR)
+            self._handle_error(proposal, ErrorCode.UNKNOWN_SERVER_ERROR)
         return changed
 
-    def _heed(self, proposal: IsrProposal, answer: AlterPartitionResponse.Topic.Partition, now: float) -> bool:
-        leadership = proposal.partition.leadership
-        if answer.error_code == ErrorCode.NONE:
-            return leadership.answered(proposal, answer, now) is Answered.COMMITTED
-        is_rolled_back = self._refused(proposal, ErrorCode(answer.error_code))
+    def _handle_result(self, proposal: IsrProposal, result: AlterPartitionResponse.Topic.Partition, now: float) -> bool:
+        leader_state = proposal.partition.leader_state
+        if result.error_code == ErrorCode.NONE:
+            return leader_state.handle_result(proposal, result, now) is ProposalOutcome.COMMITTED
+        is_rolled_back = self._handle_error(proposal, ErrorCode(result.error_code))
         if is_rolled_back:
-            leadership.go_on(now)
+            leader_state.reevaluate(now)
         return is_rolled_back
 
-    def _refused(self, proposal: IsrProposal, error: ErrorCode) -> bool:
+    def _handle_error(self, proposal: IsrProposal, error: ErrorCode) -> bool:
         """Apply an error to one proposal, queueing it again if retriable. Return whether it was rolled back."""
-        outcome = proposal.partition.leadership.refused(proposal, error)
-        if outcome is Answered.RETRY:
-            self._waiting[proposal.partition] = proposal
+        outcome = proposal.partition.leader_state.handle_error(proposal, error)
+        if outcome is ProposalOutcome.RETRY:
+            self._unsent[proposal.partition] = proposal
             self.has_retries = True
-        return outcome is Answered.ROLLED_BACK
+        return outcome is ProposalOutcome.ROLLED_BACK
 
 
-def _asked(proposal: IsrProposal, members: dict[tuple[int, int], _Asked.BrokerState]) -> _Asked:
+def _to_partition_request(
+    proposal: IsrProposal, members: dict[tuple[int, int], _PartitionRequest.BrokerState]
+) -> _PartitionRequest:
     """Convert a proposal to a request entry. `members` caches the broker states, which most partitions share."""
     for member in proposal.isr:
         if member not in members:
-            members[member] = _Asked.BrokerState(broker_id=member[0], broker_epoch=member[1])
-    return _Asked(
+            members[member] = _PartitionRequest.BrokerState(broker_id=member[0], broker_epoch=member[1])
+    return _PartitionRequest(
         partition_index=proposal.partition.index,
         leader_epoch=proposal.leader_epoch,
         new_isr_with_epochs=[members[member] for member in proposal.isr],
@@ -126,7 +128,7 @@ def _asked(proposal: IsrProposal, members: dict[tuple[int, int], _Asked.BrokerSt
     )
 
 
-class IsrChanges:
+class AlterPartitionManager:
     """Sends ISR proposals to the active controller and retries them until they are resolved.
 
     Args:
@@ -141,12 +143,12 @@ class IsrChanges:
         channel: ControllerChannel,
         membership: Membership,
         clock: Clock,
-        settle: Callable[[Partition], None],
+        notify_waiters: Callable[[Partition], None],
     ) -> None:
         self._channel = channel
         self._clock = clock
-        self._settle = settle
-        self._queue = IsrQueue(membership)
+        self._notify_waiters = notify_waiters
+        self._queue = AlterPartitionQueue(membership)
         self._sender: asyncio.Task[None] | None = None
         self._stopped = False
 
@@ -173,15 +175,15 @@ class IsrChanges:
                     response = await self._channel.send(request, timeout_ms=REQUEST_TIMEOUT_MS)
                 except ControllerUnavailable as error:
                     _log.info("ISR changes are delayed because the controller is unavailable: %s", error)
-                    changed = self._queue.failed(ErrorCode.REQUEST_TIMED_OUT)
+                    changed = self._queue.handle_failure(ErrorCode.REQUEST_TIMED_OUT)
                 except Exception:  # noqa: BLE001  A bug must not stop ISR changes permanently.
                     _log.exception("Failed to send an AlterPartition request")
-                    changed = self._queue.failed(ErrorCode.UNKNOWN_SERVER_ERROR)
+                    changed = self._queue.handle_failure(ErrorCode.UNKNOWN_SERVER_ERROR)
                 else:
-                    changed = self._queue.answered(response, self._clock.monotonic())
+                    changed = self._queue.handle_response(response, self._clock.monotonic())
                 for partition in changed:
-                    self._settle(partition)
+                    self._notify_waiters(partition)
                 if self._queue.has_retries:
-                    await asyncio.sleep(RETRY_S)
+                    await asyncio.sleep(RETRY_BACKOFF_S)
         finally:
             self._sender = None

@@ -9,13 +9,13 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.metadata.cluster import ClusterImage
-from blumfeld.cluster.replica.alter_partition_manager import IsrChanges
+from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionManager
 from blumfeld.cluster.replica.directory_assignments import DirectoryAssignments
 from blumfeld.cluster.replica.follower_state import Membership
-from blumfeld.cluster.replica.replica_fetcher import Fetchers
+from blumfeld.cluster.replica.replica_fetcher import ReplicaFetcherManager
 from blumfeld.cluster.replica.replica_manager import ReplicaManager
-from blumfeld.concurrency.time_slicing import Pace
-from blumfeld.security.access import OPEN
+from blumfeld.concurrency.time_slicing import TimeSlicer
+from blumfeld.security.access import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Mapping
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.purgatory import Purgatory
     from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
-    from blumfeld.security.access import GivesAccess
+    from blumfeld.security.access import ClientSecurityProvider
     from blumfeld.storage.log_manager import LogManager
 
 
@@ -53,19 +53,19 @@ class DataPlane:
         purgatory: Purgatory,
         channel: ControllerChannel,
         listener: str,
-        access: GivesAccess = OPEN,
+        access: ClientSecurityProvider = PLAINTEXT_SECURITY,
     ) -> None:
         self.membership = Membership(node_id, ClusterImage(), access)
         self._node_id = node_id
         self._channel = channel
-        self._isr_changes = IsrChanges(channel, self.membership, env.clock, self._settle)
-        self._fetchers = Fetchers(
+        self._alter_partition_manager = AlterPartitionManager(channel, self.membership, env.clock, self._notify_waiters)
+        self._fetchers = ReplicaFetcherManager(
             env,
             config,
             self.membership,
             listener,
-            self._settle,
-            lambda partition, offset: logs.flushed(partition.log, offset),
+            self._notify_waiters,
+            lambda partition, offset: logs.request_flush(partition.log, offset),
         )
         self._directories = DirectoryAssignments(channel, self.membership)
         self.replicas = ReplicaManager(
@@ -74,61 +74,61 @@ class DataPlane:
             env.clock,
             config,
             wake=purgatory.check,
-            followed=self._fetchers,
-            propose=self._isr_changes.submit,
-            note_directory=self._directories.note,
+            fetchers=self._fetchers,
+            propose=self._alter_partition_manager.submit,
+            report_directory=self._directories.submit,
         )
-        self._turn: asyncio.TimerHandle | None = None
-        self._pace = Pace(env.clock.monotonic)
+        self._isr_timer: asyncio.TimerHandle | None = None
+        self._time_slicer = TimeSlicer(env.clock.monotonic)
 
-    def registered(self, broker_epoch: int) -> None:
+    def on_registered(self, broker_epoch: int) -> None:
         """Use a new broker epoch for fetches and controller requests after this broker has registered."""
         self.membership.broker_epoch = broker_epoch
         self._channel.broker_epoch = broker_epoch
-        self._fetchers.registered()
+        self._fetchers.on_registered()
 
     def reconfigure(self, config: Config, image: MetadataImage) -> None:
         """Rebuild the replication throttles after a dynamic config change."""
-        sending = fetching = None
+        leader_throttle = follower_throttle = None
         if _has_throttle(image.configs.cluster_defaults) or _has_throttle(image.configs.of_broker(self._node_id)):
-            from blumfeld.cluster.replica.replication_throttle import throttles
+            from blumfeld.cluster.replica.replication_throttle import build_throttles
 
-            sending, fetching = throttles(self._node_id, config, image)
-        self.replicas.throttle = sending
-        self._fetchers.throttle(fetching)
+            leader_throttle, follower_throttle = build_throttles(self._node_id, config, image)
+        self.replicas.throttle = leader_throttle
+        self._fetchers.throttle(follower_throttle)
 
-    def starting(self) -> Generator[None, None, None]:
+    def start_steps(self) -> Generator[None, None, None]:
         """Start leading and following partitions, once the metadata has caught up with this broker's registration.
 
         The generator yields between partitions. No metadata may be applied until it is exhausted.
         """
-        yield from self.replicas.beginning()
-        self._schedule_turn()
+        yield from self.replicas.start_steps()
+        self._schedule_isr_check()
 
-    async def lost_replicas_reported(self) -> None:
+    async def wait_for_lost_replica_reports(self) -> None:
         """Wait until the controller knows which replicas have lost records, so that unfencing cannot elect them."""
-        await self._directories.lost_replicas_reported()
+        await self._directories.wait_for_lost_replica_reports()
 
-    def _schedule_turn(self) -> None:
-        self._turn = asyncio.get_running_loop().call_later(self.replicas.isr_turn_s, self._isr_turn)
+    def _schedule_isr_check(self) -> None:
+        self._isr_timer = asyncio.get_running_loop().call_later(self.replicas.isr_check_interval_s, self._check_isrs)
 
     async def stop(self) -> None:
         """Stop fetching and stop sending controller requests. The logs stay open, because the log manager owns them."""
-        if self._turn is not None:
-            self._turn.cancel()
-            self._turn = None
-        await self._pace.stop()
+        if self._isr_timer is not None:
+            self._isr_timer.cancel()
+            self._isr_timer = None
+        await self._time_slicer.stop()
         await self.replicas.stop()
         await self._fetchers.stop()
-        await self._isr_changes.stop()
+        await self._alter_partition_manager.stop()
         await self._directories.stop()
 
-    def _isr_turn(self) -> None:
-        self._schedule_turn()
-        self._pace.do(self.replicas.shrinking_isrs())
+    def _check_isrs(self) -> None:
+        self._schedule_isr_check()
+        self._time_slicer.do(self.replicas.shrink_isrs_steps())
 
-    def _settle(self, partition: Partition) -> None:
-        self.replicas.settle(partition)
+    def _notify_waiters(self, partition: Partition) -> None:
+        self.replicas.notify_waiters(partition)
 
 
 def _has_throttle(configs: Mapping[str, str]) -> bool:

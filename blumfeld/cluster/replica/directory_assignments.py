@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.directory_assignments")
 
 REQUEST_TIMEOUT_MS: Final = 10_000.0
-RETRY_S: Final = 0.5
+RETRY_BACKOFF_S: Final = 0.5
 MAX_PER_REQUEST: Final = 2_000
 
 _Directory = AssignReplicasToDirsRequest.Directory
@@ -47,20 +47,20 @@ class DirectoryAssignments:
     def __init__(self, channel: ControllerChannel, membership: Membership) -> None:
         self._channel = channel
         self._membership = membership
-        self._noted: dict[_Replica, bytes] = {}
+        self._pending: dict[_Replica, bytes] = {}
         self._sender: asyncio.Task[None] | None = None
         self._stopped = False
         self._acknowledged = asyncio.Event()
 
-    def note(self, topic_id: bytes, index: int, directory_id: bytes) -> None:
+    def submit(self, topic_id: bytes, index: int, directory_id: bytes) -> None:
         """Queue the assignment of a replica to a log directory."""
-        self._noted[topic_id, index] = directory_id
+        self._pending[topic_id, index] = directory_id
         if self._sender is None and not self._stopped:
             self._sender = asyncio.get_running_loop().create_task(self._send())
 
-    async def lost_replicas_reported(self) -> None:
+    async def wait_for_lost_replica_reports(self) -> None:
         """Wait until the controller has acknowledged every replica that was reported as lost."""
-        while LOST_DIRECTORY in self._noted.values():
+        while LOST_DIRECTORY in self._pending.values():
             self._acknowledged.clear()
             await self._acknowledged.wait()
 
@@ -75,18 +75,18 @@ class DirectoryAssignments:
         from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 
         try:
-            while self._noted:
-                sent = dict(list(self._noted.items())[:MAX_PER_REQUEST])
+            while self._pending:
+                sent = dict(list(self._pending.items())[:MAX_PER_REQUEST])
                 try:
                     response = await self._channel.send(self._request(sent), timeout_ms=REQUEST_TIMEOUT_MS)
                 except ControllerUnavailable as error:
                     _log.info("Directory assignments are delayed because the controller is unavailable: %s", error)
                     continue
                 if response.error_code == ErrorCode.NONE:
-                    self._settle(sent, response)
+                    self._handle_response(sent, response)
                     self._acknowledged.set()
-                if self._noted:
-                    await asyncio.sleep(RETRY_S)
+                if self._pending:
+                    await asyncio.sleep(RETRY_BACKOFF_S)
         finally:
             self._sender = None
 
@@ -104,11 +104,11 @@ class DirectoryAssignments:
             ],
         )
 
-    def _settle(self, sent: dict[_Replica, bytes], response: AssignReplicasToDirsResponse) -> None:
+    def _handle_response(self, sent: dict[_Replica, bytes], response: AssignReplicasToDirsResponse) -> None:
         """Remove the acknowledged assignments. A partition error is final: the replica was moved or deleted."""
         for directory in response.directories:
             for topic in directory.topics:
-                for answer in topic.partitions:
-                    replica = (topic.topic_id, answer.partition_index)
-                    if self._noted.get(replica) == sent.get(replica) == directory.id:
-                        del self._noted[replica]
+                for result in topic.partitions:
+                    replica = (topic.topic_id, result.partition_index)
+                    if self._pending.get(replica) == sent.get(replica) == directory.id:
+                        del self._pending[replica]

@@ -25,24 +25,24 @@ if TYPE_CHECKING:
 NO_SESSION: Final = 0
 FIRST_EPOCH: Final = 0
 LAST_EPOCH: Final = 0x7FFFFFFF
-NOWHERE: Final = -1
+INVALID_OFFSET: Final = -1
 """A placeholder that differs from every real offset, which forces a partition to be sent again."""
 
-_Asked = FetchRequest.Topic.Partition
+_PartitionRequest = FetchRequest.Topic.Partition
 
 
-class Told(NamedTuple):
+class SentPosition(NamedTuple):
     """The fetch position of one partition, as last sent to the leader."""
 
     offset: int
     last_fetched_epoch: int
     leader_epoch: int
     log_start_offset: int
-    number: int
+    request_number: int
     """The number of the request that carried this position. Responses to earlier requests refer to older positions."""
 
 
-class FetchSession:
+class FetchSessionHandler:
     """The follower's state of a fetch session with one leader.
 
     Args:
@@ -53,20 +53,20 @@ class FetchSession:
         self._max_bytes = max_bytes
         self._id = NO_SESSION
         self._epoch = FIRST_EPOCH
-        self._told: dict[Partition, Told | None] = {}
+        self._sent: dict[Partition, SentPosition | None] = {}
         self._changed: dict[Partition, None] = {}
         self._forgotten: dict[Partition, None] = {}
-        self._must_say_all = False
-        self.names_newcomers = False
+        self._is_sessionless = False
+        self.added_partitions = False
         """Whether the last request added partitions to the session. A Blumfeld leader responds to it immediately."""
-        self.number = 0
+        self.request_number = 0
         """The sequence number of the most recently built request."""
 
     def __len__(self) -> int:
-        return len(self._told)
+        return len(self._sent)
 
     @property
-    def has_additions(self) -> bool:
+    def has_changes(self) -> bool:
         """Whether any partition was added or has changed its position since the last request."""
         return bool(self._changed)
 
@@ -77,37 +77,39 @@ class FetchSession:
 
     def add(self, partition: Partition) -> None:
         """Add a partition to the session or mark it as changed. Its position is read when the next request is built."""
-        self._told.setdefault(partition)
+        self._sent.setdefault(partition)
         self._changed[partition] = None
 
     def remove(self, partition: Partition) -> None:
         """Remove a partition from the session."""
         self._changed.pop(partition, None)
-        if self._told.pop(partition, None) is not None:
+        if self._sent.pop(partition, None) is not None:
             self._forgotten[partition] = None
 
-    def repeat(self, partition: Partition) -> None:
+    def resend(self, partition: Partition) -> None:
         """Include a partition in the next request even if its position is unchanged, after a response was discarded."""
-        told = self._told.get(partition)
-        if told is not None:  # Keep the entry, so that `remove` still knows that the leader has this partition.
-            self._told[partition] = told._replace(offset=NOWHERE)
+        sent_position = self._sent.get(partition)
+        if (
+            sent_position is not None
+        ):  # Keep the entry, so that `remove` still knows that the leader has this partition.
+            self._sent[partition] = sent_position._replace(offset=INVALID_OFFSET)
         self.add(partition)
 
-    def told(self, partition: Partition) -> Told | None:
+    def sent_position(self, partition: Partition) -> SentPosition | None:
         """Return the position that was last sent to the leader for a partition, or None."""
-        return self._told.get(partition)
+        return self._sent.get(partition)
 
     def reset(self) -> None:
         """Start a new session with the next request, which also closes the old session on the leader."""
         self._epoch = FIRST_EPOCH
-        self._told = dict.fromkeys(self._told)
+        self._sent = dict.fromkeys(self._sent)
         self._forgotten.clear()
-        self._changed = dict.fromkeys(self._told)
+        self._changed = dict.fromkeys(self._sent)
 
-    def answered(self, session_id: int) -> None:
+    def on_response(self, session_id: int) -> None:
         """Store the session ID from a successful response. An ID of 0 means that every request must be a full fetch."""
-        self._must_say_all = session_id == NO_SESSION
-        if self._must_say_all:
+        self._is_sessionless = session_id == NO_SESSION
+        if self._is_sessionless:
             self._id = NO_SESSION
             self.reset()
         else:
@@ -117,24 +119,24 @@ class FetchSession:
         self, *, replica_id: int, broker_epoch: int, max_wait_ms: int, min_bytes: int, max_bytes: int
     ) -> FetchRequest:
         """Build the next request: a full fetch at the start of a session, and otherwise only the changed partitions."""
-        self.number += 1
+        self.request_number += 1
         epoch = self._epoch
-        topics: dict[bytes, list[_Asked]] = {}
+        topics: dict[bytes, list[_PartitionRequest]] = {}
         changed, self._changed = self._changed, {}
-        room = len(changed) if self._must_say_all else budgets.FOLLOWER_NEW_PARTITIONS
-        self.names_newcomers = False
+        remaining = len(changed) if self._is_sessionless else budgets.FOLLOWER_NEW_PARTITIONS
+        self.added_partitions = False
         for partition in changed:
-            known = self._told[partition]
+            known = self._sent[partition]
             if known is None:
-                self.names_newcomers = True
-                room -= 1
-                if room < 0:
+                self.added_partitions = True
+                remaining -= 1
+                if remaining < 0:
                     self._changed[partition] = None
                     continue
-            told = _position(partition, self.number)
-            if known is None or known[:-1] != told[:-1]:  # Ignore the request number.
-                self._told[partition] = told
-                topics.setdefault(partition.topic_id, []).append(self._asked(partition, told))
+            sent_position = _current_position(partition, self.request_number)
+            if known is None or known[:-1] != sent_position[:-1]:  # Ignore the request number.
+                self._sent[partition] = sent_position
+                topics.setdefault(partition.topic_id, []).append(self._to_partition_request(partition, sent_position))
         forgotten = self._to_be_forgotten(topics) if self._forgotten else {}
         self._forgotten.clear()
         self._epoch = 1 if epoch == LAST_EPOCH else epoch + 1
@@ -152,29 +154,31 @@ class FetchSession:
             forgotten_topics_data=[FetchRequest.ForgottenTopic(topic_id=i, partitions=p) for i, p in forgotten.items()],
         )
 
-    def _to_be_forgotten(self, topics: Mapping[bytes, Sequence[_Asked]]) -> dict[bytes, list[int]]:
+    def _to_be_forgotten(self, topics: Mapping[bytes, Sequence[_PartitionRequest]]) -> dict[bytes, list[int]]:
         """Return the partitions that the leader should remove from the session, by topic ID.
 
         The leader applies removals after additions, so a partition that this request adds again is left out.
         """
-        named = {(topic_id, asked.partition) for topic_id, partitions in topics.items() for asked in partitions}
+        included = {
+            (topic_id, requested.partition) for topic_id, partitions in topics.items() for requested in partitions
+        }
         forgotten: dict[bytes, list[int]] = {}
         for partition in self._forgotten:
-            if (partition.topic_id, partition.index) not in named:
+            if (partition.topic_id, partition.index) not in included:
                 forgotten.setdefault(partition.topic_id, []).append(partition.index)
         return forgotten
 
-    def _asked(self, partition: Partition, told: Told) -> _Asked:
-        return _Asked(
+    def _to_partition_request(self, partition: Partition, sent_position: SentPosition) -> _PartitionRequest:
+        return _PartitionRequest(
             partition=partition.index,
-            current_leader_epoch=told.leader_epoch,
-            fetch_offset=told.offset,
-            last_fetched_epoch=told.last_fetched_epoch,
-            log_start_offset=told.log_start_offset,
+            current_leader_epoch=sent_position.leader_epoch,
+            fetch_offset=sent_position.offset,
+            last_fetched_epoch=sent_position.last_fetched_epoch,
+            log_start_offset=sent_position.log_start_offset,
             partition_max_bytes=self._max_bytes,
         )
 
 
-def _position(partition: Partition, number: int) -> Told:
+def _current_position(partition: Partition, request_number: int) -> SentPosition:
     offset, epoch = partition.fetch_position
-    return Told(offset, epoch, partition.leader_epoch, partition.log.log_start_offset, number)
+    return SentPosition(offset, epoch, partition.leader_epoch, partition.log.log_start_offset, request_number)

@@ -22,7 +22,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.replica.corrupt_batches import report_on_follower
-from blumfeld.cluster.replica.fetch_session_handler import FetchSession
+from blumfeld.cluster.replica.fetch_session_handler import FetchSessionHandler
 from blumfeld.cluster.replica.partition import Role
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode
@@ -30,7 +30,7 @@ from blumfeld.protocol.errors import ErrorCode
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from blumfeld.cluster.replica.fetch_session_handler import Told
+    from blumfeld.cluster.replica.fetch_session_handler import SentPosition
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
     from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
@@ -78,7 +78,7 @@ class FetchOptions:
         """The follower replication throttle, which can be replaced at any time."""
 
 
-class _State:
+class _PartitionFetchState:
     """The fetch state of one partition."""
 
     __slots__ = (
@@ -88,14 +88,14 @@ class _State:
         "leader_epoch",
         "partition",
         "ready_at",
-        "since",
+        "stale_request_number",
         "truncated_to",
     )
 
-    def __init__(self, partition: Partition, since: int) -> None:
+    def __init__(self, partition: Partition, stale_request_number: int) -> None:
         self.partition = partition
         self.leader_epoch = partition.leader_epoch
-        self.since = since
+        self.stale_request_number = stale_request_number
         """Responses to requests with this number or a lower one are ignored for the partition."""
         self.backoff: Backoff | None = None
         """The retry backoff while fetches of this partition fail."""
@@ -108,7 +108,7 @@ class _State:
         """The time at which fetching resumes, or None if the partition is not delayed."""
 
 
-class Replication:
+class FollowerFetchState:
     """The fetch state of all partitions that this broker replicates from one leader.
 
     Args:
@@ -123,13 +123,13 @@ class Replication:
         self._node_id = node_id
         self._options = options
         self._flush = flush
-        self._session = FetchSession(options.max_bytes)
+        self._session = FetchSessionHandler(options.max_bytes)
         self._wait_ms = options.max_wait_ms
-        self._states: dict[Partition, _State] = {}
-        self._by_key: dict[tuple[bytes, int], _State] = {}
+        self._states: dict[Partition, _PartitionFetchState] = {}
+        self._by_key: dict[tuple[bytes, int], _PartitionFetchState] = {}
         self._delayed: list[tuple[float, int, Partition]] = []
         self._sequence = 0
-        self._lost: dict[Partition, int] = {}
+        self._out_of_range: dict[Partition, int] = {}
 
     def __len__(self) -> int:
         return len(self._states)
@@ -138,16 +138,16 @@ class Replication:
 
     def follow(self, partition: Partition) -> None:
         """Start fetching a partition in its current leader epoch."""
-        state = self._states[partition] = _State(partition, self._session.number)
+        state = self._states[partition] = _PartitionFetchState(partition, self._session.request_number)
         self._by_key[partition.topic_id, partition.index] = state
-        self._lost.pop(partition, None)
+        self._out_of_range.pop(partition, None)
         self._session.add(partition)
 
     def unfollow(self, partition: Partition) -> None:
         """Stop fetching a partition."""
         if self._states.pop(partition, None) is not None:
             del self._by_key[partition.topic_id, partition.index]
-            self._lost.pop(partition, None)
+            self._out_of_range.pop(partition, None)
             self._session.remove(partition)
 
     def partitions(self) -> list[Partition]:
@@ -160,22 +160,22 @@ class Replication:
 
         A second request in the same session, sent on another connection, makes the leader complete the first one.
         """
-        return self._session.is_established and self._session.has_additions
+        return self._session.is_established and self._session.has_changes
 
     @property
-    def is_answered_soon(self) -> bool:
+    def expects_immediate_response(self) -> bool:
         """Whether a Blumfeld leader responds to the last request immediately. An Apache Kafka leader may still wait."""
-        return self._session.names_newcomers
+        return self._session.added_partitions
 
     # Requests
 
     def next_request(self, broker_epoch: int, now: float) -> FetchRequest | None:
         """Build the next fetch request, or return None if no partition is ready to be fetched."""
-        self._wake(now)
+        self._resume_delayed(now)
         if not len(self._session):
             return None
         options = self._options
-        if self._session.has_additions:
+        if self._session.has_changes:
             self._wait_ms = options.max_wait_ms
         return self._session.build(
             replica_id=self._node_id,
@@ -188,13 +188,13 @@ class Replication:
     @property
     def request_number(self) -> int:
         """The sequence number of the most recently built request, to be passed to `handle_response`."""
-        return self._session.number
+        return self._session.request_number
 
     def next_ready(self) -> float | None:
         """Return the time at which the next delayed partition becomes ready, or None."""
         return self._delayed[0][0] if self._delayed else None
 
-    def _wake(self, now: float) -> None:
+    def _resume_delayed(self, now: float) -> None:
         delayed = self._delayed
         while delayed and delayed[0][0] <= now:
             ready_at, _, partition = heapq.heappop(delayed)
@@ -207,18 +207,18 @@ class Replication:
 
     # Responses
 
-    def failed(self) -> None:
+    def handle_disconnect(self) -> None:
         """Reset the fetch session after the connection was lost."""
         self._session.reset()
 
-    def answered(self, number: int, response: FetchResponse, now: float) -> Iterator[Partition]:
+    def handle_response(self, request_number: int, response: FetchResponse, now: float) -> Iterator[Partition]:
         """Apply a fetch response, yielding each partition whose log offsets changed.
 
         The caller must exhaust the generator. Other work may run between yields, but not another response of this
         session.
         """
         if response.error_code != ErrorCode.NONE:
-            if number == self._session.number:
+            if request_number == self._session.request_number:
                 self._session.reset()
                 if ErrorCode(response.error_code) not in SESSION_ERRORS:
                     _log.warning("The leader rejected a fetch request with %s", ErrorCode(response.error_code).name)
@@ -229,15 +229,15 @@ class Replication:
             self._wait_ms = self._options.max_wait_ms
         else:
             self._wait_ms = min(self._wait_ms * 2, self._options.idle_wait_ms)
-        for state, told, data in self._current(number, response):
-            if self._take(state, told, data, now):
+        for state, sent, data in self._current_results(request_number, response):
+            if self._apply_result(state, sent, data, now):
                 yield state.partition
-        if number == self._session.number:
-            self._session.answered(response.session_id)
+        if request_number == self._session.request_number:
+            self._session.on_response(response.session_id)
 
-    def _current(
-        self, number: int, response: FetchResponse
-    ) -> Iterator[tuple[_State, Told | None, FetchResponse.Topic.Partition]]:
+    def _current_results(
+        self, request_number: int, response: FetchResponse
+    ) -> Iterator[tuple[_PartitionFetchState, SentPosition | None, FetchResponse.Topic.Partition]]:
         """Yield the state, last sent position and response data of each partition whose result is not stale."""
         for topic in response.responses:
             for data in topic.partitions:
@@ -245,30 +245,32 @@ class Replication:
                 if state is None:
                     continue
                 partition = state.partition
-                told = self._session.told(partition)
+                sent = self._session.sent_position(partition)
                 if (
-                    number > state.since
-                    and (told is None or number >= told.number)
+                    request_number > state.stale_request_number
+                    and (sent is None or request_number >= sent.request_number)
                     and state.ready_at is None
                     and partition.role is Role.FOLLOWER
                     and partition.leader_epoch == state.leader_epoch
                 ):
-                    yield state, told, data
+                    yield state, sent, data
 
-    def _take(self, state: _State, told: Told | None, data: FetchResponse.Topic.Partition, now: float) -> bool:
+    def _apply_result(
+        self, state: _PartitionFetchState, sent: SentPosition | None, data: FetchResponse.Topic.Partition, now: float
+    ) -> bool:
         """Apply the fetch result of one partition. Return whether its log offsets changed."""
         partition = state.partition
         if data.error_code != ErrorCode.NONE:
             if data.error_code == ErrorCode.CORRUPT_MESSAGE:
                 self._report_corrupt(state, "it responds with CORRUPT_MESSAGE")
-            self._heed(partition, ErrorCode(data.error_code), now)
+            self._handle_error(partition, ErrorCode(data.error_code), now)
             return False
-        if told is None or told.offset != partition.fetch_position[0]:
-            self._session.repeat(partition)  # The response is for an older fetch offset.
+        if sent is None or sent.offset != partition.fetch_position[0]:
+            self._session.resend(partition)  # The response is for an older fetch offset.
             return False
         diverging = data.diverging_epoch
         if diverging.end_offset >= 0:
-            return self._diverged(partition, diverging.epoch, diverging.end_offset, now)
+            return self._truncate_diverged(partition, diverging.epoch, diverging.end_offset, now)
         log = partition.log
         end, start, high_watermark = log.log_end_offset, log.log_start_offset, log.high_watermark
         result = partition.append_as_follower(
@@ -288,19 +290,19 @@ class Replication:
             state.ready_at = float("inf")
             self._session.remove(partition)
             self._flush(partition, result.last_offset + 1)
-        elif log.log_end_offset != end or log.log_start_offset != told.log_start_offset:
+        elif log.log_end_offset != end or log.log_start_offset != sent.log_start_offset:
             self._session.add(partition)
             if self._options.throttle is not None:
-                self._hold_back(self._options.throttle, partition, data, now)
+                self._apply_throttle(self._options.throttle, partition, data, now)
         return log.high_watermark != high_watermark or log.log_end_offset != end or log.log_start_offset != start
 
     @staticmethod
-    def _report_corrupt(state: _State, cause: str) -> None:
+    def _report_corrupt(state: _PartitionFetchState, cause: str) -> None:
         if state.corrupt_offset != state.partition.log_end_offset:
             state.corrupt_offset = state.partition.log_end_offset
             report_on_follower(state.partition, cause)
 
-    def _hold_back(
+    def _apply_throttle(
         self, throttle: ReplicationThrottle, partition: Partition, data: FetchResponse.Topic.Partition, now: float
     ) -> None:
         """Charge fetched bytes to the throttle, and delay the partition if it is behind the leader's high watermark."""
@@ -310,57 +312,57 @@ class Replication:
         if partition.log_end_offset < data.high_watermark:
             self._wait_for_throttle(self._states[partition], now)
 
-    def _wait_for_throttle(self, state: _State, now: float) -> bool:
+    def _wait_for_throttle(self, state: _PartitionFetchState, now: float) -> bool:
         """Delay a throttled partition, for at most a second at a time because the throttle can be raised or removed."""
         throttle = self._options.throttle
         wait_s = throttle.wait_s(now) if throttle is not None and throttle.covers(state.partition) else 0.0
         state.is_throttled = wait_s > 0
         if state.is_throttled:
-            self._leave_alone(state.partition, now + min(wait_s, 1.0))
+            self._delay_until(state.partition, now + min(wait_s, 1.0))
         return state.is_throttled
 
-    def flushed(self, partition: Partition) -> None:
+    def on_flushed(self, partition: Partition) -> None:
         """Resume fetching a partition once it is fully flushed. A late flush from an earlier epoch is ignored."""
         state, log = self._states.get(partition), partition.log
         if state is not None and state.ready_at == float("inf") and log.recovery_point >= log.log_end_offset:
             state.ready_at = None
             self._session.add(partition)
 
-    def _diverged(self, partition: Partition, epoch: int, end_offset: int, now: float) -> bool:
+    def _truncate_diverged(self, partition: Partition, epoch: int, end_offset: int, now: float) -> bool:
         """Truncate a diverging log, given the leader's `end_offset` of `epoch`. Return whether it was truncated."""
-        ours = partition.log.end_offset_for_epoch(epoch)
-        keep = min(end_offset, partition.log_end_offset)
-        if ours[0] >= 0:
-            keep = min(keep, ours[1])
+        local_epoch_end = partition.log.end_offset_for_epoch(epoch)
+        truncation_offset = min(end_offset, partition.log_end_offset)
+        if local_epoch_end[0] >= 0:
+            truncation_offset = min(truncation_offset, local_epoch_end[1])
         state = self._states[partition]
-        if keep == state.truncated_to < partition.log_end_offset:
+        if truncation_offset == state.truncated_to < partition.log_end_offset:
             # The diverging records came from this leader, so truncating and fetching again would loop forever.
-            self._report_corrupt(state, f"a batch at or after offset {keep} has a wrong leader epoch")
+            self._report_corrupt(state, f"a batch at or after offset {truncation_offset} has a wrong leader epoch")
             self._delay(partition, now)
             return False
-        state.truncated_to = keep
+        state.truncated_to = truncation_offset
         _log.info(
             "Truncating %r to offset %d because the leader's epoch %d ends at offset %d",
             partition,
-            keep,
+            truncation_offset,
             epoch,
             end_offset,
         )
-        return self._begin_again(partition, partition.truncate_to(keep), now)
+        return self._resume_after_truncation(partition, partition.truncate_to(truncation_offset), now)
 
-    def _begin_again(self, partition: Partition, mended: bool, now: float) -> bool:
+    def _resume_after_truncation(self, partition: Partition, truncated: bool, now: float) -> bool:
         """Resume fetching after a truncation, ignoring the responses to all earlier requests."""
-        self._states[partition].since = self._session.number
-        if mended:
+        self._states[partition].stale_request_number = self._session.request_number
+        if truncated:
             self._session.add(partition)
         else:
             self._delay(partition, now)
-        return mended
+        return truncated
 
-    def _heed(self, partition: Partition, error: ErrorCode, now: float) -> None:
+    def _handle_error(self, partition: Partition, error: ErrorCode, now: float) -> None:
         if error is ErrorCode.OFFSET_OUT_OF_RANGE:
             self._session.remove(partition)
-            self._lost[partition] = partition.leader_epoch
+            self._out_of_range[partition] = partition.leader_epoch
         elif error is ErrorCode.FENCED_LEADER_EPOCH:
             self._session.remove(partition)  # Wait for the metadata with the newer leader epoch.
         else:
@@ -370,9 +372,9 @@ class Replication:
         """Delay a partition with exponential backoff, up to replica.fetch.backoff.ms."""
         state = self._states[partition]
         state.backoff = state.backoff or Backoff(FIRST_DELAY_S, self._options.backoff_s)
-        self._leave_alone(partition, now + state.backoff.next_delay_s())
+        self._delay_until(partition, now + state.backoff.next_delay_s())
 
-    def _leave_alone(self, partition: Partition, until: float) -> None:
+    def _delay_until(self, partition: Partition, until: float) -> None:
         self._states[partition].ready_at = until
         self._session.remove(partition)
         self._sequence += 1
@@ -380,13 +382,13 @@ class Replication:
 
     # Out-of-range offsets
 
-    def lost(self) -> list[Partition]:
+    def out_of_range_partitions(self) -> list[Partition]:
         """Return the partitions that got OFFSET_OUT_OF_RANGE. The caller must look up the leader's offsets for them."""
-        return list(self._lost)
+        return list(self._out_of_range)
 
-    def located(self, partition: Partition, leader_start: int, leader_end: int, now: float) -> bool:
+    def handle_leader_offsets(self, partition: Partition, leader_start: int, leader_end: int, now: float) -> bool:
         """Truncate an out-of-range log to fit the leader's start and end offsets. Return whether the log changed."""
-        if not self._still_lost(partition):
+        if not self._pop_out_of_range(partition):
             return False
         end = partition.log_end_offset
         if leader_end < end:
@@ -395,22 +397,22 @@ class Replication:
                 partition,
                 leader_end,
             )
-            return self._begin_again(partition, partition.truncate_to(leader_end), now)
+            return self._resume_after_truncation(partition, partition.truncate_to(leader_end), now)
         if leader_start > end:
             _log.warning(
                 "Discarding the log of %r because the leader's log starts at offset %d", partition, leader_start
             )
-            return self._begin_again(partition, partition.start_over_at(leader_start), now)
+            return self._resume_after_truncation(partition, partition.truncate_fully_and_start_at(leader_start), now)
         if partition.log.latest_epoch > partition.leader_epoch:  # a corrupt leader epoch, which the CRC does not cover
-            return self._diverged(partition, partition.leader_epoch, leader_end, now)
+            return self._truncate_diverged(partition, partition.leader_epoch, leader_end, now)
         self._delay(partition, now)  # The offset is in range; perhaps the leader does not know our epoch.
         return False
 
-    def not_located(self, partition: Partition, now: float) -> None:
+    def handle_offset_lookup_failure(self, partition: Partition, now: float) -> None:
         """Delay an out-of-range partition because the offset lookup failed."""
-        if self._still_lost(partition):
+        if self._pop_out_of_range(partition):
             self._delay(partition, now)
 
-    def _still_lost(self, partition: Partition) -> bool:
-        epoch = self._lost.pop(partition, None)
+    def _pop_out_of_range(self, partition: Partition) -> bool:
+        epoch = self._out_of_range.pop(partition, None)
         return epoch is not None and epoch == partition.leader_epoch and partition.role is Role.FOLLOWER

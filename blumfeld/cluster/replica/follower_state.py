@@ -11,11 +11,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.security.access import OPEN
+from blumfeld.security.access import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
-    from blumfeld.security.access import GivesAccess
+    from blumfeld.security.access import ClientSecurityProvider
 
 UNKNOWN_OFFSET: Final = -1
 NEVER: Final = float("-inf")
@@ -42,7 +42,9 @@ class Membership:
         "unreachable",
     )
 
-    def __init__(self, node_id: int, cluster: ClusterImage, access: GivesAccess = OPEN) -> None:
+    def __init__(
+        self, node_id: int, cluster: ClusterImage, access: ClientSecurityProvider = PLAINTEXT_SECURITY
+    ) -> None:
         self.access = access
         self.node_id = node_id
         self.cluster = cluster
@@ -93,9 +95,9 @@ class Follower:
 
     def __init__(self, broker_id: int) -> None:
         self.broker_id = broker_id
-        self.forget(NEVER)
+        self.reset(NEVER)
 
-    def forget(self, last_caught_up: float) -> None:
+    def reset(self, last_caught_up: float) -> None:
         """Reset the follower's progress to unknown, as it is before its first fetch."""
         self.log_end_offset = UNKNOWN_OFFSET
         self.log_start_offset = UNKNOWN_OFFSET
@@ -106,12 +108,12 @@ class Follower:
         self.repeated_fetches = 0
         """The number of consecutive repeated fetches at one offset although the leader had records there."""
 
-    def new_epoch(self, leader_end_offset: int, now: float) -> None:
+    def start_epoch(self, leader_end_offset: int, now: float) -> None:
         """Reset the lag timers of an ISR member when the same leader starts a new leader epoch."""
         self.last_fetch_leader_end = leader_end_offset
         self.last_fetch = self.last_caught_up = now
 
-    def fetched(
+    def record_fetch(
         self, offset: int, log_start_offset: int, leader_end_offset: int, broker_epoch: int, now: float
     ) -> None:
         """Record a fetch from `offset` that arrived while the leader's log ended at `leader_end_offset`."""

@@ -23,7 +23,7 @@ from blumfeld.protocol.errors import ErrorCode
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
 
-REFUSED_AND_NOT_APPLIED: Final = frozenset({ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED})
+NOT_APPLIED_ERRORS: Final = frozenset({ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED})
 """The errors that guarantee that the controller did not apply the proposal."""
 
 WAIT_FOR_METADATA: Final = frozenset(
@@ -39,11 +39,11 @@ WAIT_FOR_METADATA: Final = frozenset(
 """The errors after which the local state may be stale, so the maximal ISR is kept until new metadata arrives."""
 
 
-_NOBODY: Final[frozenset[int]] = frozenset()
+_NO_BROKERS: Final[frozenset[int]] = frozenset()
 
 
 @lru_cache(maxsize=1000)
-def _set_of(members: tuple[int, ...]) -> frozenset[int]:
+def _interned_set(members: tuple[int, ...]) -> frozenset[int]:
     """Return a shared frozenset of the members. This saves memory, because most partitions have the same few ISRs."""
     return frozenset(members)
 
@@ -59,7 +59,7 @@ class IsrProposal(NamedTuple):
     leader_recovery_state: int
 
 
-class Answered(Enum):
+class ProposalOutcome(Enum):
     """The outcome of an ISR proposal."""
 
     COMMITTED = auto()
@@ -71,26 +71,26 @@ class Answered(Enum):
 class Isr:
     """The committed ISR of a partition and its pending change."""
 
-    __slots__ = ("committed", "heard_of", "maximal", "proposal", "unfit")
+    __slots__ = ("changed_brokers", "committed", "ineligible", "maximal", "proposal")
 
     def __init__(self, committed: Iterable[int] = ()) -> None:
         self.commit(committed)
 
     def commit(self, members: Iterable[int]) -> None:
         """Set the ISR that the controller has committed, and drop any pending proposal."""
-        self.committed = self.maximal = _set_of(tuple(members))
+        self.committed = self.maximal = _interned_set(tuple(members))
         self.proposal: IsrProposal | None = None
-        self.unfit = _NOBODY
+        self.ineligible = _NO_BROKERS
         """The brokers that the controller rejected as ineligible. Other followers are proposed first."""
-        self.heard_of = _NOBODY
+        self.changed_brokers = _NO_BROKERS
         """The brokers whose registration changed since the proposal. A rejection of them may already be outdated."""
 
-    def hear_of(self, brokers: Iterable[int]) -> None:
+    def on_brokers_changed(self, brokers: Iterable[int]) -> None:
         """Allow previously rejected brokers to be proposed again, because their registration has changed."""
-        if self.unfit:
-            self.unfit = self.unfit.difference(brokers)
+        if self.ineligible:
+            self.ineligible = self.ineligible.difference(brokers)
         if self.proposal is not None:
-            self.heard_of = self.heard_of.union(brokers)
+            self.changed_brokers = self.changed_brokers.union(brokers)
 
     def propose(self, proposal: IsrProposal) -> None:
         """Set the pending proposal and add its members to the maximal ISR."""
@@ -102,14 +102,14 @@ class Isr:
         """Return whether `proposal` is the pending one. Responses to any other proposal are stale."""
         return self.proposal is proposal
 
-    def refused(self, error: ErrorCode) -> Answered:
+    def handle_error(self, error: ErrorCode) -> ProposalOutcome:
         """Apply an error to the pending proposal and return the outcome."""
-        if error in REFUSED_AND_NOT_APPLIED:
-            unfit = self.unfit | (self.maximal - self.committed - self.heard_of)
+        if error in NOT_APPLIED_ERRORS:
+            ineligible = self.ineligible | (self.maximal - self.committed - self.changed_brokers)
             self.commit(self.committed)
-            self.unfit = unfit
-            return Answered.ROLLED_BACK
-        return Answered.WAITING if error in WAIT_FOR_METADATA else Answered.RETRY
+            self.ineligible = ineligible
+            return ProposalOutcome.ROLLED_BACK
+        return ProposalOutcome.WAITING if error in WAIT_FOR_METADATA else ProposalOutcome.RETRY
 
     def __repr__(self) -> str:
         proposed = "" if self.proposal is None else f" → {sorted(member for member, _ in self.proposal.isr)}"

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.metadata.topics import NO_LEADER, PartitionRegistration
 from blumfeld.cluster.replica.follower_state import NEVER, Follower, Membership
-from blumfeld.cluster.replica.isr import Answered, Isr, IsrProposal
+from blumfeld.cluster.replica.isr import Isr, IsrProposal, ProposalOutcome
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -31,11 +31,11 @@ if TYPE_CHECKING:
 RECOVERED: Final = 0
 """The leader recovery state in every proposal. An uncleanly elected leader has no recovery work to do."""
 
-_NOBODY: Final[Mapping[int, Follower]] = {}
-_NOWHERE: Final = PartitionRegistration((), (), NO_LEADER, -1, -1, ())
+_NO_FOLLOWERS: Final[Mapping[int, Follower]] = {}
+_NO_REGISTRATION: Final = PartitionRegistration((), (), NO_LEADER, -1, -1, ())
 
 
-class Leadership:
+class LeaderState:
     """The followers and the ISR of one partition.
 
     Args:
@@ -46,8 +46,8 @@ class Leadership:
     """
 
     __slots__ = (
-        "epoch_start",
-        "follower_starts",
+        "epoch_start_offset",
+        "follower_log_start_changes",
         "followers",
         "isr",
         "max_lag_s",
@@ -63,12 +63,12 @@ class Leadership:
         self.max_lag_s = max_lag_s
         self.min_in_sync = min_in_sync
         self.isr = Isr()
-        self.followers: Mapping[int, Follower] = _NOBODY
-        self.registration = _NOWHERE
+        self.followers: Mapping[int, Follower] = _NO_FOLLOWERS
+        self.registration = _NO_REGISTRATION
         """The partition's metadata. It is set only on the leader."""
-        self.epoch_start = -1
+        self.epoch_start_offset = -1
         """The log end offset at the start of the current leader epoch, or -1 on a follower."""
-        self.follower_starts = 0
+        self.follower_log_start_changes = 0
         """A counter of changes to the followers' log start offsets, which DeleteRecords waits for."""
 
     # Leadership changes
@@ -78,62 +78,62 @@ class Leadership:
         before, self.registration = self.registration, registration
         if before.replicas == registration.replicas:
             return False
-        standing, me = self.followers, self.membership.node_id
-        self.followers = {i: standing.get(i) or Follower(i) for i in registration.replicas if i != me}
+        existing, node_id = self.followers, self.membership.node_id
+        self.followers = {i: existing.get(i) or Follower(i) for i in registration.replicas if i != node_id}
         return True
 
-    def begin(self, end_offset: int, *, follows_on: bool, now: float) -> None:
+    def start_epoch(self, end_offset: int, *, is_consecutive: bool, now: float) -> None:
         """Start a new leader epoch at the given log end offset.
 
         If `is_consecutive` is true, this broker also led the previous epoch, so the progress of ISR members is kept.
         Otherwise another broker may have led in between, and followers may have truncated their logs. The progress of
         replicas outside the ISR is always reset, because they may have been removed and added again with an empty log.
         """
-        self.epoch_start = end_offset
+        self.epoch_start_offset = end_offset
         for follower in self.followers.values():
             in_sync = follower.broker_id in self.isr.committed
-            if follows_on and in_sync:
-                follower.new_epoch(end_offset, now)
+            if is_consecutive and in_sync:
+                follower.start_epoch(end_offset, now)
             else:
-                follower.forget(now if in_sync else NEVER)
+                follower.reset(now if in_sync else NEVER)
 
-    def end(self, isr: Iterable[int]) -> None:
+    def resign(self, isr: Iterable[int]) -> None:
         """Clear the leader state, because this broker is not the partition's leader."""
-        self.epoch_start = -1
-        self.followers, self.registration = _NOBODY, _NOWHERE
+        self.epoch_start_offset = -1
+        self.followers, self.registration = _NO_FOLLOWERS, _NO_REGISTRATION
         self.isr.commit(isr)
 
     def commit_isr(self, members: Iterable[int]) -> None:
         """Set the ISR that the controller has committed, and update the expansion and shrink counters."""
         before = len(self.isr.committed)
         self.isr.commit(members)
-        more = len(self.isr.committed) - before
-        if before and more:
-            self.membership.isr_expands += more > 0
-            self.membership.isr_shrinks += more < 0
+        size_change = len(self.isr.committed) - before
+        if before and size_change:
+            self.membership.isr_expands += size_change > 0
+            self.membership.isr_shrinks += size_change < 0
 
     # High watermark
 
     @property
     def is_under_min_isr(self) -> bool:
         """Whether the committed ISR is too small to accept acks=all writes or advance the high watermark."""
-        return self._are_too_few(len(self.isr.committed))
+        return self._is_below_min_isr(len(self.isr.committed))
 
-    def _are_too_few(self, members: int) -> bool:
+    def _is_below_min_isr(self, members: int) -> bool:
         """Return whether an ISR of this size is below both min.insync.replicas and the replication factor."""
         return members < self.min_in_sync and members <= len(self.followers)
 
     def advance_high_watermark(self, now: float) -> bool:
         """Advance the high watermark as far as the followers allow, and return whether it moved."""
         log = self.partition.log
-        end = lowest = log.log_end_offset
-        if end <= log.high_watermark or self.is_under_min_isr:
+        resign = lowest = log.log_end_offset
+        if resign <= log.high_watermark or self.is_under_min_isr:
             return False
         maximal = self.isr.maximal
         for follower in self.followers.values():
             if follower.log_end_offset < lowest and (
                 follower.broker_id in maximal
-                or (follower.is_caught_up(end, now, self.max_lag_s) and self._may_join(follower))
+                or (follower.is_caught_up(resign, now, self.max_lag_s) and self._may_join(follower))
             ):
                 lowest = follower.log_end_offset
         return lowest > log.high_watermark and log.update_high_watermark(lowest)
@@ -142,7 +142,7 @@ class Leadership:
         """Return the result of an acks=all append that ends before `offset`, or None if it is not committed yet."""
         if self.partition.log.high_watermark < offset:
             return None
-        if self._are_too_few(len(self.isr.maximal)):
+        if self._is_below_min_isr(len(self.isr.maximal)):
             return ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND
         return ErrorCode.NONE
 
@@ -157,31 +157,31 @@ class Leadership:
 
     # Follower progress
 
-    def note_caught_up(self, end: int) -> None:
-        """Mark the followers at offset `end` as caught up at their broker's last fetch. Called on each append."""
+    def mark_caught_up(self, resign: int) -> None:
+        """Mark the followers at offset `resign` as caught up at their broker's last fetch. Called on each append."""
         last_fetch = self.membership.last_fetch
         for follower in self.followers.values():
-            if follower.log_end_offset == end:
+            if follower.log_end_offset == resign:
                 seen = last_fetch.get(follower.broker_id, follower.last_caught_up)
                 if seen > follower.last_caught_up:
                     follower.last_caught_up = seen
 
-    def fetched(
+    def record_fetch(
         self, replica_id: int, offset: int, log_start_offset: int, leader_end: int, broker_epoch: int, now: float
     ) -> None:
         """Record a follower's fetch offset, then try to expand the ISR and advance the high watermark."""
         follower = self.followers[replica_id]
         moved = follower.log_end_offset != offset
         if follower.log_start_offset != log_start_offset:
-            self.follower_starts += 1
-        follower.fetched(offset, log_start_offset, leader_end, broker_epoch, now)
+            self.follower_log_start_changes += 1
+        follower.record_fetch(offset, log_start_offset, leader_end, broker_epoch, now)
         self._maybe_expand(follower)
         if moved:
             self.advance_high_watermark(now)
 
     # ISR expansion and shrinking
 
-    def reconsider(self, now: float) -> None:
+    def maybe_expand_isr(self, now: float) -> None:
         """Propose followers that could not join the ISR at their last fetch, for example because they were fenced.
 
         Incremental fetches omit idle partitions, so no later fetch would trigger the expansion.
@@ -190,30 +190,30 @@ class Leadership:
         for broker_id, follower in self.followers.items():
             if (
                 broker_id not in isr.maximal
-                and broker_id not in isr.unfit
+                and broker_id not in isr.ineligible
                 and now - last_fetch.get(broker_id, NEVER) <= self.max_lag_s
             ):
                 self._maybe_expand(follower)
 
     @property
-    def is_whole(self) -> bool:
+    def is_fully_in_sync(self) -> bool:
         """Whether all replicas are in the ISR and no change is pending. Broker changes then need no local action."""
         return self.isr.proposal is None and self.isr.committed.issuperset(self.followers)
 
-    def heard_of(self, brokers: Iterable[int], now: float) -> None:
+    def on_brokers_changed(self, brokers: Iterable[int], now: float) -> None:
         """Reevaluate the ISR and the high watermark after the registrations of the given brokers changed."""
-        self.isr.hear_of(brokers)
-        self.go_on(now)
+        self.isr.on_brokers_changed(brokers)
+        self.reevaluate(now)
 
-    def go_on(self, now: float) -> None:
+    def reevaluate(self, now: float) -> None:
         """Try to advance the high watermark and expand the ISR."""
         self.advance_high_watermark(now)
-        self.reconsider(now)
+        self.maybe_expand_isr(now)
 
     def _maybe_expand(self, follower: Follower) -> None:
         if follower.broker_id in self.isr.maximal or self.isr.proposal is not None:
             return
-        if follower.log_end_offset < max(self.partition.log.high_watermark, self.epoch_start):
+        if follower.log_end_offset < max(self.partition.log.high_watermark, self.epoch_start_offset):
             return
         if self._may_join(follower):
             self._propose({*self.isr.committed, follower.broker_id})
@@ -229,19 +229,19 @@ class Leadership:
         """Propose removing lagging members from the ISR. Return whether a proposal was made."""
         if self.isr.proposal is not None or len(self.isr.committed) < 2:
             return False
-        end = self.partition.log.log_end_offset
+        resign = self.partition.log.log_end_offset
         lagging = [
             member
             for member in self.isr.committed
-            if member != self.membership.node_id and not self._is_caught_up(member, end, now)
+            if member != self.membership.node_id and not self._is_caught_up(member, resign, now)
         ]
         if lagging:
             self._propose(self.isr.committed.difference(lagging))
         return bool(lagging)
 
-    def _is_caught_up(self, member: int, end: int, now: float) -> bool:
+    def _is_caught_up(self, member: int, resign: int, now: float) -> bool:
         follower = self.followers.get(member)
-        return follower is not None and follower.is_caught_up(end, now, self.max_lag_s)
+        return follower is not None and follower.is_caught_up(resign, now, self.max_lag_s)
 
     def _propose(self, members: Iterable[int]) -> None:
         partition = self.partition
@@ -257,23 +257,25 @@ class Leadership:
 
     # Controller responses
 
-    def refused(self, proposal: IsrProposal, error: ErrorCode) -> Answered:
+    def handle_error(self, proposal: IsrProposal, error: ErrorCode) -> ProposalOutcome:
         """Apply an error to a proposal and return the outcome. A stale proposal is ignored."""
-        return self.isr.refused(error) if self.isr.is_current(proposal) else Answered.WAITING
+        return self.isr.handle_error(error) if self.isr.is_current(proposal) else ProposalOutcome.WAITING
 
-    def answered(self, proposal: IsrProposal, answer: AlterPartitionResponse.Topic.Partition, now: float) -> Answered:
+    def handle_result(
+        self, proposal: IsrProposal, result: AlterPartitionResponse.Topic.Partition, now: float
+    ) -> ProposalOutcome:
         """Apply a successful AlterPartition result and return the outcome. A stale result is ignored."""
         partition = self.partition
         if (
             not self.isr.is_current(proposal)
-            or answer.leader_epoch != partition.leader_epoch
-            or answer.partition_epoch < partition.partition_epoch
+            or result.leader_epoch != partition.leader_epoch
+            or result.partition_epoch < partition.partition_epoch
         ):
-            return Answered.WAITING
-        if not self.isr.committed.issubset(answer.isr):
+            return ProposalOutcome.WAITING
+        if not self.isr.committed.issubset(result.isr):
             # Apply a shrink only with the metadata, which has the matching min.insync.replicas.
-            return Answered.WAITING
-        partition.partition_epoch = answer.partition_epoch
-        self.commit_isr(answer.isr)
-        self.go_on(now)
-        return Answered.COMMITTED
+            return ProposalOutcome.WAITING
+        partition.partition_epoch = result.partition_epoch
+        self.commit_isr(result.isr)
+        self.reevaluate(now)
+        return ProposalOutcome.COMMITTED

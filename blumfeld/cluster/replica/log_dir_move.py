@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.cluster.moving")
 
-Next: TypeAlias = "float | Callable[[], object] | None"
+NextStep: TypeAlias = "float | Callable[[], object] | None"
 """The result of a step: a delay in seconds, a function to run in a thread, or None to wait for a change."""
 
 STEP_S: Final = 0.001
 """The target duration of a step. The copy size is adjusted to meet it."""
-LEAST_BYTES: Final = 16 << 10
-MOST_BYTES: Final = 1 << 20
-AGAIN_S: Final = 0.1
+MIN_COPY_BYTES: Final = 16 << 10
+MAX_COPY_BYTES: Final = 1 << 20
+RETRY_BACKOFF_S: Final = 0.1
 """The delay before retrying a step that was blocked by compaction or a failed read."""
 
 
@@ -45,10 +45,10 @@ class Stage(Enum):
     """The stage of a move between log directories."""
 
     COPYING = auto()
-    ASKED = auto()
-    NAMED = auto()
-    EXCHANGED = auto()
-    OVER = auto()
+    ASSIGNMENT_REQUESTED = auto()
+    ASSIGNED = auto()
+    SWAPPED = auto()
+    DONE = auto()
 
 
 class Throttle:
@@ -62,7 +62,7 @@ class Throttle:
         """Record that `size` bytes were copied."""
 
 
-class Move:
+class LogDirMove:
     """The move of one replica to another log directory.
 
     Args:
@@ -81,8 +81,8 @@ class Move:
         "_clock",
         "_generation",
         "_logs",
-        "_note_directory",
         "_read",
+        "_report_directory",
         "_throttle",
         "future",
         "partition",
@@ -96,7 +96,7 @@ class Move:
         logs: LogManager,
         clock: Clock,
         assigned: Callable[[], bytes],
-        note_directory: Callable[[bytes, int, bytes], None],
+        report_directory: Callable[[bytes, int, bytes], None],
         throttle: Throttle,
     ) -> None:
         self.partition = partition
@@ -105,99 +105,99 @@ class Move:
         self._logs = logs
         self._clock = clock
         self._assigned = assigned
-        self._note_directory = note_directory
+        self._report_directory = report_directory
         self._throttle = throttle
         self._generation = -1
-        self._bytes = LEAST_BYTES
+        self._bytes = MIN_COPY_BYTES
         self._read: ReadResult | None = None
         """The result of a read that was done in a worker thread."""
 
     def __repr__(self) -> str:
-        return f"Move({self.partition.topic}-{self.partition.index} to {self.future.home.path}, {self.stage.name})"
+        return f"Move({self.partition.topic}-{self.partition.index} to {self.future.log_dir.path}, {self.stage.name})"
 
-    def step(self) -> Next:
+    def step(self) -> NextStep:
         """Run the next step. If this raises OSError or `StorageError`, the caller must cancel the move."""
-        if self.stage is Stage.EXCHANGED:
+        if self.stage is Stage.SWAPPED:
             self._logs.futures.drop_former(self.partition.topic, self.partition.index)
-            self.stage = Stage.OVER
-        if self.stage is Stage.OVER:
+            self.stage = Stage.DONE
+        if self.stage is Stage.DONE:
             return None
         current, future = self.partition.log, self.future
         for log in (current, future):
-            if log.home.error is not None:
-                raise log.home.error
+            if log.log_dir.error is not None:
+                raise log.log_dir.error
         if self._logs.is_compacting(current):
-            return AGAIN_S
+            return RETRY_BACKOFF_S
         if current.generation != self._generation:  # The log was truncated, or this is the first step.
             is_new, self._generation, self._read = self._generation < 0, current.generation, None
-            future_logs.agree(future, current)
+            future_logs.truncate_to_match(future, current)
             if is_new:
                 return future.flush  # Make the move survive a power failure.
-        began = self._clock.monotonic()
+        started_at = self._clock.monotonic()
         if future.log_end_offset != current.log_end_offset:
-            following = self._copy(current, began)
+            next_step = self._copy(current, started_at)
             if future.log_end_offset != current.log_end_offset:
-                return following
-        return self._with_everything(current)
+                return next_step
+        return self._advance_stage(current)
 
-    def _copy(self, current: Log, began: float) -> Next:
+    def _copy(self, current: Log, started_at: float) -> NextStep:
         future, result = self.future, self._read
-        if self.stage is Stage.COPYING and (wait_s := self._throttle.wait_s(began)):
+        if self.stage is Stage.COPYING and (wait_s := self._throttle.wait_s(started_at)):
             return wait_s
         if result is None:
             result = current.read(max(future.log_end_offset, current.log_start_offset), self._bytes)
         self._read = None
-        if result.cold is not None:
-            cold = result.cold
+        if result.blocking_read is not None:
+            blocking_read = result.blocking_read
 
             def read() -> None:
-                self._read = cold()
+                self._read = blocking_read()
 
             return read
         if result.error is not ErrorCode.NONE:
-            return AGAIN_S
+            return RETRY_BACKOFF_S
         size = len(result.records)
         if not size and future.log_end_offset >= current.log_start_offset:
             return None  # Compaction removed the last records; continue after the next append.
-        future_logs.add(future, current, result.records)
-        self._throttle.record(size, began)
-        took = self._clock.monotonic() - began
-        self._bytes = min(self._bytes * 2, MOST_BYTES) if took < STEP_S / 2 else self._bytes
-        self._bytes = max(self._bytes // 2, LEAST_BYTES) if took > STEP_S else self._bytes
-        return took  # Leave half of the event loop time for other work.
+        future_logs.append_from(future, current, result.records)
+        self._throttle.record(size, started_at)
+        elapsed_s = self._clock.monotonic() - started_at
+        self._bytes = min(self._bytes * 2, MAX_COPY_BYTES) if elapsed_s < STEP_S / 2 else self._bytes
+        self._bytes = max(self._bytes // 2, MIN_COPY_BYTES) if elapsed_s > STEP_S else self._bytes
+        return elapsed_s  # Leave half of the event loop time for other work.
 
-    def _with_everything(self, current: Log) -> Next:
+    def _advance_stage(self, current: Log) -> NextStep:
         """Advance to the next stage, now that the future log has caught up."""
         partition, future = self.partition, self.future
         if self.stage is Stage.COPYING:
-            if self._assigned() != current.home.id:
+            if self._assigned() != current.log_dir.id:
                 return None  # The controller has not recorded the current directory yet.
-            self._note_directory(partition.topic_id, partition.index, future.home.id)
-            self.stage = Stage.ASKED
-        if self.stage is Stage.ASKED:
-            if self._assigned() != future.home.id:
+            self._report_directory(partition.topic_id, partition.index, future.log_dir.id)
+            self.stage = Stage.ASSIGNMENT_REQUESTED
+        if self.stage is Stage.ASSIGNMENT_REQUESTED:
+            if self._assigned() != future.log_dir.id:
                 return None
-            self.stage = Stage.NAMED
+            self.stage = Stage.ASSIGNED
             return lambda: future_logs.prepare(future)
-        partition.log = self._logs.exchange(partition.topic, partition.index)
-        self.stage = Stage.EXCHANGED
+        partition.log = self._logs.swap_future(partition.topic, partition.index)
+        self.stage = Stage.SWAPPED
         return future.flush
 
     @property
-    def is_over(self) -> bool:
+    def is_done(self) -> bool:
         """Whether the move has finished or was cancelled."""
-        return self.stage is Stage.OVER
+        return self.stage is Stage.DONE
 
     def cancel(self) -> None:
         """Cancel the move, unless the logs have already been swapped.
 
         If the source directory has failed, the future log is kept, because it may be the best remaining copy.
         """
-        if self.stage in (Stage.EXCHANGED, Stage.OVER):
+        if self.stage in (Stage.SWAPPED, Stage.DONE):
             return
         partition = self.partition
         if self.stage is not Stage.COPYING:
-            self._note_directory(partition.topic_id, partition.index, partition.log.home.id)
-        self.stage = Stage.OVER
-        if partition.log.home.error is None:
+            self._report_directory(partition.topic_id, partition.index, partition.log.log_dir.id)
+        self.stage = Stage.DONE
+        if partition.log.log_dir.error is None:
             self._logs.futures.drop(partition.topic, partition.index)

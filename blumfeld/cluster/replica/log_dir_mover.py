@@ -14,7 +14,7 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.cluster.replica.log_dir_move import Move, Stage, Throttle
+from blumfeld.cluster.replica.log_dir_move import LogDirMove, Stage, Throttle
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.security.quotas.rates import MS, SimpleRate, Window
 from blumfeld.storage.errors import StorageError
@@ -30,12 +30,12 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.cluster.moves")
 
-RATE: Final = "replica.alter.log.dirs.io.max.bytes.per.second"
-LONGEST_SLEEP_S: Final = 1.0
+RATE_CONFIG: Final = "replica.alter.log.dirs.io.max.bytes.per.second"
+MAX_SLEEP_S: Final = 1.0
 """The longest sleep between steps, so that a cancellation or a changed throttle takes effect soon."""
 
 
-class CopyingRate(Throttle):
+class CopyThrottle(Throttle):
     """A throttle that applies the current value of `replica.alter.log.dirs.io.max.bytes.per.second`."""
 
     def __init__(self, replicas: ReplicaManager) -> None:
@@ -45,26 +45,26 @@ class CopyingRate(Throttle):
         self._used = SimpleRate(Window(samples, seconds * MS))
 
     def wait_s(self, now: float) -> float:
-        return self._used.throttle_ms(max(self._replicas.config.long(RATE), 1), int(now * MS)) / MS
+        return self._used.throttle_ms(max(self._replicas.config.long(RATE_CONFIG), 1), int(now * MS)) / MS
 
     def record(self, size: int, now: float) -> None:
         self._used.record(size, int(now * MS))
 
 
-class _Carried:
+class _RunningMove:
     """A running move and the event that wakes its task. It watches the partition for appends."""
 
-    __slots__ = ("following", "move", "woken")
+    __slots__ = ("move", "next_destination", "wakeup")
 
-    def __init__(self, move: Move) -> None:
+    def __init__(self, move: LogDirMove) -> None:
         self.move = move
-        self.woken = asyncio.Event()
-        self.following: DataDirectory | None = None
+        self.wakeup = asyncio.Event()
+        self.next_destination: DataDirectory | None = None
         """The destination of another move to start after this one, if any."""
 
     def on_append(self, partition: Partition) -> None:
         """Wake the move's task to copy the new records."""
-        self.woken.set()
+        self.wakeup.set()
 
     def on_commit(self, partition: Partition) -> None:
         """Do nothing, because a move does not depend on the high watermark."""
@@ -73,7 +73,7 @@ class _Carried:
         """Do nothing, because leaders and followers move in the same way."""
 
 
-class Moves:
+class LogDirMover:
     """The moves between log directories that are running on one broker.
 
     Args:
@@ -87,62 +87,62 @@ class Moves:
         self,
         replicas: ReplicaManager,
         clock: Clock,
-        note_directory: Callable[[bytes, int, bytes], None],
-        moved: Callable[[Partition], None],
+        report_directory: Callable[[bytes, int, bytes], None],
+        on_moved: Callable[[Partition], None],
     ) -> None:
         self._replicas = replicas
         self._clock = clock
-        self._note_directory = note_directory
-        self._moved = moved
-        self._throttle = CopyingRate(replicas)
-        self._carried: dict[Partition, _Carried] = {}
-        self._one_at_a_time = asyncio.Lock()
+        self._report_directory = report_directory
+        self._on_moved = on_moved
+        self._throttle = CopyThrottle(replicas)
+        self._running: dict[Partition, _RunningMove] = {}
+        self._copy_lock = asyncio.Lock()
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._work: dict[asyncio.Future[object], None] = {}
         self._stopped = False
 
     def __len__(self) -> int:
-        return len(self._carried)
+        return len(self._running)
 
-    def begin(self, partition: Partition, directory: DataDirectory) -> None:
+    def start_move(self, partition: Partition, directory: DataDirectory) -> None:
         """Move a replica to `directory`, or cancel its move if it is already there. Raises OSError on disk errors."""
-        carried = self._carried.get(partition)
-        if carried is not None:
-            if carried.move.future.home is directory:
-                carried.following = None
+        running = self._running.get(partition)
+        if running is not None:
+            if running.move.future.log_dir is directory:
+                running.next_destination = None
                 return
-            if carried.move.stage is Stage.EXCHANGED:
-                carried.following = directory
+            if running.move.stage is Stage.SWAPPED:
+                running.next_destination = directory
                 return
-            carried.move.cancel()
-            self._forget(carried)
-        if partition.log.home is not directory:
-            self._carry(partition, self._replicas.logs.make_future(partition.log, directory))
+            running.move.cancel()
+            self._unregister(running)
+        if partition.log.log_dir is not directory:
+            self._start_move(partition, self._replicas.logs.create_future(partition.log, directory))
 
     def resume(self, partition: Partition) -> None:
         """Resume a partition's move that a broker shutdown interrupted, if there is one."""
         log = partition.log
         future = self._replicas.logs.futures.get(log.topic, log.partition)
-        if future is not None and partition not in self._carried:
-            self._carry(partition, future)
+        if future is not None and partition not in self._running:
+            self._start_move(partition, future)
 
     def wake(self, partition: Partition) -> None:
         """Wake a partition's move because the partition's metadata has changed."""
-        carried = self._carried.get(partition)
-        if carried is not None:
-            carried.woken.set()
+        running = self._running.get(partition)
+        if running is not None:
+            running.wakeup.set()
 
     def directory_failed(self) -> None:
         """Wake all moves, so that those from or to a failed directory end."""
-        for carried in self._carried.values():
-            carried.woken.set()
+        for running in self._running.values():
+            running.wakeup.set()
 
-    def forget(self, partition: Partition) -> None:
+    def abandon(self, partition: Partition) -> None:
         """Abandon the move of a replica whose logs are about to be removed."""
-        carried = self._carried.get(partition)
-        if carried is not None:
-            carried.move.stage, carried.following = Stage.OVER, None
-            self._forget(carried)
+        running = self._running.get(partition)
+        if running is not None:
+            running.move.stage, running.next_destination = Stage.DONE, None
+            self._unregister(running)
 
     async def stop(self) -> None:
         """Cancel all move tasks and wait for their work in threads."""
@@ -153,72 +153,72 @@ class Moves:
         if waiting:
             await asyncio.wait(waiting)
 
-    def _carry(self, partition: Partition, future: Log) -> None:
+    def _start_move(self, partition: Partition, future: Log) -> None:
         if self._stopped:
             return
-        move = Move(
+        move = LogDirMove(
             partition,
             future,
             self._replicas.logs,
             self._clock,
             lambda: self._replicas.assigned_directory(partition),
-            self._note_directory,
+            self._report_directory,
             self._throttle,
         )
         _log.info("Starting %r at offset %d", move, future.log_end_offset)
-        carried = self._carried[partition] = _Carried(move)
-        self._replicas.watch(partition, carried)
-        task = asyncio.get_running_loop().create_task(self._take_steps(carried))
+        running = self._running[partition] = _RunningMove(move)
+        self._replicas.watch(partition, running)
+        task = asyncio.get_running_loop().create_task(self._run_move(running))
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
 
-    def _forget(self, carried: _Carried) -> None:
+    def _unregister(self, running: _RunningMove) -> None:
         """Unregister a move. Its task exits after the current step."""
-        partition = carried.move.partition
-        self._replicas.unwatch(partition, carried)
-        if self._carried.get(partition) is carried:
-            del self._carried[partition]
-        carried.woken.set()
+        partition = running.move.partition
+        self._replicas.unwatch(partition, running)
+        if self._running.get(partition) is running:
+            del self._running[partition]
+        running.wakeup.set()
 
-    async def _take_steps(self, carried: _Carried) -> None:
-        move = carried.move
+    async def _run_move(self, running: _RunningMove) -> None:
+        move = running.move
         try:
-            async with self._one_at_a_time:
-                while move.stage is Stage.COPYING and await self._take_step(carried):
+            async with self._copy_lock:
+                while move.stage is Stage.COPYING and await self._run_step(running):
                     pass
-            while not move.is_over:
-                if not await self._take_step(carried) and not move.is_over:
-                    await carried.woken.wait()
+            while not move.is_done:
+                if not await self._run_step(running) and not move.is_done:
+                    await running.wakeup.wait()
         except (OSError, StorageError) as error:
             _log.warning("Cancelling %r: %s", move, error)
             move.cancel()
         except Exception:  # noqa: BLE001  A bug must not leave the replica half moved.
             _log.exception("Cancelling %r after an unexpected error", move)
             move.cancel()
-        is_there = move.partition.log is move.future
-        self._forget(carried)
-        if is_there:
-            self._moved(move.partition)
-            if carried.following is not None:
-                self.begin(move.partition, carried.following)
+        is_moved = move.partition.log is move.future
+        self._unregister(running)
+        if is_moved:
+            self._on_moved(move.partition)
+            if running.next_destination is not None:
+                self.start_move(move.partition, running.next_destination)
 
-    async def _take_step(self, carried: _Carried) -> bool:
+    async def _run_step(self, running: _RunningMove) -> bool:
         """Run one step of a move. Return False if the next step must wait for a change."""
-        carried.woken.clear()
-        following = carried.move.step()
-        if following is None:
+        running.wakeup.clear()
+        next_step = running.move.step()
+        if next_step is None:
             return False
-        if not callable(following):
-            await asyncio.sleep(min(following, LONGEST_SLEEP_S))
+        if not callable(next_step):
+            await asyncio.sleep(min(next_step, MAX_SLEEP_S))
             return True
-        work = run_in_thread(following)
+        work = run_in_thread(next_step)
         self._work[work] = None
         work.add_done_callback(self._work.pop)
         try:
             await asyncio.shield(work)
         except OSError as error:
-            future = carried.move.future
+            future = running.move.future
             if not future.deleted:
-                future.home.fail(error, f"moving {future.topic_partition}")
+                future.log_dir.fail(error, f"moving {future.topic_partition}")
             raise
         return True

@@ -40,13 +40,13 @@ class LogEndReporter:
         for deleted in delta.topics.deleted.values() if entries else ():
             for index in deleted.partitions:
                 entries.pop((deleted.id, index), None)
-        has_news = False
+        has_new_entries = False
         for topic, index, registration in delta.topics.changed_partitions():
             if registration.leader == NO_LEADER:
-                has_news |= self._update(entries, topic.name, (topic.id, index), registration)
+                has_new_entries |= self._update(entries, topic.name, (topic.id, index), registration)
             elif entries:
                 entries.pop((topic.id, index), None)
-        return has_news
+        return has_new_entries
 
     def _update(
         self, entries: dict[PartitionKey, bytes], topic: str, key: PartitionKey, registration: PartitionRegistration

@@ -22,9 +22,9 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.replica.corrupt_batches import STUCK_AFTER_FETCHES, check_on_leader
 from blumfeld.cluster.replica.follower_state import NO_BROKER_EPOCH, Follower, Membership
-from blumfeld.cluster.replica.leader_state import Leadership
-from blumfeld.cluster.replica.partition_listeners import PartitionWatcher, Settled, Signal
-from blumfeld.cluster.replica.read_result import Reading, refused, unchanged
+from blumfeld.cluster.replica.leader_state import LeaderState
+from blumfeld.cluster.replica.partition_listeners import NotifiedState, PartitionWatcher, Signal
+from blumfeld.cluster.replica.read_result import PartitionReadResult, empty_result, error_result
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.results import AppendResult, ReadResult
@@ -42,11 +42,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.partition")
 
 NO_LEADER: Final = -1
-ALL_IN_SYNC: Final = -1
+ACKS_ALL: Final = -1
 """The `acks` value that waits for all in-sync replicas."""
 HIGH_WATERMARK: Final = -1
 """The DeleteRecords offset that stands for the high watermark."""
-_NOTHING_SENT: Final = AppendResult()
+_EMPTY_APPEND_RESULT: Final = AppendResult()
 
 
 class Role(IntEnum):
@@ -75,12 +75,12 @@ class Partition:
         "index",
         "leader_epoch",
         "leader_id",
-        "leadership",
+        "leader_state",
         "log",
         "membership",
+        "notified",
         "partition_epoch",
         "role",
-        "settled",
         "topic",
         "topic_id",
         "watchers",
@@ -108,8 +108,8 @@ class Partition:
         self.partition_epoch = -1
         self.confirmed_epoch = -1
         """The last leader epoch in which a fetch confirmed that this follower's log matches the leader's."""
-        self.leadership = Leadership(self, membership, max_lag_s, min_in_sync)
-        self.settled = Settled()
+        self.leader_state = LeaderState(self, membership, max_lag_s, min_in_sync)
+        self.notified = NotifiedState()
         self.watchers: tuple[PartitionWatcher, ...] = ()
 
     def __repr__(self) -> str:
@@ -121,16 +121,16 @@ class Partition:
     @property
     def appended(self) -> Signal:
         """The purgatory key that is signalled when the log end offset or the leadership changes."""
-        if self.settled.appended is None:
-            self.settled.appended = Signal(f"{self.topic}-{self.index} appended")
-        return self.settled.appended
+        if self.notified.appended is None:
+            self.notified.appended = Signal(f"{self.topic}-{self.index} appended")
+        return self.notified.appended
 
     @property
     def committed(self) -> Signal:
         """The purgatory key that is signalled when the high watermark, the ISR or the leadership changes."""
-        if self.settled.committed is None:
-            self.settled.committed = Signal(f"{self.topic}-{self.index} committed")
-        return self.settled.committed
+        if self.notified.committed is None:
+            self.notified.committed = Signal(f"{self.topic}-{self.index} committed")
+        return self.notified.committed
 
     @property
     def is_leader(self) -> bool:
@@ -160,12 +160,12 @@ class Partition:
     @property
     def isr(self) -> Isr:
         """The ISR as known to this broker."""
-        return self.leadership.isr
+        return self.leader_state.isr
 
     @property
     def followers(self) -> Mapping[int, Follower]:
         """The followers by broker ID. The mapping is empty unless this replica is the leader."""
-        return self.leadership.followers
+        return self.leader_state.followers
 
     # Metadata changes
 
@@ -173,25 +173,25 @@ class Partition:
         """Apply metadata that makes this replica the leader. Return whether a new leader epoch has started."""
         if registration.partition_epoch < self.partition_epoch:
             return False
-        leadership, was_leader = self.leadership, self.role is Role.LEADER
+        leader_state, was_leader = self.leader_state, self.role is Role.LEADER
         new_epoch = registration.leader_epoch > self.leader_epoch
-        follows_on = was_leader and registration.leader_epoch == self.leader_epoch + 1
+        is_consecutive = was_leader and registration.leader_epoch == self.leader_epoch + 1
         is_known = was_leader and registration.partition_epoch == self.partition_epoch
         if not is_known:
-            leadership.commit_isr(registration.isr)
+            leader_state.commit_isr(registration.isr)
         self.role = Role.LEADER
         self.leader_id = self.membership.node_id
         self.partition_epoch = registration.partition_epoch
-        has_others = leadership.assign(registration)
-        if is_known and not has_others:
+        replicas_changed = leader_state.assign(registration)
+        if is_known and not replicas_changed:
             return False  # An AlterPartition response has already applied this change.
         if new_epoch:
             self.leader_epoch = registration.leader_epoch
             end = self.log.log_end_offset
             self.log.assign_epoch(self.leader_epoch, end)
-            leadership.begin(end, follows_on=follows_on, now=now)
-        leadership.advance_high_watermark(now)
-        leadership.reconsider(now)
+            leader_state.start_epoch(end, is_consecutive=is_consecutive, now=now)
+        leader_state.advance_high_watermark(now)
+        leader_state.maybe_expand_isr(now)
         return new_epoch
 
     def become_follower(self, registration: PartitionRegistration) -> bool:
@@ -203,20 +203,20 @@ class Partition:
         self.leader_id = registration.leader
         self.leader_epoch = registration.leader_epoch
         self.partition_epoch = registration.partition_epoch
-        self.leadership.end(registration.isr)
+        self.leader_state.resign(registration.isr)
         return new_epoch
 
     def retire(self) -> None:
         """Take the replica offline, so that code that still holds a reference sees that it is not the leader."""
         self.role = Role.OFFLINE
         self.leader_id = NO_LEADER
-        self.leadership.end(())
+        self.leader_state.resign(())
 
     def set_min_in_sync(self, min_in_sync: int, now: float) -> None:
         """Update min.insync.replicas. A lower value may allow the high watermark to advance."""
-        self.leadership.min_in_sync = min_in_sync
+        self.leader_state.min_in_sync = min_in_sync
         if self.is_leader:
-            self.leadership.advance_high_watermark(now)
+            self.leader_state.advance_high_watermark(now)
 
     # Leader operations
 
@@ -250,12 +250,12 @@ class Partition:
             return AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if leader_epoch is not None and leader_epoch != self.leader_epoch:
             return AppendResult(self.check_epoch(leader_epoch, must_lead=True))
-        leadership, log = self.leadership, self.log
-        if acks == ALL_IN_SYNC and leadership.is_under_min_isr:
+        leader_state, log = self.leader_state, self.log
+        if acks == ACKS_ALL and leader_state.is_under_min_isr:
             return AppendResult(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
                 message=(
-                    f"The ISR has {len(self.isr.committed)} replicas, but min.insync.replicas={leadership.min_in_sync}"
+                    f"The ISR has {len(self.isr.committed)} replicas, but min.insync.replicas={leader_state.min_in_sync}"
                 ),
             )
         end = log.log_end_offset
@@ -271,9 +271,9 @@ class Partition:
                 transaction_version=transaction_version,
             )
         if result.error is ErrorCode.NONE:
-            if leadership.followers:
-                leadership.note_caught_up(end)
-            leadership.advance_high_watermark(now)
+            if leader_state.followers:
+                leader_state.mark_caught_up(end)
+            leader_state.advance_high_watermark(now)
         return result
 
     def start_verification(
@@ -295,7 +295,7 @@ class Partition:
         """Return the result of an acks=all append that ends before `offset`, or None if it is not committed yet."""
         if self.role is not Role.LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
-        return self.leadership.commit_state(offset)
+        return self.leader_state.commit_state(offset)
 
     def delete_records(self, offset: int) -> tuple[ErrorCode, int]:
         """Advance the log start offset to `offset` (-1 for the high watermark). Return the error and the resolved
@@ -305,10 +305,10 @@ class Partition:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER, -1
         if not self.log.config.delete:
             return ErrorCode.POLICY_VIOLATION, -1
-        wanted = self.log.high_watermark if offset == HIGH_WATERMARK else offset
-        if wanted < 0:
+        target_offset = self.log.high_watermark if offset == HIGH_WATERMARK else offset
+        if target_offset < 0:
             return ErrorCode.OFFSET_OUT_OF_RANGE, -1
-        return self.log.advance_log_start_offset(wanted), wanted
+        return self.log.advance_log_start_offset(target_offset), target_offset
 
     # Reads
 
@@ -316,7 +316,7 @@ class Partition:
         """Return an error if the client's leader epoch (-1 for none) is wrong or this replica cannot serve it
         (KIP-320).
         """
-        if self.log.home.error is not None:
+        if self.log.log_dir.error is not None:
             return ErrorCode.KAFKA_STORAGE_ERROR
         if current_leader_epoch >= 0 and current_leader_epoch != self.leader_epoch:
             older = current_leader_epoch < self.leader_epoch
@@ -325,10 +325,10 @@ class Partition:
             return ErrorCode.NONE
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
-    def look(self, current_leader_epoch: int) -> Reading:
+    def read_offsets(self, current_leader_epoch: int) -> PartitionReadResult:
         """Check the client's leader epoch and return the log's offsets without reading records."""
         error = self.check_epoch(current_leader_epoch, must_lead=False)
-        return unchanged(self.log) if error is ErrorCode.NONE else refused(error)
+        return empty_result(self.log) if error is ErrorCode.NONE else error_result(error)
 
     def read_as_consumer(
         self,
@@ -341,30 +341,30 @@ class Partition:
         must_lead: bool,
         at_least_one: bool,
         in_file: bool = True,
-    ) -> Reading:
+    ) -> PartitionReadResult:
         """Read records below the high watermark, or below the last stable offset if `committed_only` is true.
 
         If `in_file` is true, a large result may be returned as a file slice instead of being read into memory.
         """
         error = self.check_epoch(current_leader_epoch, must_lead=must_lead)
         if error is not ErrorCode.NONE:
-            return refused(error)
+            return error_result(error)
         if self.role is Role.FOLLOWER and self.confirmed_epoch != self.leader_epoch:
-            return refused(ErrorCode.OFFSET_NOT_AVAILABLE)
+            return error_result(ErrorCode.OFFSET_NOT_AVAILABLE)
         log = self.log
         if last_fetched_epoch >= 0:
-            diverged = self._diverged(offset, last_fetched_epoch)
+            diverged = self._check_divergence(offset, last_fetched_epoch)
             if diverged is not None:
                 return diverged
         if not committed_only:
             return self._read(offset, max_bytes, log.high_watermark, at_least_one, in_file=in_file)
-        reading = self._read(offset, max_bytes, log.last_stable_offset, at_least_one, in_file=in_file)
-        if reading.error is ErrorCode.NONE:
-            result = ReadResult(reading.records, reading.next_offset, cold=reading.cold)
-            reading.cold = log.ask_for_aborted(offset, result)
-            if reading.cold is not None:
-                reading.records, reading.next_offset = b"", offset
-        return reading
+        read_result = self._read(offset, max_bytes, log.last_stable_offset, at_least_one, in_file=in_file)
+        if read_result.error is ErrorCode.NONE:
+            result = ReadResult(read_result.records, read_result.next_offset, blocking_read=read_result.blocking_read)
+            read_result.blocking_read = log.preload_aborted(offset, result)
+            if read_result.blocking_read is not None:
+                read_result.records, read_result.next_offset = b"", offset
+        return read_result
 
     def read_as_follower(
         self,
@@ -378,7 +378,7 @@ class Partition:
         log_start_offset: int,
         at_least_one: bool,
         now: float | None,
-    ) -> Reading:
+    ) -> PartitionReadResult:
         """Read records up to the log end offset for a follower.
 
         If `now` is given, the follower's progress is recorded. This can advance the high watermark or propose an ISR
@@ -387,25 +387,25 @@ class Partition:
         """
         error = self._check_follower(replica_id, broker_epoch, current_leader_epoch)
         if error is not ErrorCode.NONE:
-            return refused(error)
+            return error_result(error)
         if last_fetched_epoch >= 0:
-            diverged = self._diverged(offset, last_fetched_epoch)
+            diverged = self._check_divergence(offset, last_fetched_epoch)
             if diverged is not None:
                 return diverged
         end = self.log.log_end_offset
-        reading = self._read(offset, max_bytes, None, at_least_one)
-        if reading.error is ErrorCode.NONE and now is not None:
-            self.leadership.fetched(replica_id, offset, log_start_offset, end, broker_epoch, now)
-            reading.high_watermark = self.log.high_watermark
-            if offset < end and self.leadership.followers[replica_id].repeated_fetches == STUCK_AFTER_FETCHES:
+        read_result = self._read(offset, max_bytes, None, at_least_one)
+        if read_result.error is ErrorCode.NONE and now is not None:
+            self.leader_state.record_fetch(replica_id, offset, log_start_offset, end, broker_epoch, now)
+            read_result.high_watermark = self.log.high_watermark
+            if offset < end and self.leader_state.followers[replica_id].repeated_fetches == STUCK_AFTER_FETCHES:
                 check_on_leader(self, replica_id, offset)
-        return reading
+        return read_result
 
     def _check_follower(self, replica_id: int, broker_epoch: int, current_leader_epoch: int) -> ErrorCode:
         error = self.check_epoch(current_leader_epoch, must_lead=True)
         if error is not ErrorCode.NONE:
             return error
-        follower = self.leadership.followers.get(replica_id)
+        follower = self.leader_state.followers.get(replica_id)
         if follower is None:
             # The replica may have been added in metadata that is not applied yet, so make it retry.
             return ErrorCode.UNKNOWN_LEADER_EPOCH if current_leader_epoch >= 0 else ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -417,33 +417,33 @@ class Partition:
 
     def _read(
         self, offset: int, max_bytes: int, upper: int | None, at_least_one: bool, *, in_file: bool = True
-    ) -> Reading:
+    ) -> PartitionReadResult:
         """Read from the log. The result's offsets are taken before the read, so a concurrent append is not missed."""
         log = self.log
-        reading = unchanged(log)
+        read_result = empty_result(log)
         if offset == log.log_end_offset:
-            reading.next_offset = offset
-            return reading
+            read_result.next_offset = offset
+            return read_result
         result = log.read(offset, max_bytes, upper=upper, at_least_one=at_least_one, in_file=in_file)
         if result.error is not ErrorCode.NONE:
-            return refused(result.error)
-        reading.records = result.records
-        reading.next_offset = result.next_offset
-        reading.cold = result.cold
-        return reading
+            return error_result(result.error)
+        read_result.records = result.records
+        read_result.next_offset = result.next_offset
+        read_result.blocking_read = result.blocking_read
+        return read_result
 
-    def _diverged(self, offset: int, last_fetched_epoch: int) -> Reading | None:
+    def _check_divergence(self, offset: int, last_fetched_epoch: int) -> PartitionReadResult | None:
         """Return a divergence or error result if the fetcher's log differs from this one, else None (KIP-595)."""
         log = self.log
         if last_fetched_epoch == log.latest_epoch and log.log_start_offset <= offset <= log.log_end_offset:
             return None  # The common case needs no epoch cache lookup.
         epoch, end = log.end_offset_for_epoch(last_fetched_epoch)
         if epoch < 0 or end < 0 or offset < log.log_start_offset:
-            return refused(ErrorCode.OFFSET_OUT_OF_RANGE)
+            return error_result(ErrorCode.OFFSET_OUT_OF_RANGE)
         if epoch < last_fetched_epoch or end < offset:
-            reading = unchanged(log)
-            reading.diverging = (epoch, end)
-            return reading
+            read_result = empty_result(log)
+            read_result.diverging = (epoch, end)
+            return read_result
         return None
 
     # Follower operations
@@ -466,12 +466,14 @@ class Partition:
         self.confirmed_epoch = self.leader_epoch
         if len(records):
             result = log.append_as_follower(records)
-            if result.error is ErrorCode.OFFSET_OUT_OF_RANGE and self._begins_within_a_batch(records, leader_log_start):
+            if result.error is ErrorCode.OFFSET_OUT_OF_RANGE and self._restart_at_straddling_batch(
+                records, leader_log_start
+            ):
                 result = log.append_as_follower(records)
             if result.error is not ErrorCode.NONE:
                 return result
         else:
-            result = _NOTHING_SENT
+            result = _EMPTY_APPEND_RESULT
         high_watermark = min(leader_high_watermark, log.log_end_offset)
         if high_watermark > log.high_watermark:
             log.update_high_watermark(high_watermark)
@@ -479,7 +481,7 @@ class Partition:
             log.advance_log_start_offset(leader_log_start)
         return result
 
-    def _begins_within_a_batch(self, records: Records, leader_log_start: int) -> bool:
+    def _restart_at_straddling_batch(self, records: Records, leader_log_start: int) -> bool:
         """Restart the log at the first fetched batch if the local log ends inside it. Return whether it was restarted.
 
         DeleteRecords can move either replica's log start offset into a batch. No records are lost, because the local
@@ -489,14 +491,14 @@ class Partition:
         end = log.log_end_offset
         has_nothing_else = leader_log_start >= end or log.log_start_offset == end
         fits = first.base_offset < end < first.next_offset and has_nothing_else
-        return fits and self.start_over_at(first.base_offset)
+        return fits and self.truncate_fully_and_start_at(first.base_offset)
 
     def truncate_to(self, offset: int) -> bool:
         """Truncate the follower's log to `offset`. Return False if the disk failed, which takes the log offline."""
         assert self.role is Role.FOLLOWER
         log, high_watermark = self.log, self.log.high_watermark
         try:
-            if offset >= high_watermark or not log.home.keeps_strays:
+            if offset >= high_watermark or not log.log_dir.keeps_strays:
                 log.truncate_to(offset)
             else:
                 # A follower cannot tell an unclean election from a leader that lost records unnoticed.
@@ -514,7 +516,7 @@ class Partition:
             return False
         return True
 
-    def start_over_at(self, offset: int) -> bool:
+    def truncate_fully_and_start_at(self, offset: int) -> bool:
         """Discard the follower's log and restart it at `offset`. Return False if the disk failed."""
         assert self.role is Role.FOLLOWER
         try:

@@ -41,14 +41,14 @@ class PartitionWatcher(Protocol):
         ...
 
 
-class Settled:
+class NotifiedState:
     """A partition's state at the last notification, and its purgatory keys, which are created on first use."""
 
     __slots__ = (
         "appended",
         "committed",
         "end",
-        "follower_starts",
+        "follower_log_start_changes",
         "high_watermark",
         "isr",
         "leader_epoch",
@@ -59,7 +59,9 @@ class Settled:
     )
 
     def __init__(self) -> None:
-        self.end = self.high_watermark = self.stable = self.start = self.follower_starts = self.leader_epoch = -1
+        self.end = self.high_watermark = self.stable = self.start = self.follower_log_start_changes = (
+            self.leader_epoch
+        ) = -1
         self.role: Role | None = None
         self.appended: Signal | None = None
         self.committed: Signal | None = None

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
 
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 
 class _Expired:
@@ -34,25 +34,27 @@ class _Expired:
 EXPIRED: Final = _Expired()
 """The value that is passed to a waiter's callback instead of a key when its deadline has passed."""
 
-Attempt = Callable[[Hashable], Answer | None]
+TryComplete = Callable[[Hashable], Result | None]
 """A callback that takes the signalled key and returns a result, or None to keep waiting.
 
 It must return a result when called with `EXPIRED`.
 """
 
-_FEW: Final = 64
+_MAX_DEAD_ENTRIES: Final = 64
 """The number of dead heap entries allowed, in addition to one per live entry, before the heap is rebuilt."""
 
 
-class Waiter(Generic[Answer]):
+class Waiter(Generic[Result]):
     """A delayed request with its future, keys and completion callback."""
 
-    __slots__ = ("attempt", "deadline", "future", "keys")
+    __slots__ = ("deadline", "future", "keys", "try_complete")
 
-    def __init__(self, future: asyncio.Future[Answer], keys: tuple[Hashable, ...], attempt: Attempt[Answer]) -> None:
+    def __init__(
+        self, future: asyncio.Future[Result], keys: tuple[Hashable, ...], try_complete: TryComplete[Result]
+    ) -> None:
         self.future = future
         self.keys = keys
-        self.attempt = attempt
+        self.try_complete = try_complete
         self.deadline = 0.0
 
 
@@ -68,15 +70,17 @@ class Purgatory:
         self._waiters: dict[Hashable, dict[Waiter[Any], None]] = {}
         self._deadlines: list[tuple[float, int, Waiter[Any]]] = []
         self._sequence = 0
-        self._living = 0
+        self._live_count = 0
         self._timer: asyncio.TimerHandle | None = None
         self._timer_deadline = 0.0
 
     def __len__(self) -> int:
         """Return the number of pending waiters."""
-        return self._living
+        return self._live_count
 
-    def wait(self, keys: Iterable[Hashable], timeout_ms: float, attempt: Attempt[Answer]) -> asyncio.Future[Answer]:
+    def wait(
+        self, keys: Iterable[Hashable], timeout_ms: float, try_complete: TryComplete[Result]
+    ) -> asyncio.Future[Result]:
         """Register a waiter and return a future for the first result of its callback.
 
         The callback is not called now, because the caller has just tried. Cancelling the future removes the waiter.
@@ -87,33 +91,33 @@ class Purgatory:
             try_complete: The callback that returns the result, or None to keep waiting.
         """
         loop = asyncio.get_running_loop()
-        future: asyncio.Future[Answer] = loop.create_future()
-        waiter = Waiter(future, tuple(dict.fromkeys(keys)), attempt)
+        future: asyncio.Future[Result] = loop.create_future()
+        waiter = Waiter(future, tuple(dict.fromkeys(keys)), try_complete)
         waiter.deadline = self._clock.monotonic() + max(timeout_ms, 0.0) / 1000.0
         waiters = self._waiters
         for key in waiter.keys:
-            at_key = waiters.get(key)
-            if at_key is None:
+            key_waiters = waiters.get(key)
+            if key_waiters is None:
                 waiters[key] = {waiter: None}
             else:
-                at_key[waiter] = None
+                key_waiters[waiter] = None
         self._sequence += 1
-        self._living += 1
+        self._live_count += 1
         heapq.heappush(self._deadlines, (waiter.deadline, self._sequence, waiter))
-        future.add_done_callback(lambda _: self._cancelled(waiter))
+        future.add_done_callback(lambda _: self._on_done(waiter))
         if self._timer is None or waiter.deadline < self._timer_deadline:
             self._set_timer(waiter.deadline)
         return future
 
     def check(self, key: Hashable) -> None:
         """Try to complete every waiter that watches `key`."""
-        at_key = self._waiters.get(key)
-        if not at_key:
+        key_waiters = self._waiters.get(key)
+        if not key_waiters:
             return
-        for waiter in list(at_key):
+        for waiter in list(key_waiters):
             try:
-                if waiter.attempt is not _answered and (answer := waiter.attempt(key)) is not None:
-                    self._answer(waiter, answer)
+                if waiter.try_complete is not _completed and (result := waiter.try_complete(key)) is not None:
+                    self._complete(waiter, result)
             except Exception as error:  # noqa: BLE001  The error belongs to the waiter, not to the caller.
                 self._fail(waiter, error)
 
@@ -122,24 +126,24 @@ class Purgatory:
         now = self._clock.monotonic()
         while self._deadlines and self._deadlines[0][0] <= now:
             waiter = heapq.heappop(self._deadlines)[2]
-            if waiter.attempt is _answered:
+            if waiter.try_complete is _completed:
                 continue
             try:
-                answer = waiter.attempt(EXPIRED)
-                assert answer is not None, "a waiter's callback must return a result when called with EXPIRED"
-                self._answer(waiter, answer)
+                result = waiter.try_complete(EXPIRED)
+                assert result is not None, "a waiter's callback must return a result when called with EXPIRED"
+                self._complete(waiter, result)
             except Exception as error:  # noqa: BLE001  The other waiters must still expire.
                 self._fail(waiter, error)
         self._rearm()
 
-    def hurry(self, is_meant: Callable[[Attempt[Any]], bool], within_s: float = 1e9) -> None:
+    def expire_matching(self, matches: Callable[[TryComplete[Any]], bool], within_s: float = 1e9) -> None:
         """Expire now every waiter whose callback satisfies `matches` and that is due within `within_s` seconds."""
         until = self._clock.monotonic() + within_s
         for deadline, _, waiter in list(self._deadlines):
-            if waiter.attempt is _answered or deadline > until or not is_meant(waiter.attempt):
+            if waiter.try_complete is _completed or deadline > until or not matches(waiter.try_complete):
                 continue
             try:
-                self._answer(waiter, waiter.attempt(EXPIRED))
+                self._complete(waiter, waiter.try_complete(EXPIRED))
             except Exception as error:  # noqa: BLE001  Fail only this waiter.
                 self._fail(waiter, error)
 
@@ -149,42 +153,42 @@ class Purgatory:
             self._timer.cancel()
             self._timer = None
         for _, _, waiter in self._deadlines:
-            self._forget(waiter)
+            self._remove(waiter)
             waiter.future.cancel()
         self._deadlines.clear()
 
-    def _answer(self, waiter: Waiter[Any], answer: Any) -> None:
-        self._forget(waiter)
+    def _complete(self, waiter: Waiter[Any], result: Any) -> None:
+        self._remove(waiter)
         if not waiter.future.done():
-            waiter.future.set_result(answer)
+            waiter.future.set_result(result)
 
     def _fail(self, waiter: Waiter[Any], error: Exception) -> None:
-        self._forget(waiter)
+        self._remove(waiter)
         if not waiter.future.done():
             waiter.future.set_exception(error)
 
-    def _cancelled(self, waiter: Waiter[Any]) -> None:
-        if waiter.attempt is not _answered:
-            self._forget(waiter)
+    def _on_done(self, waiter: Waiter[Any]) -> None:
+        if waiter.try_complete is not _completed:
+            self._remove(waiter)
 
-    def _forget(self, waiter: Waiter[Any]) -> None:
-        if waiter.attempt is _answered:
+    def _remove(self, waiter: Waiter[Any]) -> None:
+        if waiter.try_complete is _completed:
             return
-        waiter.attempt = _answered
-        self._living -= 1
+        waiter.try_complete = _completed
+        self._live_count -= 1
         for key in waiter.keys:
-            at_key = self._waiters[key]
-            del at_key[waiter]
-            if not at_key:
+            key_waiters = self._waiters[key]
+            del key_waiters[waiter]
+            if not key_waiters:
                 del self._waiters[key]
         waiter.keys = ()
-        if len(self._deadlines) > 2 * self._living + _FEW:
-            self._deadlines = [entry for entry in self._deadlines if entry[2].attempt is not _answered]
+        if len(self._deadlines) > 2 * self._live_count + _MAX_DEAD_ENTRIES:
+            self._deadlines = [entry for entry in self._deadlines if entry[2].try_complete is not _completed]
             heapq.heapify(self._deadlines)
 
     def _rearm(self) -> None:
         deadlines = self._deadlines
-        while deadlines and deadlines[0][2].attempt is _answered:
+        while deadlines and deadlines[0][2].try_complete is _completed:
             heapq.heappop(deadlines)
         if deadlines:
             self._set_timer(deadlines[0][0])
@@ -204,5 +208,5 @@ class Purgatory:
         self.expire()
 
 
-def _answered(key: Hashable) -> None:
+def _completed(key: Hashable) -> None:
     """Replace the callback of a completed waiter, to mark it as completed."""

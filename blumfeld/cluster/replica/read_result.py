@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
 
 
-class Reading:
+class PartitionReadResult:
     """The records and offsets read from one partition.
 
     Attributes:
@@ -23,14 +23,14 @@ class Reading:
     """
 
     __slots__ = (
-        "cold",
+        "blocking_read",
         "diverging",
-        "elsewhere",
         "error",
         "high_watermark",
         "last_stable_offset",
         "log_start_offset",
         "next_offset",
+        "preferred_read_replica",
         "records",
     )
 
@@ -42,15 +42,15 @@ class Reading:
         self.records: Records = b""
         self.next_offset = -1
         self.diverging: tuple[int, int] | None = None
-        self.elsewhere = -1
-        self.cold: Callable[[], ReadResult] | None = None
+        self.preferred_read_replica = -1
+        self.blocking_read: Callable[[], ReadResult] | None = None
 
 
-def refused(error: ErrorCode) -> Reading:
+def error_result(error: ErrorCode) -> PartitionReadResult:
     """Return a result with an error, no records, and -1 for all offsets."""
-    return Reading(error, -1, -1, -1)
+    return PartitionReadResult(error, -1, -1, -1)
 
 
-def unchanged(log: Log) -> Reading:
+def empty_result(log: Log) -> PartitionReadResult:
     """Return a result with the log's current offsets and no records."""
-    return Reading(ErrorCode.NONE, log.high_watermark, log.last_stable_offset, log.log_start_offset)
+    return PartitionReadResult(ErrorCode.NONE, log.high_watermark, log.last_stable_offset, log.log_start_offset)

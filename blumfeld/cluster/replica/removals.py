@@ -31,22 +31,22 @@ class RecordedRemovals:
         self._recreated: dict[tuple[bytes, int, bytes], int] = {}
         """The leader epoch of each unclean election that abandoned a replica's log in a given directory."""
 
-    def note(self, delta: TopicsDelta, is_stored: Callable[[bytes], bool]) -> None:
+    def record(self, delta: TopicsDelta, is_stored: Callable[[bytes], bool]) -> None:
         """Remember the removals in `delta` that concern the topic ids for which `is_stored` is true."""
-        me = self._node_id
+        node_id = self._node_id
         self._deleted_topics.update(filter(is_stored, delta.removed_ids))
         self._deleted_topics.difference_update(delta.changed)  # restoring a test snapshot reuses topic ids
         for topic_id, index, before, after in delta.placement_changes:
             if not is_stored(topic_id):
                 continue
-            if me not in after.replicas:
-                if me in before.replicas:
+            if node_id not in after.replicas:
+                if node_id in before.replicas:
                     self._reassigned[topic_id, index] = before.leader_epoch
                 continue
             self._reassigned.pop((topic_id, index), None)
-            is_elected = before.leader != me == after.leader and after.leader_recovery_state == RECOVERING
-            if is_elected and before.directory(me) != after.directory(me):
-                self._recreated[topic_id, index, before.directory(me)] = after.leader_epoch
+            is_elected = before.leader != node_id == after.leader and after.leader_recovery_state == RECOVERING
+            if is_elected and before.directory(node_id) != after.directory(node_id):
+                self._recreated[topic_id, index, before.directory(node_id)] = after.leader_epoch
 
     def clear(self) -> None:
         """Discard the collected removals after they have been applied."""
@@ -63,7 +63,7 @@ class RecordedRemovals:
         last_epoch = self._reassigned.get((stored.topic_id, stored.partition))
         return last_epoch is not None and stored.latest_epoch <= last_epoch
 
-    def was_given_up(self, stored: StoredLog) -> bool:
+    def was_abandoned(self, stored: StoredLog) -> bool:
         """Return whether an unclean election recreated the partition while this log's directory was missing."""
         if stored.topic_id is None:
             return False

@@ -18,12 +18,12 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, Replication
+from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, FollowerFetchState
 from blumfeld.concurrency.backoff import Backoff
-from blumfeld.concurrency.time_slicing import Pace
+from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.rpc.node_client import LinkError, NodeClient
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
@@ -73,7 +73,7 @@ class ReplicaFetcher:
         locate: Callable[[int], tuple[str, int] | None],
         options: FetchOptions,
         timeout_ms: float,
-        settle: Callable[[Partition], None],
+        notify_waiters: Callable[[Partition], None],
         flush: Flush,
     ) -> None:
         self._env = env
@@ -81,77 +81,77 @@ class ReplicaFetcher:
         self._membership = membership
         self._locate = locate
         self._timeout_ms = timeout_ms
-        self._settle = settle
+        self._notify_waiters = notify_waiters
         self._flush = flush
-        self._replication = Replication(membership.node_id, options, self._make_durable)
-        self._links: list[Link] = []
-        self._in_flight: dict[Link, asyncio.Task[Any]] = {}
-        self._locating: asyncio.Task[None] | None = None
+        self._fetch_state = FollowerFetchState(membership.node_id, options, self._start_flush)
+        self._clients: list[NodeClient] = []
+        self._in_flight: dict[NodeClient, asyncio.Task[Any]] = {}
+        self._offset_lookup: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0.0
         """The monotonic time at which the timer fires."""
         self._overtake_after_s = OVERTAKE_AFTER_S
-        self._resting_until = 0.0
+        self._backoff_until = 0.0
         self._reconnect_backoff = Backoff(FIRST_RECONNECT_S, options.backoff_s)
         self._stopped = False
-        self._pace = Pace(env.clock.monotonic)
+        self._time_slicer = TimeSlicer(env.clock.monotonic)
 
     def __len__(self) -> int:
-        return len(self._replication)
+        return len(self._fetch_state)
 
     def follow(self, partition: Partition) -> None:
         """Start fetching a partition."""
-        self._replication.follow(partition)
+        self._fetch_state.follow(partition)
         if not self._in_flight:
-            self._ask_at(self._resting_until)
+            self._fetch_at(self._backoff_until)
         elif self._timer is None:
-            self._ask_at(self._env.clock.monotonic() + self._overtake_after_s)
+            self._fetch_at(self._env.clock.monotonic() + self._overtake_after_s)
 
-    def all_told(self) -> None:
+    def send_changes_soon(self) -> None:
         """Send the recently added partitions soon, because no more are expected for now."""
         soon = self._env.clock.monotonic() + OVERTAKE_AFTER_S
-        is_late = self._timer is not None and self._due > soon and not self._replication.is_answered_soon
-        if is_late and self._replication.may_overtake:
-            self._ask_at(soon)
+        is_late = self._timer is not None and self._due > soon and not self._fetch_state.expects_immediate_response
+        if is_late and self._fetch_state.may_overtake:
+            self._fetch_at(soon)
 
     def unfollow(self, partition: Partition) -> None:
         """Stop fetching a partition."""
-        self._replication.unfollow(partition)
+        self._fetch_state.unfollow(partition)
 
-    def begin_anew(self) -> None:
+    def restart(self) -> None:
         """Reconnect and start a new fetch session, so that the leader gets this broker's epoch for every partition."""
-        self._abandon()
+        self._disconnect()
         self.resume()
 
     def resume(self) -> None:
         """Skip any backoff and fetch now, reconnecting if the leader's address has changed."""
         address = self._locate(self._leader_id)
-        if any((link.host, link.port) != address for link in self._links):
-            self._abandon()
+        if any((client.host, client.port) != address for client in self._clients):
+            self._disconnect()
         if not self._in_flight:
-            self._resting_until = 0.0
+            self._backoff_until = 0.0
             self._reconnect_backoff.reset()
-            self._ask_at(0.0)
+            self._fetch_at(0.0)
 
     async def stop(self) -> None:
         """Cancel the requests in flight and close the connections."""
         self._stopped = True
-        await self._pace.stop()
+        await self._time_slicer.stop()
         self._membership.unreachable.discard(self._leader_id)
         self._cancel_timer()
         tasks: list[asyncio.Task[Any]] = [*self._in_flight.values()]
-        if self._locating is not None:
-            tasks.append(self._locating)
+        if self._offset_lookup is not None:
+            tasks.append(self._offset_lookup)
         for task in tasks:
             task.cancel()
         if tasks:
             await asyncio.wait(tasks)
-        for link in self._links:
-            link.close()
+        for client in self._clients:
+            client.close()
 
     # Requests
 
-    def _ask_at(self, instant: float) -> None:
+    def _fetch_at(self, instant: float) -> None:
         """Schedule a fetch at the given monotonic time, or in the next event loop iteration if that time has passed."""
         if self._timer is not None and self._due == instant:
             return  # Avoid resetting the timer for each of thousands of new partitions.
@@ -167,151 +167,155 @@ class ReplicaFetcher:
 
     def _on_timer(self) -> None:
         self._timer = None
-        if not self._in_flight or (len(self._in_flight) == 1 and self._replication.may_overtake):
-            self._ask()
+        if not self._in_flight or (len(self._in_flight) == 1 and self._fetch_state.may_overtake):
+            self._send_fetch()
 
-    def _ask(self) -> None:
+    def _send_fetch(self) -> None:
         """Send the next fetch request, or schedule another attempt if none can be sent yet."""
         now = self._env.clock.monotonic()
         if self._stopped or self._membership.broker_epoch < 0:
             return
-        if now < self._resting_until:
-            self._ask_at(self._resting_until)
+        if now < self._backoff_until:
+            self._fetch_at(self._backoff_until)
             return
-        link = self._free_link()
-        request = None if link is None else self._replication.next_request(self._membership.broker_epoch, now)
-        if link is None or request is None:
-            ready = self._replication.next_ready()
+        client = self._idle_client()
+        request = None if client is None else self._fetch_state.next_request(self._membership.broker_epoch, now)
+        if client is None or request is None:
+            ready = self._fetch_state.next_ready()
             if ready is not None:
-                self._ask_at(ready)
+                self._fetch_at(ready)
             return
-        if self._replication.is_answered_soon:
+        if self._fetch_state.expects_immediate_response:
             self._overtake_after_s = MAX_OVERTAKE_AFTER_S
         elif self._in_flight:
             self._overtake_after_s = min(self._overtake_after_s * 2, MAX_OVERTAKE_AFTER_S)
         else:
             self._overtake_after_s = OVERTAKE_AFTER_S
-        sending = link.send(request, timeout_ms=self._timeout_ms, max_version=FETCH_VERSION)
+        sending = client.send(request, timeout_ms=self._timeout_ms, max_version=FETCH_VERSION)
         task = asyncio.get_running_loop().create_task(sending)
-        self._in_flight[link] = task
-        number = self._replication.request_number
-        task.add_done_callback(lambda done: self._answered(link, number, done))
+        self._in_flight[client] = task
+        request_number = self._fetch_state.request_number
+        task.add_done_callback(lambda done: self._on_fetch_done(client, request_number, done))
 
-    def _free_link(self) -> Link | None:
+    def _idle_client(self) -> NodeClient | None:
         """Return an idle connection to the leader, or None if its address is unknown or both connections are busy."""
-        for link in self._links:
-            if link not in self._in_flight:
-                return link
+        for client in self._clients:
+            if client not in self._in_flight:
+                return client
         address = self._locate(self._leader_id)
-        if address is None or len(self._links) == 2:
+        if address is None or len(self._clients) == 2:
             return None
         membership = self._membership
-        link = Link(self._env, *address, client_id=f"broker-{membership.node_id}-fetcher", access=membership.access)
-        self._links.append(link)
-        return link
+        client = NodeClient(
+            self._env, *address, client_id=f"broker-{membership.node_id}-fetcher", access=membership.access
+        )
+        self._clients.append(client)
+        return client
 
-    def _abandon(self) -> None:
+    def _disconnect(self) -> None:
         """Close both connections, cancel their requests and reset the fetch session."""
         for task in self._in_flight.values():
             task.cancel()
         self._in_flight.clear()
-        for link in self._links:
-            link.close()
-        self._links.clear()
-        self._replication.failed()
+        for client in self._clients:
+            client.close()
+        self._clients.clear()
+        self._fetch_state.handle_disconnect()
 
     # Responses
 
-    def _answered(self, link: Link, number: int, done: asyncio.Task[Any]) -> None:
+    def _on_fetch_done(self, client: NodeClient, request_number: int, done: asyncio.Task[Any]) -> None:
         if done.cancelled() or self._stopped:
-            self._is_free(link, done)
+            self._release_client(client, done)
         else:
-            self._pace.do(self._taking(link, number, done))
+            self._time_slicer.do(self._process_fetch_steps(client, request_number, done))
 
-    def _is_free(self, link: Link, done: asyncio.Task[Any]) -> None:
-        if self._in_flight.get(link) is done:
-            del self._in_flight[link]
+    def _release_client(self, client: NodeClient, done: asyncio.Task[Any]) -> None:
+        if self._in_flight.get(client) is done:
+            del self._in_flight[client]
 
-    def _taking(self, link: Link, number: int, done: asyncio.Task[Any]) -> Iterator[None]:
+    def _process_fetch_steps(self, client: NodeClient, request_number: int, done: asyncio.Task[Any]) -> Iterator[None]:
         """Process a completed fetch, yielding between partitions so that a large response does not block the loop."""
         now = self._env.clock.monotonic()
         try:
-            yield from self._take(link, number, done.result(), now)
+            yield from self._apply_response(client, request_number, done.result(), now)
         except (LinkError, ProtocolError) as error:
-            self._rest(error, now)
+            self._back_off(error, now)
         except Exception as error:  # noqa: BLE001  A bug must not stop replication from this leader.
             _log.exception("Failed to process a fetch response from broker %d", self._leader_id)
-            self._rest(error, now)
-        self._is_free(link, done)
+            self._back_off(error, now)
+        self._release_client(client, done)
         if not self._in_flight:
             self._cancel_timer()
-            self._ask()
-        elif self._timer is None and self._replication.may_overtake:  # Both connections were busy when the timer fired.
-            self._ask_at(now + self._overtake_after_s)
+            self._send_fetch()
+        elif self._timer is None and self._fetch_state.may_overtake:  # Both connections were busy when the timer fired.
+            self._fetch_at(now + self._overtake_after_s)
 
-    def _take(self, link: Link, number: int, response: FetchResponse, now: float) -> Iterator[None]:
+    def _apply_response(
+        self, client: NodeClient, request_number: int, response: FetchResponse, now: float
+    ) -> Iterator[None]:
         self._reconnect_backoff.reset()
         self._membership.unreachable.discard(self._leader_id)
-        for partition in self._replication.answered(number, response, now):
-            self._settle(partition)
+        for partition in self._fetch_state.handle_response(request_number, response, now):
+            self._notify_waiters(partition)
             yield
-        if self._locating is None and self._replication.lost():
-            self._locating = asyncio.get_running_loop().create_task(self._locate_lost(link))
+        if self._offset_lookup is None and self._fetch_state.out_of_range_partitions():
+            self._offset_lookup = asyncio.get_running_loop().create_task(self._resolve_out_of_range(client))
 
-    def _make_durable(self, partition: Partition, offset: int) -> None:
+    def _start_flush(self, partition: Partition, offset: int) -> None:
         """Flush a partition up to `offset`, as its flush policy requires, and resume fetching it afterwards."""
         loop = asyncio.get_running_loop()
 
         def done(flush: Future[int]) -> None:
             if flush.exception() is None:  # After a failed flush, the records must not be acknowledged.
-                loop.call_soon_threadsafe(self._made_durable, partition)
+                loop.call_soon_threadsafe(self._on_flushed, partition)
 
         self._flush(partition, offset).add_done_callback(done)
 
-    def _made_durable(self, partition: Partition) -> None:
-        self._replication.flushed(partition)
+    def _on_flushed(self, partition: Partition) -> None:
+        self._fetch_state.on_flushed(partition)
         if not self._stopped and not self._in_flight:
-            self._ask_at(0.0)
+            self._fetch_at(0.0)
         elif not self._stopped and self._timer is None:
-            self._ask_at(self._env.clock.monotonic() + OVERTAKE_AFTER_S)
+            self._fetch_at(self._env.clock.monotonic() + OVERTAKE_AFTER_S)
 
-    def _rest(self, error: Exception, now: float) -> None:
+    def _back_off(self, error: Exception, now: float) -> None:
         """Close the connections after an error and back off before reconnecting."""
-        self._abandon()
+        self._disconnect()
         self._membership.unreachable.add(self._leader_id)
         delay_s = self._reconnect_backoff.next_delay_s()
-        self._resting_until = now + delay_s
+        self._backoff_until = now + delay_s
         _log.debug("Fetching from broker %d failed; retrying in %g s: %s", self._leader_id, delay_s, error)
 
-    async def _locate_lost(self, link: Link) -> None:
+    async def _resolve_out_of_range(self, client: NodeClient) -> None:
         """Look up the leader's log start and end offsets for out-of-range partitions, and truncate their logs."""
         try:
-            lost = self._replication.lost()
-            ends = await self._list_offsets(link, lost, LATEST)
-            starts = await self._list_offsets(link, lost, EARLIEST)
+            out_of_range = self._fetch_state.out_of_range_partitions()
+            ends = await self._list_offsets(client, out_of_range, LATEST)
+            starts = await self._list_offsets(client, out_of_range, EARLIEST)
         except (LinkError, ProtocolError) as error:
             _log.debug("Failed to list offsets on broker %d: %s", self._leader_id, error)
             ends = starts = {}
         finally:
-            self._locating = None
+            self._offset_lookup = None
         now = self._env.clock.monotonic()
-        for partition in lost:
+        for partition in out_of_range:
             key = (partition.topic, partition.index)
             if key not in ends or key not in starts:
-                self._replication.not_located(partition, now)
-            elif self._replication.located(partition, starts[key], ends[key], now):
-                self._settle(partition)
+                self._fetch_state.handle_offset_lookup_failure(partition, now)
+            elif self._fetch_state.handle_leader_offsets(partition, starts[key], ends[key], now):
+                self._notify_waiters(partition)
         if not self._in_flight or self._timer is None:
-            self._ask_at(now)
+            self._fetch_at(now)
 
     async def _list_offsets(
-        self, link: Link, partitions: list[Partition], timestamp: int
+        self, client: NodeClient, partitions: list[Partition], timestamp: int
     ) -> dict[tuple[str, int], int]:
-        asked = ListOffsetsRequest.Topic.Partition
+        partition_type = ListOffsetsRequest.Topic.Partition
         topics: dict[str, list[ListOffsetsRequest.Topic.Partition]] = {}
         for partition in partitions:
             topics.setdefault(partition.topic, []).append(
-                asked(
+                partition_type(
                     partition_index=partition.index,
                     current_leader_epoch=partition.leader_epoch,
                     timestamp=timestamp,
@@ -321,18 +325,18 @@ class ReplicaFetcher:
             replica_id=self._membership.node_id,
             topics=[ListOffsetsRequest.Topic(name=n, partitions=p) for n, p in topics.items()],
         )
-        response: ListOffsetsResponse = await link.send(
+        response: ListOffsetsResponse = await client.send(
             request, timeout_ms=self._timeout_ms, max_version=LIST_OFFSETS_VERSION
         )
         return {
-            (topic.name, answer.partition_index): answer.offset
+            (topic.name, result.partition_index): result.offset
             for topic in response.topics
-            for answer in topic.partitions
-            if answer.error_code == ErrorCode.NONE
+            for result in topic.partitions
+            if result.error_code == ErrorCode.NONE
         }
 
 
-class Fetchers:
+class ReplicaFetcherManager:
     """The replica fetchers of this broker, one per leader.
 
     Args:
@@ -350,13 +354,13 @@ class Fetchers:
         config: Config,
         membership: Membership,
         listener: str,
-        settle: Callable[[Partition], None],
+        notify_waiters: Callable[[Partition], None],
         flush: Flush,
     ) -> None:
         self._env = env
         self._membership = membership
         self._listener = listener
-        self._settle = settle
+        self._notify_waiters = notify_waiters
         self._flush = flush
         self._timeout_ms = config.int("replica.socket.timeout.ms")
         self._options = FetchOptions(
@@ -370,7 +374,7 @@ class Fetchers:
         self._fetchers: dict[int, ReplicaFetcher] = {}
         self._leaders: dict[Partition, int] = {}
         self._stopping: dict[asyncio.Task[None], None] = {}
-        self._unfenced_in = -1
+        self._unfenced_epoch = -1
         """The broker epoch in which this broker was last unfenced."""
         self._stopped = False
 
@@ -393,7 +397,7 @@ class Fetchers:
                 self._address_of,
                 self._options,
                 self._timeout_ms,
-                self._settle,
+                self._notify_waiters,
                 self._flush,
             )
         self._leaders[partition] = leader
@@ -415,9 +419,9 @@ class Fetchers:
         changed = set(broker_ids)
         own = self._membership.cluster.brokers.get(self._membership.node_id)
         if own is not None and own.id in changed and not own.fenced:
-            if self._unfenced_in == own.epoch:
-                self.registered()
-            self._unfenced_in = own.epoch
+            if self._unfenced_epoch == own.epoch:
+                self.on_registered()
+            self._unfenced_epoch = own.epoch
         for broker_id in changed:
             fetcher = self._fetchers.get(broker_id)
             if fetcher is not None:
@@ -426,16 +430,16 @@ class Fetchers:
     def drop_idle(self) -> None:
         """Close the fetchers without partitions, and make the others fetch soon. Called after each metadata delta."""
         for fetcher in self._fetchers.values():
-            fetcher.all_told()
+            fetcher.send_changes_soon()
         for leader in [leader for leader, fetcher in self._fetchers.items() if not len(fetcher)]:
             task = asyncio.get_running_loop().create_task(self._fetchers.pop(leader).stop())
             self._stopping[task] = None
             task.add_done_callback(self._stopping.pop)
 
-    def registered(self) -> None:
+    def on_registered(self) -> None:
         """Restart all fetch sessions, because this broker has a new broker epoch."""
         for fetcher in self._fetchers.values():
-            fetcher.begin_anew()
+            fetcher.restart()
 
     async def stop(self) -> None:
         """Stop all fetchers permanently."""

@@ -32,7 +32,7 @@ _log = logging.getLogger("blumfeld.cluster.replica_logs")
 UNCLEAN_ELECTION: Final = "blumfeld elect-leaders --unclean --topic {topic} --partition {index}"
 
 
-def advice(topic: str, index: int, registration: PartitionRegistration) -> str:
+def recovery_advice(topic: str, index: int, registration: PartitionRegistration) -> str:
     """Return instructions for recovering an unusable replica, to be included in an error message."""
     command = UNCLEAN_ELECTION.format(topic=topic, index=index)
     accept = f"restore the files and restart this broker, or accept the loss with an unclean election: `{command}`"
@@ -52,16 +52,16 @@ class ReplicaLogs:
         """Whether the logs found at startup have yet to be matched with the metadata."""
         self._found_topic_ids: set[bytes | None] | None = None
 
-    def note(self, delta: TopicsDelta, has_replica: Callable[[bytes], bool]) -> None:
+    def record_removals(self, delta: TopicsDelta, has_replica: Callable[[bytes], bool]) -> None:
         """Remember the removals that `delta` records. Call this for every delta, before acting on it."""
         if not self._is_starting:
             self._removals.clear()
-            self._removals.note(delta, has_replica)
+            self._removals.record(delta, has_replica)
             return
         if self._found_topic_ids is None:
             self._found_topic_ids = {stored.topic_id for stored in self._logs.stored_logs()}
         found = self._found_topic_ids
-        self._removals.note(delta, lambda topic_id: topic_id in found or has_replica(topic_id))
+        self._removals.record(delta, lambda topic_id: topic_id in found or has_replica(topic_id))
 
     def open(
         self, topic: str, topic_id: bytes, index: int, registration: PartitionRegistration, overrides: Mapping[str, str]
@@ -81,7 +81,7 @@ class ReplicaLogs:
         if self.is_loss_accepted(registration):
             logs.accept_loss(topic, index)
             log = logs.create(topic, index, topic_id, overrides, directory_id=directory)
-            if not log.is_made:
+            if not log.is_on_disk:
                 logs.mark_recreated(log, registration.leader_epoch)
             return log
         self._handle_loss(topic, index, registration)
@@ -98,14 +98,14 @@ class ReplicaLogs:
 
     def _handle_loss(self, topic: str, index: int, registration: PartitionRegistration) -> None:
         """Set aside or accept a damaged log if that is safe. Otherwise leave it, so that opening the replica fails."""
-        logs, me = self._logs, self._node_id
+        logs, node_id = self._logs, self._node_id
         is_replicated = len(registration.replicas) > 1
         damage = logs.damage_of(topic, index)
         if damage is None:
-            was_lost = registration.directory(me) == LOST_DIRECTORY and logs.get(topic, index) is None
+            was_lost = registration.directory(node_id) == LOST_DIRECTORY and logs.get(topic, index) is None
             if was_lost and is_replicated and not registration.has_leader:
                 raise StorageError(f"the log of {topic}-{index} was lost before this start")
-        elif registration.has_leader and me not in (*registration.isr, *registration.elr):
+        elif registration.has_leader and node_id not in (*registration.isr, *registration.elr):
             _log.warning("Copying %s-%d from broker %d again: %s", topic, index, registration.leader, damage)
             for stored in logs.stored_logs((topic, index)):
                 if stored.log is None:
@@ -135,7 +135,7 @@ class ReplicaLogs:
                 is_in_doubt = not self._removals.allows_deletion(stored) and stored.directory_id == directory
                 if is_in_doubt and len(registration.replicas) > 1 and self._may_lead(registration):
                     logs.mark_lost(stored, f"the log of {topic}-{index} had another topic id and is a stray log now")
-            elif stored.directory_id != directory and self._removals.was_given_up(stored):
+            elif stored.directory_id != directory and self._removals.was_abandoned(stored):
                 logs.set_aside(stored, "an unclean election recreated the partition while this directory was missing")
         if logs.has_futures:
             logs.futures.choose(topic, index, topic_id, directory)

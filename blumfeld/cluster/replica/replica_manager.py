@@ -28,7 +28,7 @@ from blumfeld.cluster.metadata.image import EMPTY_IMAGE
 from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.cluster.replica.partition import NO_LEADER, Partition, Role
 from blumfeld.cluster.replica.partition_listeners import PartitionWatcher, Signal
-from blumfeld.cluster.replica.replica_logs import ReplicaLogs, advice
+from blumfeld.cluster.replica.replica_logs import ReplicaLogs, recovery_advice
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import StorageError
 
@@ -38,16 +38,16 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.metadata.topics import PartitionRegistration
     from blumfeld.cluster.replica.isr import IsrProposal
-    from blumfeld.cluster.replica.log_dir_mover import Moves
+    from blumfeld.cluster.replica.log_dir_mover import LogDirMover
     from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
     from blumfeld.config.sources import Config
     from blumfeld.env.clock import Clock
     from blumfeld.storage.log_manager import LogManager
 
-__all__ = ["Followed", "LeadershipListener", "PartitionWatcher", "ReplicaManager"]
+__all__ = ["FetcherControl", "LeadershipListener", "PartitionWatcher", "ReplicaManager"]
 
 _log = logging.getLogger("blumfeld.cluster.replicas")
-_LOOKED_AT_TOGETHER: Final = 100
+_PARTITIONS_PER_YIELD: Final = 100
 _NO_PARTITIONS: Final[Mapping[int, Partition]] = {}
 MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
 METADATA_TOPIC: Final = "__cluster_metadata"
@@ -65,7 +65,7 @@ class LeadershipListener(Protocol):
         ...
 
 
-class Followed(Protocol):
+class FetcherControl(Protocol):
     """The interface through which the replica manager controls the replica fetchers."""
 
     def follow(self, partition: Partition) -> None:
@@ -107,9 +107,9 @@ class ReplicaManager:
         config: Config,
         *,
         wake: Callable[[Signal], None],
-        followed: Followed,
+        fetchers: FetcherControl,
         propose: Callable[[IsrProposal], None],
-        note_directory: Callable[[bytes, int, bytes], None],
+        report_directory: Callable[[bytes, int, bytes], None],
     ) -> None:
         self.logs = logs
         self.membership = membership
@@ -119,17 +119,17 @@ class ReplicaManager:
         self.max_lag_s = config.int("replica.lag.time.max.ms") / 1000
         """The time that a follower may lag, or not fetch, before it is removed from the ISR."""
         self.wake = wake
-        self._followed = followed
+        self._fetchers = fetchers
         self._propose = propose
-        self._note_directory = note_directory
+        self._report_directory = report_directory
         self._by_id: dict[bytes, dict[int, Partition]] = {}
         self._by_name: dict[str, dict[int, Partition]] = {}
         self._replica_logs = ReplicaLogs(logs, membership.node_id)
         self._unusable: dict[bytes, dict[int, str]] = {}
         """The replicas that could not be opened, by topic id and partition, with the error that was logged."""
         self._listeners: list[LeadershipListener] = []
-        self._begun = False
-        self._moves: Moves | None = None
+        self._started = False
+        self._log_dir_mover: LogDirMover | None = None
         self.throttle: ReplicationThrottle | None = None
         """The leader replication throttle, or None if there is none."""
 
@@ -158,7 +158,7 @@ class ReplicaManager:
         for partitions in self._by_id.values():
             yield from partitions.values()
 
-    def why_missing(self, topic: str, index: int) -> ErrorCode:
+    def missing_partition_error(self, topic: str, index: int) -> ErrorCode:
         """Return the error code for a partition that has no local replica."""
         known = self.image.topics.get(topic)
         if known is None or index not in known.partitions:
@@ -173,46 +173,46 @@ class ReplicaManager:
 
     # Notifications
 
-    def settle(self, partition: Partition) -> None:
+    def notify_waiters(self, partition: Partition) -> None:
         """Notify delayed requests and watchers of a partition's changes, and send any new ISR proposal.
 
         This is cheap if nothing has changed since the last call.
         """
-        told, log, leadership = partition.settled, partition.log, partition.leadership
-        isr, stable = leadership.isr, log.last_stable_offset
-        if isr.proposal is not told.proposal:
-            told.proposal = isr.proposal
+        notified, log, leader_state = partition.notified, partition.log, partition.leader_state
+        isr, stable = leader_state.isr, log.last_stable_offset
+        if isr.proposal is not notified.proposal:
+            notified.proposal = isr.proposal
             if isr.proposal is not None:
                 self._propose(isr.proposal)
-        appended = log.log_end_offset != told.end
+        appended = log.log_end_offset != notified.end
         committed = (
-            log.high_watermark != told.high_watermark
-            or stable != told.stable
-            or log.log_start_offset != told.start
-            or leadership.follower_starts != told.follower_starts
-            or isr.committed is not told.isr
+            log.high_watermark != notified.high_watermark
+            or stable != notified.stable
+            or log.log_start_offset != notified.start
+            or leader_state.follower_log_start_changes != notified.follower_log_start_changes
+            or isr.committed is not notified.isr
         )
-        led = partition.leader_epoch != told.leader_epoch or partition.role is not told.role
-        if not (appended or committed or led):
+        leadership_changed = partition.leader_epoch != notified.leader_epoch or partition.role is not notified.role
+        if not (appended or committed or leadership_changed):
             return
-        told.end = log.log_end_offset
-        told.high_watermark = log.high_watermark
-        told.stable = stable
-        told.start = log.log_start_offset
-        told.follower_starts = leadership.follower_starts
-        told.isr = isr.committed
-        told.role = partition.role
-        told.leader_epoch = partition.leader_epoch
-        if told.appended is not None and (appended or led):
-            self.wake(told.appended)
-        if told.committed is not None and (committed or led):
-            self.wake(told.committed)
+        notified.end = log.log_end_offset
+        notified.high_watermark = log.high_watermark
+        notified.stable = stable
+        notified.start = log.log_start_offset
+        notified.follower_log_start_changes = leader_state.follower_log_start_changes
+        notified.isr = isr.committed
+        notified.role = partition.role
+        notified.leader_epoch = partition.leader_epoch
+        if notified.appended is not None and (appended or leadership_changed):
+            self.wake(notified.appended)
+        if notified.committed is not None and (committed or leadership_changed):
+            self.wake(notified.committed)
         for watcher in partition.watchers:
             if appended:
                 watcher.on_append(partition)
             if committed:
                 watcher.on_commit(partition)
-            if led:
+            if leadership_changed:
                 watcher.on_leadership(partition)
 
     def watch(self, partition: Partition, watcher: PartitionWatcher) -> None:
@@ -227,9 +227,9 @@ class ReplicaManager:
         """Register a listener for all future leadership changes."""
         self._listeners.append(listener)
 
-    def stand_before_fetchers(self, make: Callable[[Followed], Followed]) -> None:
+    def wrap_fetchers(self, wrap: Callable[[FetcherControl], FetcherControl]) -> None:
         """Replace the fetchers with `wrap(fetchers)`, to intercept the calls to them."""
-        self._followed = make(self._followed)
+        self._fetchers = wrap(self._fetchers)
 
     # Log directories
 
@@ -239,32 +239,32 @@ class ReplicaManager:
         return self._config
 
     @property
-    def moves(self) -> Moves:
+    def log_dir_mover(self) -> LogDirMover:
         """The manager of moves between log directories, created on first use."""
-        if self._moves is None:
-            from blumfeld.cluster.replica.log_dir_mover import Moves
+        if self._log_dir_mover is None:
+            from blumfeld.cluster.replica.log_dir_mover import LogDirMover
 
-            self._moves = Moves(self, self._clock, self._note_directory, self._fetch_anew)
-        return self._moves
+            self._log_dir_mover = LogDirMover(self, self._clock, self._report_directory, self._restart_fetching)
+        return self._log_dir_mover
 
     def assigned_directory(self, partition: Partition) -> bytes:
         """Return the ID of the log directory that the metadata assigns to the local replica."""
         topic = self.image.topics.get_by_id(partition.topic_id)
         registration = None if topic is None else topic.partitions.get(partition.index)
-        me = self.membership.node_id
-        if registration is None or me not in registration.replicas:
+        node_id = self.membership.node_id
+        if registration is None or node_id not in registration.replicas:
             return UNASSIGNED_DIRECTORY
-        return registration.directory(me)
+        return registration.directory(node_id)
 
-    def _fetch_anew(self, partition: Partition) -> None:
+    def _restart_fetching(self, partition: Partition) -> None:
         """Restart fetching after a log swap, because the fetcher may be waiting for a flush of the old log."""
-        if partition.role is Role.FOLLOWER and partition.leader_id != NO_LEADER and partition.log.home.error is None:
-            self._followed.follow(partition)
+        if partition.role is Role.FOLLOWER and partition.leader_id != NO_LEADER and partition.log.log_dir.error is None:
+            self._fetchers.follow(partition)
 
     async def stop(self) -> None:
         """Stop the moves between log directories."""
-        if self._moves is not None:
-            await self._moves.stop()
+        if self._log_dir_mover is not None:
+            await self._log_dir_mover.stop()
 
     # ISR maintenance
 
@@ -274,20 +274,20 @@ class ReplicaManager:
         Partitions in a failed log directory are skipped, so that an unreadable leader does not become the only ISR
         member.
         """
-        for _ in self.shrinking_isrs():
+        for _ in self.shrink_isrs_steps():
             pass
 
-    def shrinking_isrs(self) -> Iterator[None]:
+    def shrink_isrs_steps(self) -> Iterator[None]:
         """Run `shrink_isrs` as a generator that yields regularly, so that the caller can run other work."""
         for number, partition in enumerate(list(self.all())):
-            is_led = partition.is_leader and partition.log.home.error is None and not partition.log.deleted
-            if is_led and partition.leadership.shrink(self._clock.monotonic()):
-                self.settle(partition)
-            if number % _LOOKED_AT_TOGETHER == 0:
+            is_led = partition.is_leader and partition.log.log_dir.error is None and not partition.log.deleted
+            if is_led and partition.leader_state.shrink(self._clock.monotonic()):
+                self.notify_waiters(partition)
+            if number % _PARTITIONS_PER_YIELD == 0:
                 yield
 
     @property
-    def isr_turn_s(self) -> float:
+    def isr_check_interval_s(self) -> float:
         """The interval between ISR shrink checks: half of replica.lag.time.max.ms."""
         return self.max_lag_s / 2
 
@@ -295,35 +295,35 @@ class ReplicaManager:
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Apply a committed metadata delta: create, remove and reconfigure replicas and update their roles."""
-        for _ in self.applying(delta, image):
+        for _ in self.apply_steps(delta, image):
             pass
 
-    def applying(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[None]:
+    def apply_steps(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[None]:
         """Run `apply` as a generator that yields between partitions. Exhaust it before applying the next delta."""
         self.image = image
         self.membership.cluster = image.cluster
         if delta.topics is not None:
-            self._replica_logs.note(
+            self._replica_logs.record_removals(
                 delta.topics, lambda topic_id: topic_id in self._by_id or topic_id in self._unusable
             )
-        if self._begun:
-            yield from self._act_on(delta)
+        if self._started:
+            yield from self._apply_delta(delta)
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Start acting on the metadata, once it has caught up with this broker's registration."""
-        for _ in self.beginning():
+        for _ in self.start_steps():
             pass
 
-    def beginning(self) -> Generator[None, None, None]:
+    def start_steps(self) -> Generator[None, None, None]:
         """Run `start` as a generator that yields between partitions. Exhaust it before applying a delta."""
-        assert not self._begun
-        self._begun = True
-        yield from self._act_on(difference(EMPTY_IMAGE, self.image))
+        assert not self._started
+        self._started = True
+        yield from self._apply_delta(difference(EMPTY_IMAGE, self.image))
 
-    def _act_on(self, delta: MetadataDelta) -> Iterator[None]:
+    def _apply_delta(self, delta: MetadataDelta) -> Iterator[None]:
         now = self._clock.monotonic()
         if delta.cluster is not None:
-            self._followed.brokers_changed(delta.cluster.changed_brokers)
+            self._fetchers.brokers_changed(delta.cluster.changed_brokers)
         if delta.topics is not None:
             for topic in delta.topics.deleted.values():
                 self._by_name.pop(topic.name, None)
@@ -332,8 +332,8 @@ class ReplicaManager:
                     self._remove(topic.name, topic.id, index)
                     yield
         if delta.configs is not None:  # Apply configs first: a new ISR must be judged by the new min.insync.replicas.
-            mine = (ConfigResource.broker(None), ConfigResource.broker(self.membership.node_id))
-            if any(resource in delta.configs.changed for resource in mine):
+            broker_resources = (ConfigResource.broker(None), ConfigResource.broker(self.membership.node_id))
+            if any(resource in delta.configs.changed for resource in broker_resources):
                 self._reconfigure_all()
             for resource in delta.configs.changed:
                 if resource.type == ConfigResourceType.TOPIC:
@@ -343,17 +343,17 @@ class ReplicaManager:
                 self._apply_partition(changed.name, changed.id, index, registration, now)
                 yield
         if delta.cluster is not None:
-            yield from self._heard_of(delta.cluster)
-        self._followed.drop_idle()
+            yield from self._on_brokers_changed(delta.cluster)
+        self._fetchers.drop_idle()
 
     def directory_failed(self) -> None:
         """Stop fetching the partitions in failed log directories, so that their leaders remove them from the ISR."""
         for partition in self.all():
-            if partition.log.home.error is not None:
-                self._followed.unfollow(partition)
-        self._followed.drop_idle()
-        if self._moves is not None:
-            self._moves.directory_failed()
+            if partition.log.log_dir.error is not None:
+                self._fetchers.unfollow(partition)
+        self._fetchers.drop_idle()
+        if self._log_dir_mover is not None:
+            self._log_dir_mover.directory_failed()
 
     def remove_strays(self) -> int:
         """Remove the logs that the metadata does not assign to this broker. Call it once the metadata is caught up.
@@ -373,7 +373,7 @@ class ReplicaManager:
         for topic in self._by_name:
             self._set_min_in_sync(topic, overrides(topic))
 
-    def _heard_of(self, delta: ClusterDelta) -> Iterator[None]:
+    def _on_brokers_changed(self, delta: ClusterDelta) -> Iterator[None]:
         """Reevaluate the ISRs and high watermarks of the partitions led by this broker after other brokers changed.
 
         An unfenced follower may now join the ISR, and a fenced one no longer holds back the high watermark. Brokers
@@ -389,19 +389,21 @@ class ReplicaManager:
             return
         now = self._clock.monotonic()
         for number, partition in enumerate(list(self.all())):
-            leadership = partition.leadership
-            if partition.role is Role.LEADER and not (leadership.is_whole or others.isdisjoint(leadership.followers)):
-                leadership.heard_of(others, now)
-                self.settle(partition)
+            leader_state = partition.leader_state
+            if partition.role is Role.LEADER and not (
+                leader_state.is_fully_in_sync or others.isdisjoint(leader_state.followers)
+            ):
+                leader_state.on_brokers_changed(others, now)
+                self.notify_waiters(partition)
                 yield
-            elif number % _LOOKED_AT_TOGETHER == 0:
+            elif number % _PARTITIONS_PER_YIELD == 0:
                 yield
 
     def _apply_partition(
         self, topic: str, topic_id: bytes, index: int, registration: PartitionRegistration, now: float
     ) -> None:
-        me = self.membership.node_id
-        if me not in registration.replicas:
+        node_id = self.membership.node_id
+        if node_id not in registration.replicas:
             self._remove(topic, topic_id, index, registration.leader_epoch)
             return
         partition = self.find(topic_id, index)
@@ -414,43 +416,43 @@ class ReplicaManager:
                 return
         else:
             if registration.leader_epoch > partition.leader_epoch:
-                partition.log.expect_records()  # The old leader's producers are about to reconnect.
-            if LOST_DIRECTORY in registration.directories and registration.directory(me) == LOST_DIRECTORY:
+                partition.log.prefetch_tail()  # The old leader's producers are about to reconnect.
+            if LOST_DIRECTORY in registration.directories and registration.directory(node_id) == LOST_DIRECTORY:
                 self._report_found(partition)
-        if registration.leader == me:
+        if registration.leader == node_id:
             self._lead(partition, registration, now)
         else:
             self._follow(partition, registration)
-        if self._moves is not None:
-            self._moves.wake(partition)
+        if self._log_dir_mover is not None:
+            self._log_dir_mover.wake(partition)
 
     def _report_found(self, partition: Partition) -> None:
         """Correct a report of a lost replica that reached the metadata after the replica was opened again."""
         if not partition.log.offline:
-            self._note_directory(partition.topic_id, partition.index, self.logs.directory_of(partition.log))
+            self._report_directory(partition.topic_id, partition.index, self.logs.directory_of(partition.log))
 
     def _lead(self, partition: Partition, registration: PartitionRegistration, now: float) -> None:
         if partition.become_leader(registration, now):
             _log.debug("Became leader: %r", partition)
-            self._followed.unfollow(partition)
+            self._fetchers.unfollow(partition)
             for listener in self._listeners:
                 listener.on_elected(partition)
-        self.settle(partition)
+        self.notify_waiters(partition)
 
     def _follow(self, partition: Partition, registration: PartitionRegistration) -> None:
-        led = partition.is_leader
+        was_leader = partition.is_leader
         if not partition.become_follower(registration):
             return  # No request waits for ISR changes on a follower.
         _log.debug("Became follower: %r", partition)
-        if registration.leader == NO_LEADER or partition.log.home.error is not None:
-            self._followed.unfollow(partition)
+        if registration.leader == NO_LEADER or partition.log.log_dir.error is not None:
+            self._fetchers.unfollow(partition)
         else:
-            self._followed.follow(partition)
-        if led:
-            self._resigned(partition, registration.leader_epoch)
-        self.settle(partition)
+            self._fetchers.follow(partition)
+        if was_leader:
+            self._notify_resigned(partition, registration.leader_epoch)
+        self.notify_waiters(partition)
 
-    def _resigned(self, partition: Partition, leader_epoch: int | None) -> None:
+    def _notify_resigned(self, partition: Partition, leader_epoch: int | None) -> None:
         for listener in self._listeners:
             listener.on_resigned(partition.topic, partition.index, leader_epoch)
 
@@ -463,15 +465,19 @@ class ReplicaManager:
             unusable = self._unusable.setdefault(topic_id, {})
             if unusable.get(index) != str(error):
                 _log.error(
-                    "Cannot open the replica of %s-%d: %s. %s", topic, index, error, advice(topic, index, registration)
+                    "Cannot open the replica of %s-%d: %s. %s",
+                    topic,
+                    index,
+                    error,
+                    recovery_advice(topic, index, registration),
                 )
             unusable[index] = str(error)
             if directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY, *self.logs.directory_ids()):
-                self._note_directory(topic_id, index, LOST_DIRECTORY)
+                self._report_directory(topic_id, index, LOST_DIRECTORY)
             return None
         self._clear_unusable(topic_id, index)
         if self.logs.directory_of(log) != directory:
-            self._note_directory(topic_id, index, self.logs.directory_of(log))
+            self._report_directory(topic_id, index, self.logs.directory_of(log))
         partition = Partition(
             topic,
             topic_id,
@@ -484,7 +490,7 @@ class ReplicaManager:
         self._by_id.setdefault(topic_id, {})[index] = partition
         self._by_name.setdefault(topic, {})[index] = partition
         if self.logs.has_futures:
-            self.moves.resume(partition)
+            self.log_dir_mover.resume(partition)
         return partition
 
     def _clear_unusable(self, topic_id: bytes, index: int) -> bool:
@@ -505,13 +511,13 @@ class ReplicaManager:
 
     def _retire(self, partition: Partition, leader_epoch: int | None) -> None:
         topic, topic_id, index = partition.topic, partition.topic_id, partition.index
-        self._followed.unfollow(partition)
-        if self._moves is not None:
-            self._moves.forget(partition)
-        led = partition.is_leader
+        self._fetchers.unfollow(partition)
+        if self._log_dir_mover is not None:
+            self._log_dir_mover.abandon(partition)
+        was_leader = partition.is_leader
         partition.retire()
-        if led:
-            self._resigned(partition, leader_epoch)
+        if was_leader:
+            self._notify_resigned(partition, leader_epoch)
         del self._by_id[topic_id][index]
         if not self._by_id[topic_id]:
             del self._by_id[topic_id]
@@ -520,7 +526,7 @@ class ReplicaManager:
             del named[index]
             if not named:
                 del self._by_name[topic]
-        self.settle(partition)
+        self.notify_waiters(partition)
 
     def _reconfigure(self, topic: str) -> None:
         if topic not in self._by_name:
@@ -534,7 +540,7 @@ class ReplicaManager:
         now = self._clock.monotonic()
         for partition in self.partitions_of(topic).values():
             partition.set_min_in_sync(min_in_sync, now)
-            self.settle(partition)
+            self.notify_waiters(partition)
 
     def _min_in_sync(self, overrides: Mapping[str, str]) -> int:
         value = overrides.get(MIN_INSYNC_REPLICAS)

@@ -17,16 +17,16 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.config.sources import Config
 
-LEADER: Final = "leader.replication.throttled.rate"
-FOLLOWER: Final = "follower.replication.throttled.rate"
-EVERY: Final = "*"
+LEADER_RATE: Final = "leader.replication.throttled.rate"
+FOLLOWER_RATE: Final = "follower.replication.throttled.rate"
+ALL_REPLICAS: Final = "*"
 
 
 class Throttles(NamedTuple):
     """The leader and follower throttles of one broker. None means that the direction is not throttled."""
 
-    sending: ReplicationThrottle | None
-    fetching: ReplicationThrottle | None
+    leader: ReplicationThrottle | None
+    follower: ReplicationThrottle | None
 
 
 class ReplicationThrottle:
@@ -41,10 +41,10 @@ class ReplicationThrottle:
     """
 
     def __init__(
-        self, node_id: int, limit: str, rate: int, config: Config, of_topic: Callable[[str], Mapping[str, str]]
+        self, node_id: int, rate_config: str, rate: int, config: Config, of_topic: Callable[[str], Mapping[str, str]]
     ) -> None:
         self._suffix = f":{node_id}"
-        self._replicas = limit.removesuffix("rate") + "replicas"
+        self._replicas = rate_config.removesuffix("rate") + "replicas"
         self._rate = max(rate, 1)
         self._of_topic = of_topic
         seconds = config.int("replication.quota.window.size.seconds")
@@ -52,8 +52,8 @@ class ReplicationThrottle:
 
     def covers(self, partition: Partition) -> bool:
         """Return whether the topic's configs list this broker's replica of the partition as throttled."""
-        named = _listed(self._of_topic(partition.topic).get(self._replicas, ""))
-        return EVERY in named or f"{partition.index}{self._suffix}" in named
+        throttled = _parse_replicas(self._of_topic(partition.topic).get(self._replicas, ""))
+        return ALL_REPLICAS in throttled or f"{partition.index}{self._suffix}" in throttled
 
     def record(self, size: int, now: float) -> None:
         """Record that `size` bytes of a throttled replica were replicated."""
@@ -65,17 +65,21 @@ class ReplicationThrottle:
 
 
 @lru_cache(maxsize=100)
-def _listed(replicas: str) -> frozenset[str]:
+def _parse_replicas(replicas: str) -> frozenset[str]:
     """Parse a list of throttled replicas. The result is cached, because it is needed for every partition."""
     return frozenset(replicas.replace(" ", "").split(","))
 
 
-def throttles(node_id: int, config: Config, image: MetadataImage) -> Throttles:
+def build_throttles(node_id: int, config: Config, image: MetadataImage) -> Throttles:
     """Build a broker's replication throttles from its dynamic configs."""
-    said = {**image.configs.cluster_defaults, **image.configs.of_broker(node_id)}
+    dynamic_configs = {**image.configs.cluster_defaults, **image.configs.of_broker(node_id)}
 
-    def made(limit: str) -> ReplicationThrottle | None:
-        rate = said.get(limit)
-        return None if rate is None else ReplicationThrottle(node_id, limit, int(rate), config, image.configs.of_topic)
+    def build(rate_config: str) -> ReplicationThrottle | None:
+        rate = dynamic_configs.get(rate_config)
+        return (
+            None
+            if rate is None
+            else ReplicationThrottle(node_id, rate_config, int(rate), config, image.configs.of_topic)
+        )
 
-    return Throttles(made(LEADER), made(FOLLOWER))
+    return Throttles(build(LEADER_RATE), build(FOLLOWER_RATE))

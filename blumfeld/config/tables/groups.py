@@ -32,7 +32,7 @@ OPTIONS = (
         Type.LIST,
         ["classic", "consumer", "streams"],
         "The group rebalance protocols that are enabled.",
-        Members(("classic", "consumer", "share", "streams"), can_be_none=False),
+        Members(("classic", "consumer", "share", "streams"), can_be_empty=False),
     ),
     Option(
         "group.coordinator.threads",
@@ -104,14 +104,14 @@ OPTIONS = (
         Type.LIST,
         ["uniform", "range"],
         "The server-side assignors for consumer groups (KIP-848). The first is the default.",
-        Members(("uniform", "range"), can_be_none=False),
+        Members(("uniform", "range"), can_be_empty=False),
     ),
     Option(
         "group.consumer.migration.policy",
         Type.STRING,
         "bidirectional",
         "The directions in which a non-empty group may migrate between the classic and consumer protocols.",
-        OneOf(("DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"), case_matters=False),
+        OneOf(("DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"), case_sensitive=False),
     ),
     Option(
         "group.consumer.assignment.interval.ms",

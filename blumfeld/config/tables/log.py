@@ -13,14 +13,14 @@ OPTIONS = (
         Type.LIST,
         ["/tmp/kafka-logs"],  # noqa: S108 - Apache Kafka's default
         "The log directory, used only if log.dirs is not set.",
-        Members(can_be_none=False),
+        Members(can_be_empty=False),
     ),
     Option(
         "log.dirs",
         Type.LIST,
         None,
         "The directories that store the logs. If neither this nor log.dir is set, data is kept in memory.",
-        Members(can_be_none=False),
+        Members(can_be_empty=False),
     ),
     Option(
         "cordoned.log.dirs",

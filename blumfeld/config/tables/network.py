@@ -16,7 +16,7 @@ OPTIONS = (
         ["PLAINTEXT://:9092"],
         "The addresses to listen on, as NAME://host:port. An empty host binds all interfaces and is "
         "advertised to other nodes as this machine's host name. Port 0 selects a free port.",
-        Members(can_be_none=False),
+        Members(can_be_empty=False),
         dynamic=_PER_BROKER,
     ),
     Option(
@@ -25,7 +25,7 @@ OPTIONS = (
         None,
         "The addresses that clients are told to connect to. If it is not set, a broker advertises the "
         "address that the client connected to.",
-        Members(can_be_none=False),
+        Members(can_be_empty=False),
     ),
     Option(
         "listener.security.protocol.map",

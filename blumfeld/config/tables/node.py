@@ -14,7 +14,7 @@ OPTIONS = (
         Type.LIST,
         ["broker", "controller"],
         "The roles of this process: broker, controller or both.",
-        Members(("broker", "controller"), can_be_none=False),
+        Members(("broker", "controller"), can_be_empty=False),
     ),
     Option(
         "broker.rack",

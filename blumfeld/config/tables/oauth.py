@@ -145,7 +145,7 @@ OPTIONS = (
         Type.STRING,
         "RS256",
         "The algorithm used to sign a JWT assertion.",
-        OneOf(("ES256", "RS256"), case_matters=False),
+        OneOf(("ES256", "RS256"), case_sensitive=False),
         effect=False,
     ),
     Option(

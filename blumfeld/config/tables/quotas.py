@@ -5,14 +5,16 @@ from __future__ import annotations
 from blumfeld.config.values import Between, Option, Type
 
 
-def _windows(prefix: str, whose: str) -> tuple[Option, Option]:
+def _windows(prefix: str, quota_kind: str) -> tuple[Option, Option]:
     return (
-        Option(f"{prefix}quota.window.num", Type.INT, 11, f"The number of samples retained for {whose}.", Between(1)),
+        Option(
+            f"{prefix}quota.window.num", Type.INT, 11, f"The number of samples retained for {quota_kind}.", Between(1)
+        ),
         Option(
             f"{prefix}quota.window.size.seconds",
             Type.INT,
             1,
-            f"The duration of each sample for {whose}.",
+            f"The duration of each sample for {quota_kind}.",
             Between(1),
         ),
     )

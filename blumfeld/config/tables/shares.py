@@ -55,7 +55,7 @@ OPTIONS = (
         Type.LIST,
         ["simple"],
         "The server-side assignor for share groups.",
-        Members(("simple",), can_be_none=False),
+        Members(("simple",), can_be_empty=False),
         effect=False,
     ),
     Option(

@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 page = Page("Access", "/access", order=50)
 
-WHY: Final = {
+REASONS: Final = {
     ErrorCode.SECURITY_DISABLED: (
         "This cluster has no authorizer, so every client is allowed to do everything. Set "
         "authorizer.class.name on all nodes to enable ACLs."
@@ -34,23 +34,23 @@ WHY: Final = {
 }
 
 
-class Told(NamedTuple):
+class Unavailable(NamedTuple):
     """The reason why a security feature is disabled or not accessible to the console."""
 
     reason: str
 
 
-async def told(visit: Visit, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T | Told:
+async def load_if_available(visit: Visit, key: Hashable, load: Callable[[], Awaitable[T]]) -> T | Unavailable:
     """Return the cached result of `load`, or `Unavailable` if the feature is disabled or access is denied."""
     try:
-        return await visit.cached(question, ask)
+        return await visit.cached(key, load)
     except RequestFailed as error:
-        if error.code not in WHY:
+        if error.code not in REASONS:
             raise
-        return Told(WHY[error.code])
+        return Unavailable(REASONS[error.code])
 
 
 @page.get("/access")
-async def first(visit: Visit) -> Response:
+async def index(visit: Visit) -> Response:
     """Redirect to the ACL page."""
     return visit.redirect("/access/acls")

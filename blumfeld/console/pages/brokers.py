@@ -7,13 +7,13 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
-from blumfeld.client.admin.configs import Owner
-from blumfeld.client.admin.nodes import Quorum, Replica, quorum, volumes
+from blumfeld.client.admin.configs import ConfigResourceType
+from blumfeld.client.admin.nodes import Quorum, Replica, describe_log_dirs, quorum
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import UnsupportedByPeer
 from blumfeld.console import texts
-from blumfeld.console.failures import TROUBLES
-from blumfeld.console.happenings import happenings
+from blumfeld.console.failures import CLUSTER_ERRORS
+from blumfeld.console.happenings import recent_events
 from blumfeld.console.overview import Broker
 from blumfeld.console.page import Page
 from blumfeld.console.pages.configs import settings, table
@@ -31,19 +31,19 @@ class Disks(NamedTuple):
     free: int | None = None
 
 
-LARGEST = 1 << 60
+MAX_VOLUME_BYTES = 1 << 60
 """The largest plausible volume size in bytes. A broker that stores its logs in memory reports more."""
 
 
 async def disks_of(cluster: ClusterClient, broker: int) -> Disks:
     """Return a broker's disk capacity. The values are None if the request fails."""
     try:
-        found = await volumes(cluster, broker)
-    except TROUBLES:
+        found = await describe_log_dirs(cluster, broker)
+    except CLUSTER_ERRORS:
         return Disks()
-    known = [(each.total_bytes, each.usable_bytes) for each in found if 0 <= each.total_bytes < LARGEST]
-    of_one = dict.fromkeys(known)  # count directories on the same volume once
-    return Disks(*map(sum, zip(*of_one, strict=True)))
+    known = [(item.total_bytes, item.usable_bytes) for item in found if 0 <= item.total_bytes < MAX_VOLUME_BYTES]
+    distinct = dict.fromkeys(known)  # count directories on the same volume once
+    return Disks(*map(sum, zip(*distinct, strict=True)))
 
 
 async def _quorum(cluster: ClusterClient) -> Quorum | None:
@@ -56,17 +56,17 @@ async def _quorum(cluster: ClusterClient) -> Quorum | None:
 @page.get("/brokers")
 async def brokers(visit: Visit) -> Response:
     """Show all brokers and the controller quorum."""
-    known = visit.overview.brokers
+    all_brokers = visit.overview.brokers
 
-    async def ask() -> tuple[dict[int, Disks], Quorum | None]:
+    async def load() -> tuple[dict[int, Disks], Quorum | None]:
         cluster = visit.cluster
-        online = [each.node_id for each in (await cluster.metadata([])).brokers]
-        found = await asyncio.gather(*(disks_of(cluster, each) for each in online))
+        online = [item.node_id for item in (await cluster.metadata([])).brokers]
+        found = await asyncio.gather(*(disks_of(cluster, item) for item in online))
         return dict(zip(online, found, strict=True)), await _quorum(cluster)
 
-    disks, replicas = await visit.cached("brokers", ask)
+    disks, replicas = await visit.cached("brokers", load)
 
-    def of(broker: Broker) -> Disks:
+    def disks_for(broker: Broker) -> Disks:
         return disks.get(broker.id, Disks())
 
     columns: tuple[Column[Broker], ...] = (
@@ -79,22 +79,22 @@ async def brokers(visit: Visit) -> Response:
         ),
         Column(
             "free disk",
-            lambda broker: of(broker).free,
+            lambda broker: disks_for(broker).free,
             texts.size,
             hint="free space on the volumes of the log directories",
         ),
-        Column("total disk", lambda broker: of(broker).total, texts.size),
+        Column("total disk", lambda broker: disks_for(broker).total, texts.size),
         Column(
             "state",
-            lambda broker: texts.Trouble(0) if broker.is_alive else texts.Trouble(texts.BAD, "offline"),
+            lambda broker: texts.Status(0) if broker.is_alive else texts.Status(texts.BAD, "offline"),
             state=lambda broker: "" if broker.is_alive else "bad",
         ),
     )
     return visit.render(
         "brokers.html",
-        brokers=Table(columns, known.values(), visit.query, name="brokers", sort="broker"),
+        brokers=Table(columns, all_brokers.values(), visit.query, name="brokers", sort="broker"),
         quorum=replicas,
-        events=await visit.cached("happenings", lambda: happenings(visit)),
+        events=await visit.cached("happenings", lambda: recent_events(visit)),
         replicas=None if replicas is None else _replicas(visit, replicas),
     )
 
@@ -116,5 +116,5 @@ def _replicas(visit: Visit, found: Quorum) -> Table[Replica]:
 async def broker(visit: Visit) -> Response:
     """Show a broker's configs."""
     node = visit.path["broker"]
-    found = await settings(visit, Owner.BROKER, str(node))
-    return visit.render("broker.html", broker=node, configs=table(visit, Owner.BROKER, str(node), found))
+    found = await settings(visit, ConfigResourceType.BROKER, str(node))
+    return visit.render("broker.html", broker=node, configs=table(visit, ConfigResourceType.BROKER, str(node), found))

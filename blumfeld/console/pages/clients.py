@@ -7,9 +7,17 @@ from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
-from blumfeld.client.admin.configs import Owner
+from blumfeld.client.admin.configs import ConfigResourceType
 from blumfeld.console import texts
-from blumfeld.console.connections import LATELY_MS, Client, Connection, Refusal, Who, clients, some
+from blumfeld.console.connections import (
+    RECENT_MS,
+    Client,
+    ClientIdentity,
+    Connection,
+    ErrorSummary,
+    abbreviate,
+    group_into_clients,
+)
 from blumfeld.console.page import Page
 from blumfeld.console.pages.configs import settings
 from blumfeld.console.pages.topic import partitions_of
@@ -20,34 +28,34 @@ from blumfeld.console.visit import Visit
 page = Page("Clients", "/clients", order=25)
 
 LAST_REQUESTS: Final = 50
-MOST_REFUSALS: Final = 10
-_NOBODY: Final = "ANONYMOUS"
+MAX_ERRORS: Final = 10
+_ANONYMOUS: Final = "ANONYMOUS"
 
 
-class Seen(NamedTuple):
+class ClientList(NamedTuple):
     """The clients that brokers reported, and the errors of the brokers that did not respond."""
 
     clients: list[Client]
     failures: list[str]
 
 
-async def look(visit: Visit, topic: str | None = None) -> Seen:
+async def load_clients(visit: Visit, topic: str | None = None) -> ClientList:
     """Load all clients, or only those that produce to or consume from `topic`."""
 
-    async def ask() -> Seen:
-        told = await visit.controls.ask_each("clients", topic=topic)
-        failures = [reason for reason in told.failures.values() if "is a controller-only node" not in reason]
-        return Seen(clients(told.answers), failures)
+    async def load() -> ClientList:
+        results = await visit.controls.ask_each("clients", topic=topic)
+        failures = [reason for reason in results.failures.values() if "is a controller-only node" not in reason]
+        return ClientList(group_into_clients(results.answers), failures)
 
-    return await visit.cached(("clients", topic), ask)
+    return await visit.cached(("clients", topic), load)
 
 
-def home(identity: Who) -> str:
+def client_url(identity: ClientIdentity) -> str:
     """Return the URL of a client's page."""
     return url("clients", "client", **identity._asdict())
 
 
-def name_of(client: Client) -> str:
+def client_name(client: Client) -> str:
     """Return a client's display name: its client ID, or its software name if the ID is empty."""
     return client.identity.client_id or client.identity.software or "(unnamed)"
 
@@ -56,22 +64,22 @@ def _ago(visit: Visit, at_ms: int) -> float | None:
     return max(visit.cluster.env.clock.time_ms() - at_ms, 0) / 1000 if at_ms else None
 
 
-def trouble(visit: Visit, client: Client) -> texts.Trouble:
+def client_status(visit: Visit, client: Client) -> texts.Status:
     """Return a client's current status: a recent error, throttled, disconnected or healthy."""
-    refusal, now_ms = client.last_refusal, visit.cluster.env.clock.time_ms()
-    if refusal is not None and now_ms - refusal.last_ms < LATELY_MS:
-        return texts.Trouble(texts.BAD, refusal.error)
+    error, now_ms = client.last_error, visit.cluster.env.clock.time_ms()
+    if error is not None and now_ms - error.last_ms < RECENT_MS:
+        return texts.Status(texts.BAD, error.error)
     if client.throttled_ms(now_ms):
-        return texts.Trouble(2, "throttled by a quota")
-    return texts.Trouble(0) if client.is_open else texts.Trouble(1, "disconnected")
+        return texts.Status(2, "throttled by a quota")
+    return texts.Status(0) if client.is_open else texts.Status(1, "disconnected")
 
 
 def table(visit: Visit, found: list[Client]) -> Table[Client]:
     """Build the table of clients, with the most recently active first."""
     user: Column[Client] = Column("user", lambda client: client.identity.user)
-    has_users = any(client.identity.user != _NOBODY for client in found)
+    has_users = any(client.identity.user != _ANONYMOUS for client in found)
     columns: list[Column[Client]] = [
-        Column("client", name_of, link=lambda client: home(client.identity)),
+        Column("client", client_name, link=lambda client: client_url(client.identity)),
         Column(
             "software",
             lambda client: client.identity.software or None,
@@ -79,63 +87,67 @@ def table(visit: Visit, found: list[Client]) -> Table[Client]:
         ),
         Column("host", lambda client: client.identity.host),
         *([user] if has_users else []),
-        Column("produces to", lambda client: some(client.writes) or None),
-        Column("consumes from", lambda client: some(client.reads) or None),
-        Column("connections", lambda client: sum(each.is_open for each in client.connections), texts.count),
+        Column("produces to", lambda client: abbreviate(client.writes) or None),
+        Column("consumes from", lambda client: abbreviate(client.reads) or None),
+        Column("connections", lambda client: sum(item.is_open for item in client.connections), texts.count),
         Column("idle", lambda client: _ago(visit, client.last_ms), texts.duration, hint="time since the last request"),
-        Column("state", lambda client: trouble(visit, client), state=lambda client: _grade(trouble(visit, client))),
+        Column(
+            "state",
+            lambda client: client_status(visit, client),
+            state=lambda client: _severity(client_status(visit, client)),
+        ),
     ]
 
     def text(client: Client) -> str:
         return " ".join((*client.identity, *client.writes, *client.reads, *client.groups, *client.transactions))
 
-    return Table(columns, sorted(found, key=lambda each: -each.last_ms), visit.query, text=text)
+    return Table(columns, sorted(found, key=lambda item: -item.last_ms), visit.query, text=text)
 
 
-def _grade(found: texts.Trouble) -> str:
+def _severity(found: texts.Status) -> str:
     return "none" if found.weight == 1 else found.severity
 
 
 @page.get("/clients")
-async def everybody(visit: Visit) -> Response:
+async def all_clients(visit: Visit) -> Response:
     """Show all clients."""
     if not visit.controls:
         return visit.render("clients.html", clients=None, failures=[])
-    seen = await look(visit)
-    return visit.render("clients.html", clients=table(visit, seen.clients), failures=seen.failures)
+    client_list = await load_clients(visit)
+    return visit.render("clients.html", clients=table(visit, client_list.clients), failures=client_list.failures)
 
 
 @page.get("/clients/client")
 async def client(visit: Visit) -> Response:
     """Show one client's errors, topics, groups, connections and recent requests."""
-    identity = Who(*(visit.query.get(part, "") for part in Who._fields))
-    found = next((each for each in (await look(visit)).clients if each.identity == identity), None)
+    identity = ClientIdentity(*(visit.query.get(part, "") for part in ClientIdentity._fields))
+    found = next((item for item in (await load_clients(visit)).clients if item.identity == identity), None)
     if found is None:
         raise ValueError(
             f"{identity.client_id or 'the client'} has disconnected, and the brokers no longer have its history"
         )
 
-    async def ask() -> list[dict[str, Any]]:
-        told = await visit.controls.ask_each("requests", client_id=identity.client_id, last=LAST_REQUESTS)
-        lines = [{"broker": broker, **line} for broker, lines in told.answers.items() for line in lines]
+    async def load() -> list[dict[str, Any]]:
+        results = await visit.controls.ask_each("requests", client_id=identity.client_id, last=LAST_REQUESTS)
+        lines = [{"broker": broker, **line} for broker, lines in results.answers.items() for line in lines]
         lines = [line for line in lines if line["host"] == identity.host]
         return sorted(lines, key=lambda line: -line["at_ms"])[:LAST_REQUESTS]
 
-    requests = await visit.cached(("requests", identity), ask)
+    requests = await visit.cached(("requests", identity), load)
     connections: tuple[Column[Connection], ...] = (
-        Column("client port", lambda each: each.port),
-        Column("broker", lambda each: each.broker, link=lambda each: url("brokers", each.broker)),
-        Column("listener", lambda each: each.listener),
+        Column("client port", lambda item: item.port),
+        Column("broker", lambda item: item.broker, link=lambda item: url("brokers", item.broker)),
+        Column("listener", lambda item: item.listener),
         Column(
-            "requests", lambda each: each.requests, texts.count, hint="number of requests since request logging began"
+            "requests", lambda item: item.requests, texts.count, hint="number of requests since request logging began"
         ),
-        Column("last request", lambda each: each.last_api or None),
-        Column("idle", lambda each: _ago(visit, each.last_ms), texts.duration, hint="time since the last request"),
-        Column("state", lambda each: "" if each.is_open else "closed"),
+        Column("last request", lambda item: item.last_api or None),
+        Column("idle", lambda item: _ago(visit, item.last_ms), texts.duration, hint="time since the last request"),
+        Column("state", lambda item: "" if item.is_open else "closed"),
     )
     lines: tuple[Column[dict[str, Any]], ...] = (
         Column("request", lambda line: line["api"]),
-        Column("topics", lambda line: some(line["topics"]) or None),
+        Column("topics", lambda line: abbreviate(line["topics"]) or None),
         Column("broker", lambda line: line["broker"]),
         Column("age", lambda line: _ago(visit, line["at_ms"]), texts.duration, hint="time since the request arrived"),
         Column(
@@ -149,59 +161,56 @@ async def client(visit: Visit) -> Response:
     return visit.render(
         "client.html",
         client=found,
-        name=name_of(found),
+        name=client_name(found),
         throttled_ms=found.throttled_ms(visit.cluster.env.clock.time_ms()),
         topics=sorted({*found.writes, *found.reads}),
-        errors=await refusals(visit, [found]),
+        errors=await recent_errors(visit, [found]),
         connections=Table(connections, found.connections, visit.query, name="connections"),
         requests=Table(lines, requests, visit.query, name="requests"),
     )
 
 
-async def refusals(
+async def recent_errors(
     visit: Visit, found: list[Client], topic: str = ""
-) -> list[tuple[str, Refusal, float | None, list[str]]]:
+) -> list[tuple[str, ErrorSummary, float | None, list[str]]]:
     """Return the clients' most recent errors, newest first.
 
     Each entry holds the client's name, the error, its age in seconds, and sentences about the current ISR state.
     """
     known = [
-        (client, refusal)
-        for client in found
-        for refusal in client.refusals.values()
-        if not topic or topic in refusal.topics
+        (client, error) for client in found for error in client.errors.values() if not topic or topic in error.topics
     ]
     known.sort(key=lambda pair: -pair[1].last_ms)
     return [
-        (name_of(client), each, _ago(visit, each.last_ms), await _now(visit, each, topic))
-        for client, each in known[:MOST_REFUSALS]
+        (client_name(client), item, _ago(visit, item.last_ms), await _isr_notes(visit, item, topic))
+        for client, item in known[:MAX_ERRORS]
     ]
 
 
-async def _now(visit: Visit, refusal: Refusal, only: str) -> list[str]:
+async def _isr_notes(visit: Visit, error: ErrorSummary, only: str) -> list[str]:
     """Describe the current ISR state of the topics of a NOT_ENOUGH_REPLICAS error. Other errors yield no text."""
-    if not refusal.error.startswith("NOT_ENOUGH_REPLICAS"):
+    if not error.error.startswith("NOT_ENOUGH_REPLICAS"):
         return []
     return [
         words
-        for topic in ([only] if only else sorted(refusal.topics)[:3])
+        for topic in ([only] if only else sorted(error.topics)[:3])
         if topic in visit.overview.topics
-        for words in await _in_sync(visit, topic)
+        for words in await _describe_isr(visit, topic)
     ]
 
 
-async def _in_sync(visit: Visit, topic: str) -> list[str]:
+async def _describe_isr(visit: Visit, topic: str) -> list[str]:
     found, configs = await asyncio.gather(
         visit.cached(("partitions", topic), lambda: partitions_of(visit.cluster, topic)),
-        settings(visit, Owner.TOPIC, topic),
+        settings(visit, ConfigResourceType.TOPIC, topic),
     )
-    least = int(next((each.value for each in configs if each.name == "min.insync.replicas"), None) or 1)
-    few = [each for each in found if len(each.isr) < least]
-    if not few:
+    min_isr = int(next((item.value for item in configs if item.name == "min.insync.replicas"), None) or 1)
+    under_min_isr = [item for item in found if len(item.isr) < min_isr]
+    if not under_min_isr:
         return [f"{topic} now has enough in-sync replicas."]
-    worst = min(few, key=lambda each: len(each.isr))
-    missing = ", ".join(str(each) for each in worst.replicas if each not in worst.isr)
+    worst = min(under_min_isr, key=lambda item: len(item.isr))
+    missing = ", ".join(str(item) for item in worst.replicas if item not in worst.isr)
     return [
-        f"{topic}-{worst.index} now has an ISR of size {len(worst.isr)}, and min.insync.replicas is {least}:"
+        f"{topic}-{worst.index} now has an ISR of size {len(worst.isr)}, and min.insync.replicas is {min_isr}:"
         + (f" broker {missing} is out of sync." if missing else " the replication factor is too low.")
     ]

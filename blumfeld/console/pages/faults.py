@@ -8,8 +8,8 @@ from starlette.responses import Response
 
 from blumfeld.client.admin import snapshots
 from blumfeld.console import texts
-from blumfeld.console.commands import controlling
-from blumfeld.console.disturbances import Disturbance
+from blumfeld.console.commands import control_command
+from blumfeld.console.disturbances import ActiveFault
 from blumfeld.console.page import Page
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
@@ -41,38 +41,38 @@ async def faults(visit: Visit) -> Response:
     """Show the active faults, the clocks and the snapshots, with forms to change them."""
     nodes = _nodes(visit)
 
-    async def ask() -> dict[str, dict[str, Any]]:
+    async def load() -> dict[str, dict[str, Any]]:
         found: dict[str, dict[str, Any]] = {}
         for saved in (await visit.controls.ask_each("snapshots")).answers.values():
-            for each in saved:
-                known = found.setdefault(each["name"], {**each, "bytes": 0})
-                known["bytes"] += each["bytes"]
+            for item in saved:
+                known = found.setdefault(item["name"], {**item, "bytes": 0})
+                known["bytes"] += item["bytes"]
         return found
 
-    saved = await visit.cached("snapshots", ask)
+    saved = await visit.cached("snapshots", load)
     columns: tuple[Column[dict[str, Any]], ...] = (
-        Column("snapshot", lambda each: each["name"], link=lambda each: url("faults", "restore", name=each["name"])),
-        Column("saved", lambda each: each["time_ms"], texts.timestamp),
-        Column("topics", lambda each: each["topics"], texts.count),
-        Column("size", lambda each: each["bytes"], texts.size, hint="memory that the snapshot uses on the brokers"),
+        Column("snapshot", lambda item: item["name"], link=lambda item: url("faults", "restore", name=item["name"])),
+        Column("saved", lambda item: item["time_ms"], texts.timestamp),
+        Column("topics", lambda item: item["topics"], texts.count),
+        Column("size", lambda item: item["bytes"], texts.size, hint="memory that the snapshot uses on the brokers"),
     )
-    known, is_one = visit.console.active_faults.known, len(nodes) == 1
+    known, is_single_node = visit.console.active_faults.known, len(nodes) == 1
 
-    def again(each: Disturbance) -> str:
-        where = () if is_one else ("--broker", each.node)
-        return controlling(visit, *each.command, *where) if each.command else ""
+    def command_for(item: ActiveFault) -> str:
+        broker_option = () if is_single_node else ("--broker", item.node)
+        return control_command(visit, *item.command, *broker_option) if item.command else ""
 
     return visit.render(
         "faults.html",
-        active_faults=[(each, again(each)) for each in known],
+        active_faults=[(item, command_for(item)) for item in known],
         clocks=visit.console.active_faults.clocks,
         snapshots=Table(columns, saved.values(), visit.query, name="snapshots"),
         effects=EFFECTS,
         brokers=[(ALL, "all brokers"), *((str(node), f"broker {node}") for node in nodes)],
-        freeze=controlling(visit, "clock", "freeze"),
-        advance=controlling(visit, "clock", "advance", 45),
-        resume=controlling(visit, "clock", "resume"),
-        save=controlling(visit, "snapshot", "save"),
+        freeze=control_command(visit, "clock", "freeze"),
+        advance=control_command(visit, "clock", "advance", 45),
+        resume=control_command(visit, "clock", "resume"),
+        save=control_command(visit, "snapshot", "save"),
     )
 
 
@@ -80,36 +80,36 @@ async def faults(visit: Visit) -> Response:
 async def add(visit: Visit) -> Response:
     """Add a fault on the selected broker, or on all brokers."""
     _nodes(visit)
-    form, what = visit.form, _asked(visit)
+    form, arguments = visit.form, _fault_arguments(visit)
     if form["broker"] in ("", ALL):
-        told = await visit.controls.ask_each("faults/add", **what)
-        if not told.answers:
-            raise ValueError("; ".join(told.failures.values()))
-        nodes = sorted(told.answers)
+        results = await visit.controls.ask_each("faults/add", **arguments)
+        if not results.answers:
+            raise ValueError("; ".join(results.failures.values()))
+        nodes = sorted(results.answers)
     else:
         nodes = [form.number("broker")]
-        await visit.controls.ask(nodes[0], "faults/add", **what)
+        await visit.controls.ask(nodes[0], "faults/add", **arguments)
     return visit.redirect("/faults", f"Fault added on broker {', '.join(map(str, nodes))}.")
 
 
-def _asked(visit: Visit) -> dict[str, Any]:
+def _fault_arguments(visit: Visit) -> dict[str, Any]:
     """Convert the form to the arguments of the `faults/add` endpoint."""
     form = visit.form
-    effect, _, lost = form["effect"].partition(" ")
-    what: dict[str, Any] = {"api": form["api"].strip()}
+    effect, _, direction = form["effect"].partition(" ")
+    arguments: dict[str, Any] = {"api": form["api"].strip()}
     if effect == "error":
-        what["error"] = form["error"].strip()
-    elif lost:
-        what[effect] = lost
+        arguments["error"] = form["error"].strip()
+    elif direction:
+        arguments[effect] = direction
     else:
         try:
-            what[effect] = float(form["seconds"])
+            arguments[effect] = float(form["seconds"])
         except ValueError:
             raise ValueError(f"seconds: expected a number, got {form['seconds']!r}") from None
-    what |= {name: form[name].strip() for name in ("topic", "client_id") if form[name].strip()}
+    arguments |= {name: form[name].strip() for name in ("topic", "client_id") if form[name].strip()}
     if form["times"].strip():
-        what["times"] = form.number("times", least=1)
-    return what
+        arguments["times"] = form.number("times", least=1)
+    return arguments
 
 
 @page.post("/faults/undo", on=faults)
@@ -126,21 +126,21 @@ async def undo(visit: Visit) -> Response:
 async def clock(visit: Visit) -> Response:
     """Freeze, advance or resume the clock on all nodes that respond."""
     _nodes(visit)
-    controls, verb = visit.controls, visit.form["verb"]
-    what: dict[str, Any] = {}
-    if verb == "advance":
-        what["seconds"] = visit.form.number("seconds")
-    elif verb == "freeze":
-        told = await controls.ask_each("clock")
-        what["time_ms"] = max((each["time_ms"] for each in told.answers.values()), default=None)
-    elif verb != "resume":
+    controls, action = visit.controls, visit.form["verb"]
+    arguments: dict[str, Any] = {}
+    if action == "advance":
+        arguments["seconds"] = visit.form.number("seconds")
+    elif action == "freeze":
+        results = await controls.ask_each("clock")
+        arguments["time_ms"] = max((item["time_ms"] for item in results.answers.values()), default=None)
+    elif action != "resume":
         raise ValueError("the clock action must be freeze, advance or resume")
-    told = await controls.ask_each(f"clock/{verb}", **what)
-    if not told.answers:
-        raise ValueError("; ".join(told.failures.values()))
+    results = await controls.ask_each(f"clock/{action}", **arguments)
+    if not results.answers:
+        raise ValueError("; ".join(results.failures.values()))
     messages = {"freeze": "The clock is frozen.", "resume": "The clock follows real time again."}
     return visit.redirect(
-        "/faults", messages.get(verb) or f"The clock was advanced by {texts.duration(what['seconds'])}."
+        "/faults", messages.get(action) or f"The clock was advanced by {texts.duration(arguments['seconds'])}."
     )
 
 
@@ -148,20 +148,20 @@ async def clock(visit: Visit) -> Response:
 async def save(visit: Visit) -> Response:
     """Save a snapshot of the cluster."""
     name = visit.form["name"].strip() or "snapshot"
-    await visit.controls.take(snapshots.save(_nodes(visit), name))
+    await visit.controls.run_steps(snapshots.save(_nodes(visit), name))
     return visit.redirect("/faults", f"Saved snapshot {name}. It is kept until the brokers stop.")
 
 
 @page.get("/faults/restore")
-async def farewell(visit: Visit) -> Response:
+async def confirm_restore(visit: Visit) -> Response:
     """Ask for confirmation before restoring a snapshot."""
     name = visit.query.get("name", "")
-    return visit.render("restore.html", name=name, command=controlling(visit, "snapshot", "restore", name))
+    return visit.render("restore.html", name=name, command=control_command(visit, "snapshot", "restore", name))
 
 
-@page.post("/faults/restore", on=farewell)
+@page.post("/faults/restore", on=confirm_restore)
 async def restore(visit: Visit) -> Response:
     """Restore a snapshot and discard all later changes."""
     name = visit.query.get("name", "")
-    await visit.controls.take(snapshots.restore(_nodes(visit), name))
+    await visit.controls.run_steps(snapshots.restore(_nodes(visit), name))
     return visit.redirect("/topics", f"Restored snapshot {name}.")

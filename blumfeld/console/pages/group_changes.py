@@ -10,11 +10,11 @@ from starlette.responses import Response
 from blumfeld.client.admin.group_offsets import (
     AtOffset,
     AtTime,
-    Destination,
     GroupOffsets,
-    Move,
+    OffsetReset,
+    ResetTarget,
     ShiftedBy,
-    places,
+    parse_topic_partitions,
 )
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.config.durations import duration
@@ -22,15 +22,15 @@ from blumfeld.console import texts
 from blumfeld.console.commands import command
 from blumfeld.console.forms import Form
 from blumfeld.console.page import Page
-from blumfeld.console.pages.group import asked, look
-from blumfeld.console.pages.groups import home
+from blumfeld.console.pages.group import load_group, requested_group
+from blumfeld.console.pages.groups import group_url
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.visit import Visit
-from blumfeld.env.times import moment
+from blumfeld.env.times import parse_timestamp_ms
 
 page = Page("", "/groups/reset")
 
-WHERE: Final = {
+STRATEGIES: Final = {
     "earliest": "Earliest offset",
     "latest": "Latest offset",
     "offset": "Specific offset",
@@ -45,9 +45,9 @@ _OPTIONS: Final = {
     "shift": "--shift-by",
     "offset": "--to-offset",
 }
-_FAR: Final = 1 << 62
+_MAX_SHIFT: Final = 1 << 62
 
-COLUMNS: Final[tuple[Column[Move], ...]] = (
+COLUMNS: Final[tuple[Column[OffsetReset], ...]] = (
     Column("topic", lambda move: move.topic),
     Column("partition", lambda move: move.partition, texts.count),
     Column("current offset", lambda move: move.committed if move.committed >= 0 else None, texts.count),
@@ -61,7 +61,7 @@ COLUMNS: Final[tuple[Column[Move], ...]] = (
 )
 
 
-def destination(form: Form, now_ms: int) -> Destination:
+def destination(form: Form, now_ms: int) -> ResetTarget:
     """Parse the form's reset strategy and value. Raises ValueError if they are invalid."""
     value = form["value"].strip()
     match form["to"]:
@@ -72,88 +72,90 @@ def destination(form: Form, now_ms: int) -> Destination:
         case "offset":
             return AtOffset(form.number("value"))
         case "shift":
-            return ShiftedBy(form.number("value", least=-_FAR))
+            return ShiftedBy(form.number("value", least=-_MAX_SHIFT))
         case "datetime":
-            return AtTime(moment(value))
+            return AtTime(parse_timestamp_ms(value))
         case "duration":
             return AtTime(max(now_ms - duration(value), 0))
         case other:
-            raise ValueError(f"unknown reset strategy {other!r}: expected one of {', '.join(WHERE)}")
+            raise ValueError(f"unknown reset strategy {other!r}: expected one of {', '.join(STRATEGIES)}")
 
 
 @page.get("/groups/reset")
 async def reset(visit: Visit) -> Response:
     """Show the form for resetting offsets, prefilled from the query string."""
-    name = asked(visit)
-    seen = await look(visit, name)
-    return visit.render("group_reset.html", group=name, members=len(seen.group.members), strategies=WHERE.items())
+    name = requested_group(visit)
+    details = await load_group(visit, name)
+    return visit.render(
+        "group_reset.html", group=name, members=len(details.group.members), strategies=STRATEGIES.items()
+    )
 
 
 @page.post("/groups/reset", on=reset, changes=False)
-async def show(visit: Visit) -> Response:
+async def preview(visit: Visit) -> Response:
     """Preview the new offset of each partition. The group must have no active members."""
-    name, form = asked(visit), visit.form
+    name, form = requested_group(visit), visit.form
     offsets = await _offsets(visit, name)
     await offsets.check_empty()
-    wanted = dict(map(places, form["places"].split()))
+    wanted = dict(map(parse_topic_partitions, form["places"].split()))
     moves = await offsets.plan(destination(form, visit.cluster.env.clock.time_ms()), wanted or None)
     if not moves:
         raise ValueError(f"{name} has no committed offsets: enter the topics to set offsets for")
     option = _OPTIONS.get(form["to"], f"--to-{form['to']}")
     words = [option, form["value"].strip()] if form["to"] in _OPTIONS else [option]
-    only = [word for place in form["places"].split() for word in ("--topic", place)]
+    topic_options = [word for item in form["places"].split() for word in ("--topic", item)]
     return visit.render(
         "group_preview.html",
         group=name,
         moves=Table(COLUMNS, moves, {}),
         previewed_json=json.dumps([(move.topic, move.partition, move.offset) for move in moves]),
-        command=command(visit, "groups", name, "--reset", *words, *only, "--execute"),
+        command=command(visit, "groups", name, "--reset", *words, *topic_options, "--execute"),
     )
 
 
 @page.post("/groups/move", on=reset)
 async def move(visit: Visit) -> Response:
     """Commit the previewed offsets."""
-    name = asked(visit)
+    name = requested_group(visit)
     try:
-        shown = [
+        previewed = [
             (str(topic), int(partition), int(offset)) for topic, partition, offset in json.loads(visit.form["moves"])
         ]
     except (TypeError, ValueError):
         raise ValueError("the form contains no valid offsets; preview the reset again") from None
     offsets = await _offsets(visit, name)
     await offsets.check_empty()
-    await offsets.move([Move(topic, partition, -1, offset, offset) for topic, partition, offset in shown])
-    return visit.redirect(home(name), f"Reset the offsets of {name}.")
+    await offsets.reset([OffsetReset(topic, partition, -1, offset, offset) for topic, partition, offset in previewed])
+    return visit.redirect(group_url(name), f"Reset the offsets of {name}.")
 
 
 @page.get("/groups/delete")
-async def farewell(visit: Visit) -> Response:
+async def confirm_delete(visit: Visit) -> Response:
     """Ask for confirmation before deleting a group or its offsets for one topic."""
-    name = asked(visit)
-    seen = await look(visit, name)
-    topics = sorted({place.at.topic for place in seen.places if place.at.next is not None})
+    name = requested_group(visit)
+    details = await load_group(visit, name)
+    topics = sorted({item.offsets.topic for item in details.partitions if item.offsets.next is not None})
     return visit.render(
         "group_delete.html",
         group=name,
-        members=len(seen.group.members),
+        members=len(details.group.members),
         topics=topics,
         choices=[("", "the whole group"), *((topic, f"only its offsets for {topic}") for topic in topics)],
         command=command(visit, "groups", name, "--delete"),
     )
 
 
-@page.post("/groups/delete", on=farewell)
+@page.post("/groups/delete", on=confirm_delete)
 async def delete(visit: Visit) -> Response:
     """Delete a group, or only its committed offsets for one topic."""
-    name, topic = asked(visit), visit.form["topic"]
+    name, topic = requested_group(visit), visit.form["topic"]
     offsets = await _offsets(visit, name)
     if topic:
-        await offsets.forget({topic: None})
-        return visit.redirect(home(name), f"Deleted the offsets of {name} for {topic}.")
+        await offsets.delete_offsets({topic: None})
+        return visit.redirect(group_url(name), f"Deleted the offsets of {name} for {topic}.")
     await offsets.delete()
     return visit.redirect("/groups", f"Deleted group {name}.")
 
 
 async def _offsets(visit: Visit, name: str) -> GroupOffsets:
-    return GroupOffsets(visit.cluster, name, (await look(visit, name)).group.kind)
+    return GroupOffsets(visit.cluster, name, (await load_group(visit, name)).group.kind)

@@ -14,20 +14,20 @@ from blumfeld.console.visit import Visit
 page = Page("Groups", "/groups", order=20)
 
 
-def kind(group: Summary) -> str:
+def group_type(group: Summary) -> str:
     """Return a group's type for display. A classic group without a protocol only stores offsets."""
     if group.kind != CLASSIC or group.protocol == "consumer":
         return group.kind
     return group.protocol or "offsets only"
 
 
-def trouble(group: Summary) -> texts.Trouble:
+def group_status(group: Summary) -> texts.Status:
     """Return a group's state, flagged as a warning if the group has lag but no members."""
-    is_left = group.lag > 0 and not group.members
-    return texts.Trouble(int(is_left), group.state)
+    is_abandoned = group.lag > 0 and not group.members
+    return texts.Status(int(is_abandoned), group.state)
 
 
-def home(name: str) -> str:
+def group_url(name: str) -> str:
     """Return the URL of a group's page."""
     return url("groups", "group", id=name)
 
@@ -37,8 +37,8 @@ async def groups(visit: Visit) -> Response:
     """Show all groups."""
     history = visit.overview.history
     columns: tuple[Column[Summary], ...] = (
-        Column("group", lambda group: group.group_id, link=lambda group: home(group.group_id)),
-        Column("type", kind),
+        Column("group", lambda group: group.group_id, link=lambda group: group_url(group.group_id)),
+        Column("type", group_type),
         Column("topics", lambda group: len(group.lags), texts.count, hint="number of topics with committed offsets"),
         Column("members", lambda group: group.members, texts.count),
         Column("lag", lambda group: group.lag, texts.count, hint="number of records not yet consumed"),
@@ -48,8 +48,8 @@ async def groups(visit: Visit) -> Response:
             texts.growth,
             hint="change in lag over the last minute; a positive value means that the group is falling behind",
         ),
-        Column("state", trouble, state=lambda group: "warn" if trouble(group).weight else ""),
+        Column("state", group_status, state=lambda group: "warn" if group_status(group).weight else ""),
     )
     known = (visit.overview.groups or {}).values()
-    table = Table(columns, known, visit.query, text=lambda group: f"{group.group_id} {kind(group)}", sort="group")
+    table = Table(columns, known, visit.query, text=lambda group: f"{group.group_id} {group_type(group)}", sort="group")
     return visit.render("groups.html", groups=table)

@@ -8,36 +8,36 @@ from shlex import join
 
 from starlette.responses import Response, StreamingResponse
 
-from blumfeld.client.consumer.scanning import Scan, Topic, look_up
+from blumfeld.client.consumer.scanning import Scan, Topic, describe_topic
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console.contents import VIEWS
 from blumfeld.console.exports import FORMATS, Format
-from blumfeld.console.failures import explained
+from blumfeld.console.failures import describe_error
 from blumfeld.console.page import Page
 from blumfeld.console.search import (
-    WAYS,
-    Kept,
+    START_MODES,
     Result,
     Search,
-    finder,
-    one_record,
-    positions_of,
-    result_of,
-    silent,
+    TruncatedRecord,
+    build_matcher,
+    fetch_record,
+    keep_whole,
+    missing_partitions_notice,
+    parse_positions,
+    run_search,
     size_of,
-    whole,
 )
 from blumfeld.console.visit import Visit
 
 page = Page("Messages", "/topics/{topic}/messages", menu="topic", order=20)
 
-LIVE = "x-live"
+LIVE_HEADER = "x-live"
 """The header that marks a background refresh. Such a request skips the record search."""
-WHOLE = 200_000
+MAX_VALUE_CHARS = 200_000
 """The maximum number of characters of a value on a record's own page. Downloads are not truncated."""
-AT_ONCE = 1 << 20
+DOWNLOAD_BATCH_RECORDS = 1 << 20
 """The record limit of one download batch, large enough to take a whole fetch response."""
-SENT_BYTES = 64 << 10
+CHUNK_BYTES = 64 << 10
 
 
 @page.get("/topics/{topic}/messages")
@@ -50,11 +50,11 @@ async def messages(visit: Visit) -> Response:
         search = Search(name, query)
         if search.start_mode == "time" and search.at != search.exact:
             return visit.redirect(search.url(at=search.exact))  # make a relative time absolute, so the link stays valid
-        if LIVE not in visit.request.headers:
-            result = await result_of(visit, search)
+        if LIVE_HEADER not in visit.request.headers:
+            result = await run_search(visit, search)
             command = search.command(visit.servers, result.rows)
     except ValueError as error:
-        visit.failure = explained(error, visit.servers)
+        visit.failure = describe_error(error, visit.servers)
         search = Search(name, {})
     return visit.render(
         "messages.html",
@@ -64,7 +64,7 @@ async def messages(visit: Visit) -> Response:
         params=query,
         result=result,
         command_line=command,
-        start_modes=WAYS,
+        start_modes=START_MODES,
         views=VIEWS,
         formats=FORMATS,
     )
@@ -77,11 +77,14 @@ async def message(visit: Visit) -> Response:
     view = visit.query.get("as", "")
     if view not in VIEWS:
         raise ValueError(f"Unknown view: expected one of {', '.join(filter(None, VIEWS))}.")
-    record = await one_record(visit, name, partition, offset)
-    row = Kept(record, size_of(record)).row(await visit.console.schemas.decoder(name), view, WHOLE)
-    words = ("blumfeld", "consume", name, "-p", str(partition), "--offset", str(offset), "-n", "1", "--json")
-    again = ("blumfeld", "produce", name, "--json", "-b", visit.servers)
-    commands = (join([*words, "-b", visit.servers]), f"{join([*words, '-b', visit.servers])} | {join(again)}")
+    record = await fetch_record(visit, name, partition, offset)
+    row = TruncatedRecord(record, size_of(record)).row(await visit.console.schemas.decoder(name), view, MAX_VALUE_CHARS)
+    consume_args = ("blumfeld", "consume", name, "-p", str(partition), "--offset", str(offset), "-n", "1", "--json")
+    produce_args = ("blumfeld", "produce", name, "--json", "-b", visit.servers)
+    commands = (
+        join([*consume_args, "-b", visit.servers]),
+        f"{join([*consume_args, '-b', visit.servers])} | {join(produce_args)}",
+    )
     return visit.render("message.html", topic=name, row=row, view=view, views=VIEWS, commands=commands)
 
 
@@ -89,7 +92,7 @@ async def message(visit: Visit) -> Response:
 async def value(visit: Visit) -> Response:
     """Download a record's value as raw bytes."""
     name, partition, offset = visit.path["topic"], visit.path["partition"], visit.path["offset"]
-    record = await one_record(visit, name, partition, offset)
+    record = await fetch_record(visit, name, partition, offset)
     headers = _as_file(f"{name}-{partition}-{offset}.bin", "application/octet-stream")
     return Response(record.value or b"", headers=headers)
 
@@ -101,16 +104,16 @@ async def download(visit: Visit) -> Response:
     if kind is None:
         raise ValueError(f"Unknown format: expected one of {', '.join(FORMATS)}.")
     search = Search(visit.path["topic"], visit.query)
-    topic = await visit.cluster.retry(lambda: look_up(visit.cluster, search.topic))
+    topic = await visit.cluster.retry(lambda: describe_topic(visit.cluster, search.topic))
     if "all" in visit.query:
-        low = await search.positions(visit.cluster, topic, of_all=True)
-        if missing := silent(search, topic):
+        low = await search.positions(visit.cluster, topic, all_partitions=True)
+        if missing := missing_partitions_notice(search, topic):
             raise ValueError(f"The download was cancelled because it would be incomplete. {missing}")
         if search.is_backward:
             low = {partition: topic.extents[partition].start for partition in low}
         high = {partition: topic.extents[partition].end for partition in low}
     else:
-        low, high = positions_of(visit.query.get("low", "")), positions_of(visit.query.get("high", ""))
+        low, high = parse_positions(visit.query.get("low", "")), parse_positions(visit.query.get("high", ""))
     extents = {
         partition: extent._replace(end=min(high.get(partition, 0), extent.end))
         for partition, extent in topic.extents.items()
@@ -127,20 +130,20 @@ def _as_file(name: str, media_type: str) -> dict[str, str]:
 
 async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int], kind: Format) -> AsyncIterator[bytes]:
     """Yield the download file in chunks, and stop if the browser disconnects."""
-    wanted = finder(search.filter, await visit.console.schemas.decoder(search.topic), search.topic)
-    waiting, size = [kind.head], 0
-    async with Scan(visit.cluster, topic, whole, *wanted, turns=visit.console.turns) as scan:
+    matcher = build_matcher(search.filter, await visit.console.schemas.decoder(search.topic), search.topic)
+    buffered, size = [kind.head], 0
+    async with Scan(visit.cluster, topic, keep_whole, *matcher, fetch_slots=visit.console.scan_slots) as scan:
         for partition, extent in topic.extents.items():
-            at = max(low[partition], extent.start)
-            while at < extent.end and not await visit.request.is_disconnected():
-                piece = await scan.piece({partition: at}, AT_ONCE, 0)
-                at = piece.positions[partition]
-                for record in piece.found:
+            offset = max(low[partition], extent.start)
+            while offset < extent.end and not await visit.request.is_disconnected():
+                batch = await scan.next_page({partition: offset}, DOWNLOAD_BATCH_RECORDS, 0)
+                offset = batch.positions[partition]
+                for record in batch.found:
                     for part in kind.line(record):
-                        waiting.append(part)
+                        buffered.append(part)
                         size += len(part)
-                        if size > SENT_BYTES:
-                            yield b"".join(waiting)
-                            waiting, size = [], 0
+                        if size > CHUNK_BYTES:
+                            yield b"".join(buffered)
+                            buffered, size = [], 0
                             await yield_to_loop()  # sending a chunk does not always yield to the event loop
-    yield b"".join(waiting)
+    yield b"".join(buffered)

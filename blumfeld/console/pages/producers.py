@@ -7,44 +7,46 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
-from blumfeld.client.admin.transactions import Active, Transactions
+from blumfeld.client.admin.transactions import ActiveProducer, Transactions
 from blumfeld.console import texts
 from blumfeld.console.page import Page
-from blumfeld.console.pages.transactions import home_of
+from blumfeld.console.pages.transactions import transaction_url
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.visit import Visit
 
 page = Page("Producers", "/topics/{topic}/producers", menu="topic", order=40)
 
 
-class Seen(NamedTuple):
+class TopicProducers(NamedTuple):
     """A topic's active producers, and their transactional IDs by producer ID."""
 
-    producers: list[Active]
+    producers: list[ActiveProducer]
     names: Mapping[int, str]
 
 
-async def _look(visit: Visit, name: str) -> Seen:
+async def _load(visit: Visit, name: str) -> TopicProducers:
     found = await visit.cluster.topic(name, leading=())
     transactions = Transactions(visit.cluster)
     producers = await transactions.producers([(name, partition.partition_index) for partition in found.partitions])
-    return Seen(producers, await transactions.names({producer.producer_id for producer in producers}))
+    return TopicProducers(
+        producers, await transactions.transactional_ids({producer.producer_id for producer in producers})
+    )
 
 
 @page.get("/topics/{topic}/producers")
 async def producers(visit: Visit) -> Response:
     """Show the active producers of each partition."""
     name, now_ms = visit.path["topic"], visit.cluster.env.clock.time_ms()
-    seen = await visit.cached(("producers", name), lambda: _look(visit, name))
+    loaded = await visit.cached(("producers", name), lambda: _load(visit, name))
 
-    def transaction(producer: Active) -> str | None:
-        return seen.names.get(producer.producer_id)
+    def transaction(producer: ActiveProducer) -> str | None:
+        return loaded.names.get(producer.producer_id)
 
-    def link(producer: Active) -> str:
+    def link(producer: ActiveProducer) -> str:
         known = transaction(producer)
-        return "" if known is None else home_of(known)
+        return "" if known is None else transaction_url(known)
 
-    columns: tuple[Column[Active], ...] = (
+    columns: tuple[Column[ActiveProducer], ...] = (
         Column("producer", lambda producer: producer.producer_id),
         Column("transaction", transaction, link=link, hint="the producer's transactional ID"),
         Column("partition", lambda producer: producer.partition, texts.count),
@@ -70,7 +72,7 @@ async def producers(visit: Visit) -> Response:
     )
     table = Table(
         columns,
-        seen.producers,
+        loaded.producers,
         visit.query,
         text=lambda producer: f"{producer.producer_id} {transaction(producer) or ''}",
         sort="partition",

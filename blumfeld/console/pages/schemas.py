@@ -18,7 +18,7 @@ async def schemas(visit: Visit) -> Response:
     name = visit.path["topic"]
     known = visit.console.schemas
     return visit.render(
-        "schemas.html", topic=name, found=known.of(name), directory=known.place, parts=PARTS, formats=FORMATS
+        "schemas.html", topic=name, found=known.for_topic(name), directory=known.location, parts=PARTS, formats=FORMATS
     )
 
 
@@ -29,7 +29,7 @@ async def add(visit: Visit) -> Response:
     text = form["schema"].strip()
     if not text:
         raise ValueError("schema: paste a schema or drop a schema file into the field")
-    number = form.number("id", least=1, otherwise=-1)
+    number = form.number("id", least=1, default=-1)
     schema = Schema(
         "key" if form["part"] == "key" else "value",
         "avsc" if text[0] in '{["' else "proto",
@@ -42,7 +42,7 @@ async def add(visit: Visit) -> Response:
 
 
 @page.post("/topics/{topic}/messages/schemas/forget", on=schemas, changes=False)
-async def forget(visit: Visit) -> Response:
+async def remove(visit: Visit) -> Response:
     """Remove a schema."""
     visit.console.schemas.remove(visit.path["topic"], visit.form["name"])
     return visit.redirect(

@@ -13,15 +13,15 @@ from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.producing import IdempotentProducer, Message
 from blumfeld.console import texts
 from blumfeld.console.page import Page
-from blumfeld.console.search import one_record
+from blumfeld.console.search import fetch_record
 from blumfeld.console.templating import url
-from blumfeld.console.visit import CHANGING_S, Visit
+from blumfeld.console.visit import WRITE_RETRY_S, Visit
 
 page = Page("", "/topics/{topic}/messages/new")
 
-LARGEST_TYPED: Final = 1 << 20
+MAX_EDITABLE_BYTES: Final = 1 << 20
 """The largest key or value, in bytes, that the form can edit. A larger one can only be resent unchanged."""
-FORMS: Final = {"text": "text", "base64": "base64", "null": "null", "same": "unchanged"}
+ENCODINGS: Final = {"text": "text", "base64": "base64", "null": "null", "same": "unchanged"}
 
 
 @page.get("/topics/{topic}/messages/new")
@@ -29,21 +29,21 @@ async def new(visit: Visit) -> Response:
     """Show the produce form, either empty or prefilled from the record named by `?partition=0&offset=5`."""
     name = visit.path["topic"]
     await visit.cluster.topic(name, leading=())
-    record = await _copied(visit)
-    typed = {"key": "", "key_as": "text", "value": "", "value_as": "text", "headers": "", "partition": ""}
+    record = await _source_record(visit)
+    values = {"key": "", "key_as": "text", "value": "", "value_as": "text", "headers": "", "partition": ""}
     if record is not None:
-        typed["key"], typed["key_as"] = _typed(record.key)
-        typed["value"], typed["value_as"] = _typed(record.value)
-        typed["headers"] = _lines(record.headers) or ""
-        typed["partition"] = str(record.partition)
-    typed |= dict(visit.form)
-    forms = {form: title for form, title in FORMS.items() if form != "same" or record is not None}
+        values["key"], values["key_as"] = _to_field(record.key)
+        values["value"], values["value_as"] = _to_field(record.value)
+        values["headers"] = _lines(record.headers) or ""
+        values["partition"] = str(record.partition)
+    values |= dict(visit.form)
+    forms = {form: title for form, title in ENCODINGS.items() if form != "same" or record is not None}
     command = join(["blumfeld", "produce", name, "two coffees", "-k", "table 4", "-b", visit.servers])
     return visit.render(
         "new_message.html",
         topic=name,
         record=record,
-        values=typed,
+        values=values,
         forms=forms,
         has_odd_headers=record is not None and _lines(record.headers) is None,
         command_line=command,
@@ -54,44 +54,44 @@ async def new(visit: Visit) -> Response:
 async def send(visit: Visit) -> Response:
     """Produce the record and redirect to its page."""
     name, form = visit.path["topic"], visit.form
-    record = await _copied(visit)
+    record = await _source_record(visit)
     count = len((await visit.cluster.topic(name, leading=())).partitions)
-    partition = form.number("partition", otherwise=-1) if form["partition"].strip() else None
+    partition = form.number("partition", default=-1) if form["partition"].strip() else None
     if partition is not None and partition >= count:
         raise ValueError(f"Partition {partition} does not exist: {name} has partitions 0 to {count - 1}.")
-    key = _bytes("key", form["key"], form["key_as"], None if record is None else record.key)
+    key = _from_field("key", form["key"], form["key_as"], None if record is None else record.key)
     if form["key_as"] == "text" and not form["key"]:
         key = None
-    value = _bytes("value", form["value"], form["value_as"], None if record is None else record.value)
+    value = _from_field("value", form["value"], form["value_as"], None if record is None else record.value)
     headers = record.headers if record is not None and form["same_headers"] else _headers(form["headers"])
-    producer = IdempotentProducer(visit.cluster, delivery_timeout_s=CHANGING_S)
+    producer = IdempotentProducer(visit.cluster, delivery_timeout_s=WRITE_RETRY_S)
     try:
         outcome = await (await producer.post(name, Message(value, key, headers, None, partition)))
-        placed = outcome.placed()
+        position = outcome.partition_and_offset()
     finally:
         await producer.close()
     return visit.redirect(
-        url("topics", name, "messages", *placed), f"Produced to partition {placed[0]} at offset {placed[1]:,}."
+        url("topics", name, "messages", *position), f"Produced to partition {position[0]} at offset {position[1]:,}."
     )
 
 
-async def _copied(visit: Visit) -> Consumed | None:
+async def _source_record(visit: Visit) -> Consumed | None:
     """Fetch the record that the query string names, or return None if it names none."""
     query = visit.query
     if not query.get("offset"):
         return None
     if not (query["offset"] + query.get("partition", "0")).isdecimal():
         raise ValueError("The partition and offset in this link must be non-negative integers.")
-    return await one_record(visit, visit.path["topic"], int(query.get("partition", "0")), int(query["offset"]))
+    return await fetch_record(visit, visit.path["topic"], int(query.get("partition", "0")), int(query["offset"]))
 
 
-def _typed(data: bytes | None) -> tuple[str, str]:
+def _to_field(data: bytes | None) -> tuple[str, str]:
     """Return the form text and encoding for a key or value. Text that a browser would alter is shown as base64."""
     if data is None:
         return "", "null"
     if not data:
         return "", "base64"  # an empty key in text encoding would mean null
-    if len(data) > LARGEST_TYPED:
+    if len(data) > MAX_EDITABLE_BYTES:
         return "", "same"
     try:
         text = data.decode()
@@ -102,18 +102,18 @@ def _typed(data: bytes | None) -> tuple[str, str]:
     return text, "text"
 
 
-def _bytes(name: str, typed: str, form: str, same: bytes | None) -> bytes | None:
+def _from_field(name: str, text: str, encoding: str, original: bytes | None) -> bytes | None:
     """Convert a form field to bytes according to its selected encoding."""
-    if form == "null":
+    if encoding == "null":
         return None
-    if form == "same":
-        return same
-    if form == "base64":
+    if encoding == "same":
+        return original
+    if encoding == "base64":
         try:
-            return b64decode("".join(typed.split()), validate=True)
+            return b64decode("".join(text.split()), validate=True)
         except ValueError:
             raise ValueError(f"{name}: invalid base64") from None
-    return typed.encode(errors="replace")
+    return text.encode(errors="replace")
 
 
 def _lines(headers: Sequence[tuple[str, bytes | None]]) -> str | None:

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 from starlette.responses import Response
 
-from blumfeld.client.admin.bulk_queries import offsets
+from blumfeld.client.admin.bulk_queries import list_offsets
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.console import texts
-from blumfeld.console.failures import TROUBLES
+from blumfeld.console.failures import CLUSTER_ERRORS
 from blumfeld.console.page import Page
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
@@ -38,12 +38,12 @@ class Partition:
         return None if self.start is None or self.end is None else self.end - self.start
 
     @property
-    def trouble(self) -> texts.Trouble:
+    def status(self) -> texts.Status:
         """The partition's health: offline, under-replicated or healthy."""
         if self.leader < 0:
-            return texts.Trouble(texts.BAD, "no leader")
+            return texts.Status(texts.BAD, "no leader")
         missing = sorted(set(self.replicas) - set(self.isr))
-        return texts.Trouble(len(missing), f"{_ids(missing)} not in sync" if missing else "")
+        return texts.Status(len(missing), f"{_ids(missing)} not in sync" if missing else "")
 
 
 def _ids(nodes: list[int]) -> str:
@@ -82,8 +82,8 @@ COLUMNS: tuple[Column[Partition], ...] = (
     ),
     Column(
         "state",
-        lambda partition: partition.trouble,
-        state=lambda partition: partition.trouble.severity,
+        lambda partition: partition.status,
+        state=lambda partition: partition.status.severity,
         hint="empty if the partition is healthy",
     ),
 )
@@ -93,38 +93,39 @@ async def partitions_of(cluster: ClusterClient, name: str) -> list[Partition]:
     """Fetch the metadata and offsets of a topic's partitions. Raises `ClientError` if the topic cannot be described."""
     found = (await cluster.topic(name, leading=())).partitions
     led: dict[int, list[int]] = {}
-    for each in found:
-        if each.leader_id >= 0:
-            led.setdefault(each.leader_id, []).append(each.partition_index)
+    for item in found:
+        if item.leader_id >= 0:
+            led.setdefault(item.leader_id, []).append(item.partition_index)
 
-    async def at(timestamp: int) -> dict[int, int]:
+    async def offsets_at(timestamp: int) -> dict[int, int]:
         """List the offsets for `timestamp` from all leaders concurrently, omitting leaders that fail."""
-        answers = await asyncio.gather(*(_told(cluster, name, *each, timestamp) for each in led.items()))
-        return {partition: offset for answer in answers for partition, offset in answer.items()}
+        results = await asyncio.gather(*(_list_offsets(cluster, name, *item, timestamp) for item in led.items()))
+        return {partition: offset for result in results for partition, offset in result.items()}
 
-    starts, ends = await asyncio.gather(at(EARLIEST), at(LATEST))
+    starts, ends = await asyncio.gather(offsets_at(EARLIEST), offsets_at(LATEST))
     return [
         Partition(
-            index=each.partition_index,
-            leader=each.leader_id,
-            epoch=each.leader_epoch,
-            replicas=each.replica_nodes,
-            isr=sorted(each.isr_nodes),
-            start=starts.get(each.partition_index),
-            end=ends.get(each.partition_index),
+            index=item.partition_index,
+            leader=item.leader_id,
+            epoch=item.leader_epoch,
+            replicas=item.replica_nodes,
+            isr=sorted(item.isr_nodes),
+            start=starts.get(item.partition_index),
+            end=ends.get(item.partition_index),
         )
-        for each in sorted(found, key=lambda each: each.partition_index)
+        for item in sorted(found, key=lambda item: item.partition_index)
     ]
 
 
-async def _told(
+async def _list_offsets(
     cluster: ClusterClient, name: str, leader: int, partitions: list[int], timestamp: int
 ) -> dict[int, int]:
     try:
         return {
-            known.partition: known.number async for known in offsets(cluster, leader, [(name, partitions)], timestamp)
+            known.partition: known.number
+            async for known in list_offsets(cluster, leader, [(name, partitions)], timestamp)
         }
-    except TROUBLES:
+    except CLUSTER_ERRORS:
         return {}
 
 
@@ -145,7 +146,7 @@ async def add(visit: Visit) -> Response:
 
 
 @page.get("/topics/{topic}/delete")
-async def farewell(visit: Visit) -> Response:
+async def confirm_delete(visit: Visit) -> Response:
     """Ask for confirmation before deleting a topic, and show the records and groups that are affected."""
     name = visit.path["topic"]
     found = await visit.cached(("partitions", name), lambda: partitions_of(visit.cluster, name))
@@ -154,7 +155,7 @@ async def farewell(visit: Visit) -> Response:
     return visit.render("delete_topic.html", topic=name, records=records, groups=groups)
 
 
-@page.post("/topics/{topic}/delete", on=farewell)
+@page.post("/topics/{topic}/delete", on=confirm_delete)
 async def delete(visit: Visit) -> Response:
     """Delete a topic if the user has confirmed by typing its name."""
     name = visit.path["topic"]

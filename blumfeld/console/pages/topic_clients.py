@@ -5,7 +5,7 @@ from __future__ import annotations
 from starlette.responses import Response
 
 from blumfeld.console.page import Page
-from blumfeld.console.pages.clients import look, refusals, table
+from blumfeld.console.pages.clients import load_clients, recent_errors, table
 from blumfeld.console.visit import Visit
 
 page = Page("Clients", "/topics/{topic}/clients", menu="topic", order=35)
@@ -17,13 +17,13 @@ async def clients(visit: Visit) -> Response:
     name = visit.path["topic"]
     if not visit.controls:
         return visit.render("topic_clients.html", topic=name, clients=None)
-    seen = await look(visit, name)
+    client_list = await load_clients(visit, name)
     return visit.render(
         "topic_clients.html",
         topic=name,
-        clients=table(visit, seen.clients),
-        failures=seen.failures,
-        errors=await refusals(visit, seen.clients, name),
-        writers=sum(name in client.writes for client in seen.clients),
-        readers=sum(name in client.reads for client in seen.clients),
+        clients=table(visit, client_list.clients),
+        failures=client_list.failures,
+        errors=await recent_errors(visit, client_list.clients, name),
+        writers=sum(name in client.writes for client in client_list.clients),
+        readers=sum(name in client.reads for client in client_list.clients),
     )

@@ -8,7 +8,7 @@ from blumfeld.client.groups import Summary
 from blumfeld.console import texts
 from blumfeld.console.commands import command
 from blumfeld.console.page import Page
-from blumfeld.console.pages.groups import home, kind, trouble
+from blumfeld.console.pages.groups import group_status, group_type, group_url
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.visit import Visit
 
@@ -21,14 +21,14 @@ async def groups(visit: Visit) -> Response:
     name = visit.path["topic"]
     readers = [group for group in (visit.overview.groups or {}).values() if name in group.lags]
     columns: tuple[Column[Summary], ...] = (
-        Column("group", lambda group: group.group_id, link=lambda group: home(group.group_id)),
-        Column("type", kind),
+        Column("group", lambda group: group.group_id, link=lambda group: group_url(group.group_id)),
+        Column("type", group_type),
         Column("members", lambda group: group.members, texts.count),
         Column(
             "lag", lambda group: group.lags[name], texts.count, hint="number of this topic's records not yet consumed"
         ),
-        Column("state", trouble, state=lambda group: "warn" if group.lags[name] and not group.members else ""),
+        Column("state", group_status, state=lambda group: "warn" if group.lags[name] and not group.members else ""),
     )
     table = Table(columns, readers, visit.query, text=lambda group: group.group_id, sort="-lag")
-    same = command(visit, "consume", name, "--group", "kitchen")
-    return visit.render("topic_groups.html", topic=name, groups=table, command=same)
+    cli_command = command(visit, "consume", name, "--group", "kitchen")
+    return visit.render("topic_groups.html", topic=name, groups=table, command=cli_command)

@@ -14,11 +14,11 @@ from blumfeld.console.visit import Visit
 page = Page("Topics", "/topics", order=10)
 
 
-def trouble(topic: Topic) -> texts.Trouble:
+def topic_status(topic: Topic) -> texts.Status:
     """Return a topic's health, based on its offline and under-replicated partitions."""
     if topic.leaderless:
-        return texts.Trouble(texts.BAD + topic.leaderless, f"{topic.leaderless} without a leader")
-    return texts.Trouble(
+        return texts.Status(texts.BAD + topic.leaderless, f"{topic.leaderless} without a leader")
+    return texts.Status(
         topic.under_replicated, f"{topic.under_replicated} under-replicated" if topic.under_replicated else ""
     )
 
@@ -41,7 +41,9 @@ COLUMNS: tuple[Column[Topic], ...] = (
         texts.count,
         hint="largest lag of any group on this topic",
     ),
-    Column("state", trouble, state=lambda topic: trouble(topic).severity, hint="empty if the topic is healthy"),
+    Column(
+        "state", topic_status, state=lambda topic: topic_status(topic).severity, hint="empty if the topic is healthy"
+    ),
 )
 
 
@@ -67,7 +69,7 @@ async def create(visit: Visit) -> Response:
     name = form["name"].strip()
     if not name:
         raise ValueError("Enter a topic name.")
-    partitions = form.number("partitions", least=1, otherwise=-1)
-    replicas = form.number("replicas", least=1, otherwise=-1)
+    partitions = form.number("partitions", least=1, default=-1)
+    replicas = form.number("replicas", least=1, default=-1)
     await visit.cluster.create_topic(name, partitions, replicas, form.pairs("configs"))
     return visit.redirect(url("topics", name), f"Created topic {name}.")

@@ -7,7 +7,7 @@ from starlette.responses import Response
 from blumfeld.client.admin.users import MECHANISMS, User, list_users, remove_user, set_password
 from blumfeld.console.commands import command
 from blumfeld.console.page import Page
-from blumfeld.console.pages.access import Told, told
+from blumfeld.console.pages.access import Unavailable, load_if_available
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
@@ -28,8 +28,8 @@ COLUMNS: tuple[Column[User], ...] = (
 @page.get("/access/users")
 async def users(visit: Visit) -> Response:
     """Show all SCRAM users."""
-    found = await told(visit, "users", lambda: list_users(visit.cluster))
-    reason, known = (found.reason, []) if isinstance(found, Told) else ("", found)
+    found = await load_if_available(visit, "users", lambda: list_users(visit.cluster))
+    reason, known = (found.reason, []) if isinstance(found, Unavailable) else ("", found)
     table = Table(COLUMNS, known, visit.query, text=lambda user: user.name)
     return visit.render("users.html", reason=reason, users=table, command=command(visit, "users"))
 
@@ -43,7 +43,7 @@ async def user(visit: Visit) -> Response:
         "user.html",
         name=name,
         user=known.get(name),
-        mechanisms=[(each, each) for each in MECHANISMS],
+        mechanisms=[(mechanism, mechanism) for mechanism in MECHANISMS],
         set_command=command(visit, "users", "set", name or "NAME"),
         remove_command=command(visit, "users", "remove", name),
     )

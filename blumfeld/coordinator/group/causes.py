@@ -6,37 +6,37 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-MOST_GROUPS: Final = 1_000
-MOST_CAUSES: Final = 5
+MAX_GROUPS: Final = 1_000
+MAX_CAUSES: Final = 5
 """The number of reasons kept per group. The oldest reason is dropped first."""
-LONGEST: Final = 500
+MAX_REASON_LENGTH: Final = 500
 """The maximum length of a reason in characters, since member IDs can be long."""
 
 
-class Cause(NamedTuple):
+class RebalanceCause(NamedTuple):
     """The reason for a rebalance and its start time (Unix ms)."""
 
     at_ms: int
     why: str
 
 
-class Causes:
+class RebalanceHistory:
     """The rebalance reasons of the most recently rebalanced groups. `now_ms` returns the current time."""
 
     def __init__(self, now_ms: Callable[[], int] = lambda: 0) -> None:
         self._now_ms = now_ms
-        self._known: dict[str, deque[Cause]] = {}
+        self._by_group: dict[str, deque[RebalanceCause]] = {}
 
-    def note(self, group_id: str, why: str) -> None:
+    def record(self, group_id: str, reason: str) -> None:
         """Record the reason for a rebalance of a group."""
-        causes = self._known.pop(group_id, None)
+        causes = self._by_group.pop(group_id, None)
         if causes is None:
-            causes = deque(maxlen=MOST_CAUSES)
-            if len(self._known) >= MOST_GROUPS:
-                del self._known[next(iter(self._known))]
-        causes.append(Cause(self._now_ms(), why[:LONGEST]))
-        self._known[group_id] = causes
+            causes = deque(maxlen=MAX_CAUSES)
+            if len(self._by_group) >= MAX_GROUPS:
+                del self._by_group[next(iter(self._by_group))]
+        causes.append(RebalanceCause(self._now_ms(), reason[:MAX_REASON_LENGTH]))
+        self._by_group[group_id] = causes
 
-    def of(self, group_id: str) -> list[Cause]:
+    def of(self, group_id: str) -> list[RebalanceCause]:
         """Return the recorded rebalance reasons of a group, oldest first."""
-        return list(self._known.get(group_id, ()))
+        return list(self._by_group.get(group_id, ()))

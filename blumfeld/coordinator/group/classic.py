@@ -39,9 +39,9 @@ class ClassicGroup:
         "_topics",
         "_topics_are_read",
         "awaiting_join",
-        "gathers_until_ms",
         "generation",
         "group_id",
+        "initial_delay_deadline_ms",
         "leader",
         "members",
         "metadata_bytes",
@@ -71,7 +71,7 @@ class ClassicGroup:
         self.awaiting_join = 0
         self.metadata_bytes = 0
         """An upper bound on the bytes that the members' subscriptions take in the group's record."""
-        self.gathers_until_ms: int | None = None
+        self.initial_delay_deadline_ms: int | None = None
         """The time at which the initial rebalance delay ends even if members keep joining; None at other times."""
         self._support: dict[str, int] = {}
         self._topics: frozenset[str] | None = None
@@ -91,7 +91,7 @@ class ClassicGroup:
         for stored in value.members:
             member = before.pop(stored.member_id, None)
             if member is None or member.metadata(protocol) != stored.subscription:
-                member = _with_tickets(Member.of_record(stored, protocol), member)
+                member = _with_tickets(Member.from_record(stored, protocol), member)
                 are_the_same = False
             member.session_timeout_ms = stored.session_timeout
             member.rebalance_timeout_ms = rebalance_timeout_of(stored)
@@ -104,7 +104,7 @@ class ClassicGroup:
         self.state_timestamp_ms = value.current_state_timestamp
         self.previous_state = self.state
         self.state = GroupState.STABLE if self.members else GroupState.EMPTY
-        self.gathers_until_ms = None
+        self.initial_delay_deadline_ms = None
         self._topics_are_read = False
         if before or not are_the_same:
             self._recount()
@@ -195,13 +195,13 @@ class ClassicGroup:
         self.awaiting_join += (ticket is not None) - (member.join_ticket is not None)
         member.join_ticket = ticket
 
-    def refusal(self, member_id: str, instance_id: str | None) -> ErrorCode:
+    def validate_member(self, member_id: str, instance_id: str | None) -> ErrorCode:
         """Validate the member ID and instance ID of a request and return an error code or NONE."""
         if instance_id is not None:
-            known = self.static_members.get(instance_id)
-            if known is None:
+            current_id = self.static_members.get(instance_id)
+            if current_id is None:
                 return ErrorCode.UNKNOWN_MEMBER_ID
-            if known != member_id:
+            if current_id != member_id:
                 return ErrorCode.FENCED_INSTANCE_ID
         return ErrorCode.NONE if member_id in self.members else ErrorCode.UNKNOWN_MEMBER_ID
 
@@ -217,7 +217,7 @@ class ClassicGroup:
 
     # --- Generations ---
 
-    def move_to(self, state: GroupState, now_ms: int) -> None:
+    def transition_to(self, state: GroupState, now_ms: int) -> None:
         """Transition to PreparingRebalance or CompletingRebalance."""
         assert self.state in _PREVIOUS_STATES[state], f"{self.group_id!r}: {self.state} → {state}"
         self.previous_state = self.state
@@ -227,10 +227,10 @@ class ClassicGroup:
     def next_generation(self, now_ms: int) -> None:
         """Start the next generation after the join phase and select its protocol."""
         self.generation += 1
-        self.protocol_name = self.chosen_protocol()
+        self.protocol_name = self.select_protocol()
         self._topics_are_read = False
         self.pending_syncs = dict.fromkeys(self.members)
-        self.move_to(GroupState.COMPLETING_REBALANCE, now_ms)
+        self.transition_to(GroupState.COMPLETING_REBALANCE, now_ms)
 
     def elect_leader(self) -> bool:
         """Ensure that the leader is a member that has rejoined. Return False if no member has rejoined."""
@@ -249,13 +249,13 @@ class ClassicGroup:
         count = len(self.members)
         return self.protocol_type == protocol_type and any(self._support.get(name, 0) == count for name in names)
 
-    def chosen_protocol(self, instead: Mapping[str, tuple[MemberProtocol, ...]] | None = None) -> str:
+    def select_protocol(self, overrides: Mapping[str, tuple[MemberProtocol, ...]] | None = None) -> str:
         """Return the protocol with the most votes among those that all members support.
 
         Args:
             overrides: Protocols by member ID, to use instead of the members' current protocols.
         """
-        changed = instead or {}
+        changed = overrides or {}
         support = dict(self._support)
         for member_id, protocols in changed.items():
             _count(support, self.members[member_id].protocols, -1)
@@ -270,7 +270,7 @@ class ClassicGroup:
 
     def _count_protocols(self, protocols: Sequence[MemberProtocol], change: int) -> None:
         _count(self._support, protocols, change)
-        self.metadata_bytes += change * largest(protocols)
+        self.metadata_bytes += change * max_metadata_bytes(protocols)
         self._topics_are_read = False
 
     # --- Subscriptions ---
@@ -300,14 +300,14 @@ class ClassicGroup:
             metadata = member.metadata(self.protocol_name)
             if metadata is None:
                 continue
-            found = subscribed_topics(metadata)
-            if found is None:
+            member_topics = subscribed_topics(metadata)
+            if member_topics is None:
                 return None
-            topics |= found
+            topics |= member_topics
         return frozenset(topics)
 
 
-def largest(protocols: Iterable[MemberProtocol]) -> int:
+def max_metadata_bytes(protocols: Iterable[MemberProtocol]) -> int:
     """Return the size of a member's largest protocol metadata, which bounds its subscription in the group record."""
     return max((len(metadata) for _, metadata in protocols), default=0)
 
@@ -326,9 +326,9 @@ def _vote(protocols: Iterable[MemberProtocol], candidates: Collection[str]) -> s
     return None
 
 
-def _with_tickets(member: Member, living: Member | None) -> Member:
-    if living is not None:
-        member.join_ticket, member.sync_ticket = living.join_ticket, living.sync_ticket
-        member.is_new = living.is_new
-        member.connection_id = living.connection_id
+def _with_tickets(member: Member, existing: Member | None) -> Member:
+    if existing is not None:
+        member.join_ticket, member.sync_ticket = existing.join_ticket, existing.sync_ticket
+        member.is_new = existing.is_new
+        member.connection_id = existing.connection_id
     return member

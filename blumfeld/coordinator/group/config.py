@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.group.causes import Causes
+from blumfeld.coordinator.group.causes import RebalanceHistory
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
@@ -41,7 +41,7 @@ def settings_of(config: Config) -> dict[str, int]:
     return {name: config.int(f"group.{name}") for name in SETTINGS}
 
 
-class Upheaval:
+class GroupsResetFlag:
     """A flag that records whether a test has removed groups by resetting or restoring the cluster.
 
     If set, members of a missing group are told to rejoin. Otherwise they get GROUP_ID_NOT_FOUND as in Apache Kafka,
@@ -70,8 +70,8 @@ class GroupConfig(NamedTuple):
     consumer_migration_policy: str = "bidirectional"
     share_max_size: int = 200
     streams_max_size: int = 2**31 - 1
-    upheaval: Upheaval = Upheaval()
-    causes: Causes = Causes()
+    groups_reset: GroupsResetFlag = GroupsResetFlag()
+    causes: RebalanceHistory = RebalanceHistory()
 
     @property
     def can_upgrade(self) -> bool:

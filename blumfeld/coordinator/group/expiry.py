@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import Timers
 
 SWEEP_KEY = ("sweep",)
-NEXT_TURN_MS = 10
+SLICE_INTERVAL_MS = 10
 
 
 class Expiry:
@@ -45,7 +45,7 @@ class Expiry:
         self._store = store
         self._timers = timers
         self._config = config
-        self._to_do: list[str] = []
+        self._remaining: list[str] = []
 
     def start(self) -> None:
         """Schedule the next sweep one check interval from now."""
@@ -53,31 +53,31 @@ class Expiry:
 
     def sweep(self, now_ms: int) -> Decision:
         """Run one slice of the sweep, starting a new sweep if necessary. A failed write ends the sweep."""
-        to_do = self._to_do or [*self._groups, *self._modern]
-        self._to_do = []
+        remaining = self._remaining or [*self._groups, *self._modern]
+        self._remaining = []
         self.start()
         to_write: list[LogRecord] = []
-        looks = 0
-        while to_do and len(to_write) < budgets.EXPIRY_TOMBSTONES and looks < budgets.EXPIRY_CHECKS:
-            group = self._modern.get(to_do[-1]) or self._groups.get(to_do[-1])
+        checks = 0
+        while remaining and len(to_write) < budgets.EXPIRY_TOMBSTONES and checks < budgets.EXPIRY_CHECKS:
+            group = self._modern.get(remaining[-1]) or self._groups.get(remaining[-1])
             if group is None:
-                to_do.pop()
+                remaining.pop()
                 continue
-            looks += 1 + sum(map(len, self._store.of_group(group.group_id).values()))
+            checks += 1 + sum(map(len, self._store.of_group(group.group_id).values()))
             if self._expire(group, now_ms, to_write):
-                to_do.pop()
+                remaining.pop()
 
-        def go_on() -> Decision:
-            if to_do:
-                self._to_do = to_do
-                self._timers.schedule(SWEEP_KEY, NEXT_TURN_MS)
+        def resume() -> Decision:
+            if remaining:
+                self._remaining = remaining
+                self._timers.schedule(SWEEP_KEY, SLICE_INTERVAL_MS)
             return NOTHING
 
         if to_write:
-            return Decision(to_write, atomic=False, then=go_on)
-        return go_on()
+            return Decision(to_write, atomic=False, then=resume)
+        return resume()
 
-    def forget_topics(self, deleted: Collection[tuple[str, bytes]]) -> Decision:
+    def on_topics_deleted(self, deleted: Collection[tuple[str, bytes]]) -> Decision:
         """Delete the offsets of deleted topics, given as (name, ID), including offsets in open transactions.
 
         Offsets that were committed for a recreated topic with another ID are kept.
@@ -89,34 +89,32 @@ class Expiry:
             for topic in names
             for partition, committed in store.of_topic(group_id, topic).items()
         ]
-        offsets += [(place, committed) for place, committed in store.pending() if place[1] in names]
-        gone = dict.fromkeys(
-            place
-            for place, committed in offsets
-            if not any(committed.topic_id) or (place[1], committed.topic_id) in topics
+        offsets += [(key, committed) for key, committed in store.pending() if key[1] in names]
+        removed = dict.fromkeys(
+            key for key, committed in offsets if not any(committed.topic_id) or (key[1], committed.topic_id) in topics
         )
-        return Decision([records.offset_tombstone(*place) for place in gone], atomic=False)
+        return Decision([records.offset_tombstone(*key) for key in removed], atomic=False)
 
     def _expire(self, group: ClassicGroup | ModernGroup[Any], now_ms: int, to_write: list[LogRecord]) -> bool:
         """Append tombstones for the expired state of a group. Return False if the slice filled up first."""
         group_id = group.group_id
         if not _can_expire(group):
             return True
-        is_left = self._store.has_open_transactions(group_id)
+        has_remaining = self._store.has_open_transactions(group_id)
         for topic, offsets in self._store.of_group(group_id).items():
             if group.is_subscribed_to(topic):
-                is_left = True
+                has_remaining = True
                 continue
             for partition in self._expired(group, topic, offsets, now_ms):
                 if len(to_write) >= budgets.EXPIRY_TOMBSTONES:
                     return False
                 if partition < 0:
-                    is_left = True
+                    has_remaining = True
                 else:
                     to_write.append(records.offset_tombstone(group_id, topic, partition))
-        if not is_left and not isinstance(group, ClassicGroup):
+        if not has_remaining and not isinstance(group, ClassicGroup):
             to_write.extend(group.tombstones() if group.is_empty else ())
-        elif not is_left and group.state is GroupState.EMPTY and not group.pending_joins:
+        elif not has_remaining and group.state is GroupState.EMPTY and not group.pending_joins:
             to_write.append(records.group_tombstone(group_id))
         return True
 
@@ -124,11 +122,11 @@ class Expiry:
         self, group: ClassicGroup | ModernGroup[Any], topic: str, offsets: Mapping[int, CommittedOffset], now_ms: int
     ) -> list[int]:
         """Return the partitions whose offsets have expired, followed by -1 if any offsets remain."""
-        expired, others = [], False
+        expired, has_unexpired = [], False
         retention_ms = self._config.offsets_retention_ms
         for partition, committed in offsets.items():
             if committed.expire_timestamp_ms != -1:
-                is_over = now_ms >= committed.expire_timestamp_ms
+                is_expired = now_ms >= committed.expire_timestamp_ms
             else:
                 since = committed.commit_timestamp_ms
                 if (
@@ -137,12 +135,12 @@ class Expiry:
                     and group.state is GroupState.EMPTY
                 ):
                     since = group.state_timestamp_ms if group.state_timestamp_ms != -1 else since
-                is_over = now_ms - since >= retention_ms
-            if is_over and not self._store.is_unstable(group.group_id, topic, partition):
+                is_expired = now_ms - since >= retention_ms
+            if is_expired and not self._store.is_unstable(group.group_id, topic, partition):
                 expired.append(partition)
             else:
-                others = True
-        return [*expired, -1] if others else expired
+                has_unexpired = True
+        return [*expired, -1] if has_unexpired else expired
 
 
 def _can_expire(group: ClassicGroup | ModernGroup[Any]) -> bool:

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from blumfeld.cluster.metadata.features import GROUP_VERSION, STREAMS_VERSION
 from blumfeld.config.topics import internal_segment_bytes
-from blumfeld.coordinator.group.causes import Causes
+from blumfeld.coordinator.group.causes import RebalanceHistory
 from blumfeld.coordinator.group.cluster_metadata import ImageMetadata, changed_topics
-from blumfeld.coordinator.group.config import GroupConfig, Upheaval, settings_of
+from blumfeld.coordinator.group.config import GroupConfig, GroupsResetFlag, settings_of
 from blumfeld.coordinator.group.machine import GroupMachine
-from blumfeld.coordinator.group.offsets import refused_commit
-from blumfeld.coordinator.group.overview import undescribed
-from blumfeld.coordinator.group.rebalance import refused_join, refused_sync
+from blumfeld.coordinator.group.offsets import commit_response
+from blumfeld.coordinator.group.overview import describe_error
+from blumfeld.coordinator.group.rebalance import join_error, sync_error
 from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replication_of
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
@@ -88,7 +88,7 @@ class GroupCoordinator:
         self._disconnect_grace_ms = disconnect_grace_ms
         self._settings = settings_of(config)
         self.config = group_config = GroupConfig.of(config)._replace(
-            settings=self._settings, upheaval=Upheaval(), causes=Causes(env.clock.time_ms)
+            settings=self._settings, groups_reset=GroupsResetFlag(), causes=RebalanceHistory(env.clock.time_ms)
         )
         metadata = ImageMetadata(replicas)
 
@@ -143,8 +143,8 @@ class GroupCoordinator:
                     machine.topics_changed(changed)
             deleted = [(topic.name, topic.id) for topic in delta.topics.deleted.values()]
             if deleted:
-                self.runtime.tell_all(lambda machine, _: machine.forget_topics(deleted))
-                self.runtime.tell_all(lambda machine, _: machine.forget_shared_topics({i for _, i in deleted}))
+                self.runtime.execute_all(lambda machine, _: machine.on_topics_deleted(deleted))
+                self.runtime.execute_all(lambda machine, _: machine.on_share_topics_deleted({i for _, i in deleted}))
 
     def on_elected(self, partition: Partition) -> None:
         """Start loading a shard if this broker has become the leader of a `__consumer_offsets` partition."""
@@ -164,11 +164,11 @@ class GroupCoordinator:
             for group in machine.groups.values():
                 for member in group.members.values():
                     if member.connection_id == connection_id:
-                        machine.hurry(group.group_id, member.member_id, self._disconnect_grace_ms)
+                        machine.shorten_session(group.group_id, member.member_id, self._disconnect_grace_ms)
 
     def clock_moved(self) -> None:
         """Handle a clock jump in a test, giving live members time to send their next heartbeat."""
-        self.runtime.clock_moved(lambda machine, key: machine.patience_ms(key))
+        self.runtime.clock_moved(lambda machine, key: machine.grace_period_ms(key))
 
     # --- Partitioning ---
 
@@ -182,23 +182,23 @@ class GroupCoordinator:
         """Handle JoinGroup. The response is delayed until the join phase completes."""
         config = self.config
         if not request.group_id:
-            return refused_join(ErrorCode.INVALID_GROUP_ID, request.member_id)
+            return join_error(ErrorCode.INVALID_GROUP_ID, request.member_id)
         if not config.min_session_timeout_ms <= request.session_timeout_ms <= config.max_session_timeout_ms:
-            return refused_join(ErrorCode.INVALID_SESSION_TIMEOUT, request.member_id)
-        return self.ask(
+            return join_error(ErrorCode.INVALID_SESSION_TIMEOUT, request.member_id)
+        return self.submit(
             request.group_id,
             lambda machine, ticket, now_ms: machine.join(request, version, client, ticket, now_ms),
-            lambda error: refused_join(error, ""),
+            lambda error: join_error(error, ""),
         )
 
     def sync_group(self, request: SyncGroupRequest) -> Reply[SyncGroupResponse]:
         """Handle SyncGroup. The response is delayed until the leader has sent the assignment."""
         if not request.group_id:
-            return refused_sync(ErrorCode.INVALID_GROUP_ID)
-        return self.ask(
+            return sync_error(ErrorCode.INVALID_GROUP_ID)
+        return self.submit(
             request.group_id,
             lambda machine, ticket, now_ms: machine.sync(request, ticket, now_ms),
-            refused_sync,
+            sync_error,
         )
 
     def heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
@@ -209,16 +209,16 @@ class GroupCoordinator:
         machine = self.runtime.machine(index)
         if machine is not None:
             return machine.heartbeat(request)
-        error = self.runtime.why_not_active(index)
+        error = self.runtime.inactive_error(index)
         return ErrorCode.NONE if error is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS else error
 
     def leave_group(self, request: LeaveGroupRequest) -> Reply[LeaveGroupResponse]:
         """Handle LeaveGroup for one or more members."""
         if not request.group_id:
             return LeaveGroupResponse(error_code=ErrorCode.INVALID_GROUP_ID)
-        return self.ask(
+        return self.submit(
             request.group_id,
-            lambda machine, ticket, now_ms: machine.leave(request, ticket, now_ms),
+            lambda machine, ticket, now_ms: machine.remove(request, ticket, now_ms),
             lambda error: LeaveGroupResponse(error_code=error),
         )
 
@@ -226,29 +226,29 @@ class GroupCoordinator:
 
     def commit_offsets(self, request: OffsetCommitRequest, version: int) -> Reply[OffsetCommitResponse]:
         """Handle OffsetCommit. The partitions must exist, and both topic names and IDs must be set."""
-        return self.ask(
+        return self.submit(
             request.group_id,
             lambda machine, ticket, now_ms: machine.commit(request, version, ticket, now_ms),
-            lambda error: refused_commit(request, error),
+            lambda error: commit_response(request, error),
         )
 
     def fetch_offsets(self, request: OffsetFetchRequest.Group, *, require_stable: bool) -> Reply[OffsetFetchResponse]:
         """Handle OffsetFetch for one group. Topics must be identified by name."""
-        return self.ask(
+        return self.submit(
             request.group_id,
             lambda machine, ticket, _: machine.fetch(request, ticket, require_stable=require_stable),
-            lambda error: refused_fetch(request.group_id, error),
+            lambda error: fetch_error(request.group_id, error),
         )
 
     def committed(self, group_id: str) -> Mapping[str, Collection[int]]:
         """Return the partitions by topic in which a group has offsets; empty if the group is not coordinated here."""
-        return self.look(group_id, lambda machine: machine.offsets.of_group(group_id), lambda error: {})
+        return self.read(group_id, lambda machine: machine.offsets.of_group(group_id), lambda error: {})
 
     def delete_offsets(self, request: OffsetDeleteRequest) -> Reply[OffsetDeleteResponse]:
         """Handle OffsetDelete. The partitions must exist."""
         if not request.group_id:
             return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID, topics=[])
-        return self.ask(
+        return self.submit(
             request.group_id,
             lambda machine, ticket, _: machine.delete_offsets(request, ticket),
             lambda error: OffsetDeleteResponse(error_code=error, topics=[]),
@@ -261,7 +261,7 @@ class GroupCoordinator:
         return self.runtime.request(
             self.partition_for(request.group_id),
             lambda machine, ticket, now_ms: machine.commit_in_transaction(request, ticket, now_ms),
-            lambda error: refused_commit(request, error),
+            lambda error: commit_response(request, error),
             transaction,
         )
 
@@ -273,10 +273,10 @@ class GroupCoordinator:
 
     def describe_group(self, group_id: str, version: int) -> DescribeGroupsResponse.Group:
         """Return the DescribeGroups result for one group."""
-        return self.look(
+        return self.read(
             group_id,
             lambda machine: machine.describe(group_id, version),
-            lambda error: undescribed(group_id, error),
+            lambda error: describe_error(group_id, error),
         )
 
     def list_groups(self, states: Collection[str], types: Collection[str]) -> ListGroupsResponse:
@@ -296,40 +296,40 @@ class GroupCoordinator:
     def share_groups_of(self, group_ids: Collection[str]) -> list[str]:
         """Return the given group IDs that are share groups on this coordinator."""
 
-        def is_one(group_id: str) -> bool:
-            return self.look(group_id, lambda machine: machine.is_share_group(group_id), lambda _: False)
+        def is_share_group(group_id: str) -> bool:
+            return self.read(group_id, lambda machine: machine.is_share_group(group_id), lambda _: False)
 
-        return [group_id for group_id in group_ids if is_one(group_id)]
+        return [group_id for group_id in group_ids if is_share_group(group_id)]
 
     def _delete(self, partition: int, group_ids: list[str]) -> Reply[DeleteGroupsResponse]:
-        def refuse(error: ErrorCode) -> DeleteGroupsResponse:
+        def make_error(error: ErrorCode) -> DeleteGroupsResponse:
             return DeleteGroupsResponse(
                 results=[DeleteGroupsResponse.Result(group_id=g, error_code=error) for g in group_ids]
             )
 
-        return self.runtime.request(partition, lambda machine, ticket, _: machine.delete(group_ids, ticket), refuse)
+        return self.runtime.request(partition, lambda machine, ticket, _: machine.delete(group_ids, ticket), make_error)
 
     # --- Access to the runtime ---
 
-    def ask(
+    def submit(
         self,
         group_id: str,
         decide: Callable[[GroupMachine, RequestTicket[R], int], Decision],
-        refuse: Callable[[ErrorCode], R],
+        make_error: Callable[[ErrorCode], R],
     ) -> R | asyncio.Future[R]:
         """Run a request on the state machine of the group's shard."""
-        return self.runtime.request(self.partition_for(group_id), decide, refuse)
+        return self.runtime.request(self.partition_for(group_id), decide, make_error)
 
-    def look(self, group_id: str, look: Callable[[GroupMachine], T], refuse: Callable[[ErrorCode], T]) -> T:
+    def read(self, group_id: str, query: Callable[[GroupMachine], T], make_error: Callable[[ErrorCode], T]) -> T:
         """Run a read-only query on the state machine of the group's shard."""
-        return self.runtime.look(self.partition_for(group_id), look, refuse)
+        return self.runtime.read(self.partition_for(group_id), query, make_error)
 
-    def glance(self, group_id: str, look: Callable[[GroupMachine], T | None]) -> T | None:
+    def try_read(self, group_id: str, query: Callable[[GroupMachine], T | None]) -> T | None:
         """Try a fast path on the group's state machine. Return None if the request needs `submit`."""
-        return self.runtime.glance(self.partition_for(group_id), look)
+        return self.runtime.try_read(self.partition_for(group_id), query)
 
 
-def refused_fetch(group_id: str, error: ErrorCode) -> OffsetFetchResponse:
+def fetch_error(group_id: str, error: ErrorCode) -> OffsetFetchResponse:
     """Return an OffsetFetch error response. Consumers do not handle COORDINATOR_NOT_AVAILABLE, so it is mapped."""
     if error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
         error = ErrorCode.NOT_COORDINATOR

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.coordinator.group import records
-from blumfeld.coordinator.group.classic import ClassicGroup, largest
+from blumfeld.coordinator.group.classic import ClassicGroup, max_metadata_bytes
 from blumfeld.coordinator.group.config import (
     MAX_PENDING_JOINS,
     MEMBER_ID_PREFIX_CHARACTERS,
@@ -17,9 +17,9 @@ from blumfeld.coordinator.group.config import (
     GroupConfig,
 )
 from blumfeld.coordinator.group.member import Client, Member, MemberProtocol, distinct_protocols
-from blumfeld.coordinator.group.rebalance import Rebalances, joined, refused_join, refused_sync
+from blumfeld.coordinator.group.rebalance import Rebalances, join_error, join_response, sync_error
 from blumfeld.coordinator.group.state import GroupState
-from blumfeld.coordinator.runtime.decision import Answer, Decision, Ticket
+from blumfeld.coordinator.runtime.decision import Completion, Decision, Ticket
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -49,11 +49,11 @@ class Join(NamedTuple):
         """The rebalance timeout. Version 0 has no such field and uses the session timeout."""
         return self.request.session_timeout_ms if self.version == 0 else max(self.request.rebalance_timeout_ms, 0)
 
-    def refused(self, error: ErrorCode, member_id: str = "") -> Decision:
-        return Decision(answers=[Answer(self.ticket, refused_join(error, member_id))])
+    def reject(self, error: ErrorCode, member_id: str = "") -> Decision:
+        return Decision(responses=[Completion(self.ticket, join_error(error, member_id))])
 
 
-class Joining:
+class JoinHandler:
     """The JoinGroup handler for classic groups."""
 
     def __init__(
@@ -76,12 +76,12 @@ class Joining:
         group = self._groups.get(request.group_id)
         if group is None:
             return self.create(join, now_ms)
-        if not self._has_room(group, request.member_id):
-            return self._turn_away(join, group, now_ms)
-        if not self._can_be_written(group, join):
-            return join.refused(ErrorCode.GROUP_MAX_SIZE_REACHED)
+        if not self._has_capacity(group, request.member_id):
+            return self._reject_group_full(join, group, now_ms)
+        if not self._fits_in_record(group, join):
+            return join.reject(ErrorCode.GROUP_MAX_SIZE_REACHED)
         if not group.supports(request.protocol_type, (name for name, _ in join.protocols)):
-            return join.refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
+            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
         if request.member_id:
             return self._join_with_id(join, group, now_ms)
         if request.group_instance_id is not None:
@@ -94,13 +94,13 @@ class Joining:
         `before` holds the tombstones of an empty group of another type with the same ID, if there is one.
         """
         if join.request.member_id:
-            return join.refused(ErrorCode.UNKNOWN_MEMBER_ID, join.request.member_id)
+            return join.reject(ErrorCode.UNKNOWN_MEMBER_ID, join.request.member_id)
         if not join.request.protocol_type or not join.protocols:
-            return join.refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         record = records.new_group(join.request.group_id, now_ms)
         return Decision([*before, record], then=lambda: self.join(join, now_ms))
 
-    def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
+    def _has_capacity(self, group: ClassicGroup, member_id: str) -> bool:
         """Check group.max.size. During a rebalance only rejoined members count, so an oversized group shrinks."""
         if group.state is GroupState.EMPTY:
             return True
@@ -110,18 +110,18 @@ class Joining:
             return has_joined or group.awaiting_join < self._config.max_size
         return member is not None or len(group.members) < self._config.max_size
 
-    def _can_be_written(self, group: ClassicGroup, join: Join) -> bool:
+    def _fits_in_record(self, group: ClassicGroup, join: Join) -> bool:
         """Return whether the group record would still fit in a batch. An oversized record fails every SyncGroup."""
         request = join.request
         member = group.members.get(request.member_id or group.static_member(request.group_instance_id) or "")
-        standing = 0 if member is None else largest(member.protocols)
-        return group.metadata_bytes - standing + largest(join.protocols) <= self._max_record_bytes()
+        current_bytes = 0 if member is None else max_metadata_bytes(member.protocols)
+        return group.metadata_bytes - current_bytes + max_metadata_bytes(join.protocols) <= self._max_record_bytes()
 
-    def _turn_away(self, join: Join, group: ClassicGroup, now_ms: int) -> Decision:
+    def _reject_group_full(self, join: Join, group: ClassicGroup, now_ms: int) -> Decision:
         """Reject a join because the group is full, and remove the member so that the rebalance does not wait for it."""
-        answers = [Answer(join.ticket, refused_join(ErrorCode.GROUP_MAX_SIZE_REACHED, ""))]
-        self._rebalances.drop(group, join.request.member_id, answers)
-        return self._rebalances.complete_if_all_joined(group, now_ms, answers)
+        responses = [Completion(join.ticket, join_error(ErrorCode.GROUP_MAX_SIZE_REACHED, ""))]
+        self._rebalances.remove_member(group, join.request.member_id, responses)
+        return self._rebalances.complete_if_all_joined(group, now_ms, responses)
 
     # --- Joins without a member ID ---
 
@@ -130,22 +130,22 @@ class Joining:
         if join.version < FIRST_VERSION_WITH_MEMBER_IDS:
             return self._add(join, group, member_id, now_ms)
         if len(group.pending_joins) >= MAX_PENDING_JOINS:
-            return join.refused(ErrorCode.GROUP_MAX_SIZE_REACHED)
+            return join.reject(ErrorCode.GROUP_MAX_SIZE_REACHED)
         self._rebalances.await_pending(group, member_id, join.request.session_timeout_ms)
-        return join.refused(ErrorCode.MEMBER_ID_REQUIRED, member_id)
+        return join.reject(ErrorCode.MEMBER_ID_REQUIRED, member_id)
 
     def _join_static(self, join: Join, group: ClassicGroup, now_ms: int) -> Decision:
         instance_id = join.request.group_instance_id
         assert instance_id is not None
         member_id = self._new_member_id(instance_id)
-        known = group.static_members.get(instance_id)
-        if known is None:
+        old_member_id = group.static_members.get(instance_id)
+        if old_member_id is None:
             return self._add(join, group, member_id, now_ms)
         if group.state is GroupState.STABLE:
-            chosen = group.chosen_protocol({known: join.protocols})
+            chosen = group.select_protocol({old_member_id: join.protocols})
             if chosen == group.protocol_name:
-                return self._replace_quietly(join, group, known, member_id)
-        return self._replace(join, group, known, member_id, now_ms)
+                return self._replace_without_rebalance(join, group, old_member_id, member_id)
+        return self._replace(join, group, old_member_id, member_id, now_ms)
 
     def _add(self, join: Join, group: ClassicGroup, member_id: str, now_ms: int) -> Decision:
         request = join.request
@@ -158,32 +158,36 @@ class Joining:
             protocols=join.protocols,
         )
         member.is_new = True
-        self._rebalances.gather(group, now_ms)
+        self._rebalances.extend_initial_delay(group, now_ms)
         if not group.members:
             group.protocol_type = request.protocol_type
         group.add(member, join.ticket)
-        self._rebalances.hear_of(group, member, NEW_MEMBER_JOIN_TIMEOUT_MS)
-        return self._rebalances.prepare_or_complete(group, now_ms, [], f"member {member_id} joined{_why(request)}")
+        self._rebalances.renew_session(group, member, NEW_MEMBER_JOIN_TIMEOUT_MS)
+        return self._rebalances.prepare_or_complete(
+            group, now_ms, [], f"member {member_id} joined{_reason_suffix(request)}"
+        )
 
     # --- Restarted static members ---
 
     def _replace(self, join: Join, group: ClassicGroup, old_member_id: str, member_id: str, now_ms: int) -> Decision:
         """Give a static member a new member ID, fence the old ID, and rebalance the group."""
-        answers: list[Answer] = []
+        responses: list[Completion] = []
         old = group.members[old_member_id]
         if old.join_ticket is not None:
-            answers.append(Answer(old.join_ticket, refused_join(ErrorCode.FENCED_INSTANCE_ID, old_member_id)))
+            responses.append(Completion(old.join_ticket, join_error(ErrorCode.FENCED_INSTANCE_ID, old_member_id)))
         if old.sync_ticket is not None:
-            answers.append(Answer(old.sync_ticket, refused_sync(ErrorCode.FENCED_INSTANCE_ID)))
-        self._rebalances.forget_session(group, old_member_id)
+            responses.append(Completion(old.sync_ticket, sync_error(ErrorCode.FENCED_INSTANCE_ID)))
+        self._rebalances.cancel_session(group, old_member_id)
         member = group.rename_static(old_member_id, member_id)
         self._update(join, group, member)
-        self._rebalances.hear_of(group, member)
+        self._rebalances.renew_session(group, member)
         group.await_join(member, join.ticket)
-        reason = f"static member {join.request.group_instance_id} rejoined{_why(join.request)}"
-        return self._rebalances.prepare_or_complete(group, now_ms, answers, reason)
+        reason = f"static member {join.request.group_instance_id} rejoined{_reason_suffix(join.request)}"
+        return self._rebalances.prepare_or_complete(group, now_ms, responses, reason)
 
-    def _replace_quietly(self, join: Join, group: ClassicGroup, old_member_id: str, member_id: str) -> Decision:
+    def _replace_without_rebalance(
+        self, join: Join, group: ClassicGroup, old_member_id: str, member_id: str
+    ) -> Decision:
         """Give a static member a new member ID without a rebalance. The group is Stable and keeps its protocol."""
         old_leader = group.leader
         old = group.members[old_member_id]
@@ -205,18 +209,18 @@ class Joining:
         )
 
         def replaced() -> Decision:
-            self._rebalances.forget_session(group, old_member_id)
-            self._rebalances.has_synced(group, old_member_id)
+            self._rebalances.cancel_session(group, old_member_id)
+            self._rebalances.mark_synced(group, old_member_id)
             member = group.members[member_id]
             self._update(join, group, member)
             member.connection_id = join.client.connection_id
-            self._rebalances.hear_of(group, member)
-            leads = group.leader == member_id
+            self._rebalances.renew_session(group, member)
+            is_leader = group.leader == member_id
             if join.version >= FIRST_VERSION_WITH_SKIP_ASSIGNMENT:
-                response = joined(group, member_id, with_members=leads, skip_assignment=leads)
+                response = join_response(group, member_id, with_members=is_leader, skip_assignment=is_leader)
             else:
-                response = joined(group, member_id, leader=old_leader)
-            return Decision(answers=[Answer(join.ticket, response)])
+                response = join_response(group, member_id, leader=old_leader)
+            return Decision(responses=[Completion(join.ticket, response)])
 
         return Decision([record], then=replaced)
 
@@ -226,31 +230,35 @@ class Joining:
         member_id = join.request.member_id
         if member_id in group.pending_joins:
             if join.request.group_instance_id is not None:
-                return join.refused(ErrorCode.UNKNOWN_MEMBER_ID, member_id)
+                return join.reject(ErrorCode.UNKNOWN_MEMBER_ID, member_id)
             return self._add(join, group, member_id, now_ms)
-        refusal = group.refusal(member_id, join.request.group_instance_id)
-        if refusal is not ErrorCode.NONE or group.state is GroupState.EMPTY:
-            return join.refused(refusal or ErrorCode.UNKNOWN_MEMBER_ID, member_id)
+        error = group.validate_member(member_id, join.request.group_instance_id)
+        if error is not ErrorCode.NONE or group.state is GroupState.EMPTY:
+            return join.reject(error or ErrorCode.UNKNOWN_MEMBER_ID, member_id)
         member = group.members[member_id]
-        leads = group.leader == member_id
+        is_leader = group.leader == member_id
         is_unchanged = member.protocols == join.protocols
         if group.state is GroupState.COMPLETING_REBALANCE and is_unchanged:
             # The member may have missed its JoinGroup response, so send the response again.
-            return Decision(answers=[Answer(join.ticket, joined(group, member_id, with_members=leads))])
-        if group.state is GroupState.STABLE and is_unchanged and not leads:
-            return Decision(answers=[Answer(join.ticket, joined(group, member_id))])
+            return Decision(
+                responses=[Completion(join.ticket, join_response(group, member_id, with_members=is_leader))]
+            )
+        if group.state is GroupState.STABLE and is_unchanged and not is_leader:
+            return Decision(responses=[Completion(join.ticket, join_response(group, member_id))])
         return self._rejoin(join, group, member, now_ms)
 
     def _rejoin(self, join: Join, group: ClassicGroup, member: Member, now_ms: int) -> Decision:
         """Update a rejoining member and start or continue a rebalance. A rejoining leader always triggers one."""
-        answers: list[Answer] = []
+        responses: list[Completion] = []
         if member.join_ticket is not None:
             # The client has abandoned its earlier JoinGroup. Kafka would never respond to that request.
-            answers.append(Answer(member.join_ticket, refused_join(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id)))
+            responses.append(
+                Completion(member.join_ticket, join_error(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
+            )
         self._update(join, group, member)
         group.await_join(member, join.ticket)
-        reason = f"member {member.member_id} rejoined{_why(join.request)}"
-        return self._rebalances.prepare_or_complete(group, now_ms, answers, reason)
+        reason = f"member {member.member_id} rejoined{_reason_suffix(join.request)}"
+        return self._rebalances.prepare_or_complete(group, now_ms, responses, reason)
 
     def _update(self, join: Join, group: ClassicGroup, member: Member) -> None:
         group.update(
@@ -267,5 +275,5 @@ class Joining:
         return f"{prefix}-{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 
 
-def _why(request: JoinGroupRequest) -> str:
+def _reason_suffix(request: JoinGroupRequest) -> str:
     return f" ({request.reason[:255]!r})" if request.reason else ""

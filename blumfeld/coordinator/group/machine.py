@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, cast
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.expiry import SWEEP_KEY, Expiry
-from blumfeld.coordinator.group.join import Join, Joining
-from blumfeld.coordinator.group.modern.kind import Kind, Partition
+from blumfeld.coordinator.group.join import Join, JoinHandler
+from blumfeld.coordinator.group.modern.kind import GroupShardState, GroupTypeManager
 from blumfeld.coordinator.group.modern.metadata import Metadata, TopicHashes
 from blumfeld.coordinator.group.offset_store import OffsetStore
 from blumfeld.coordinator.group.offsets import Offsets
@@ -24,7 +24,7 @@ from blumfeld.coordinator.group.overview import Overview
 from blumfeld.coordinator.group.rebalance import Rebalances
 from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.coordinator.group.state import GroupState
-from blumfeld.coordinator.group.sync import Syncing
+from blumfeld.coordinator.group.sync import SyncHandler
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision, LogRecord, Ticket, Timers
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offsets_log import (
@@ -57,28 +57,28 @@ if TYPE_CHECKING:
 
 CLASSIC_HEARTBEAT_MS = 3_000
 """The default `heartbeat.interval.ms` of clients that use the classic protocol."""
-DELAYED_MS = 500
+HEARTBEAT_SLACK_MS = 500
 
 
-def _consumer_groups(partition: Partition) -> Kind:
+def _consumer_groups(shard: GroupShardState) -> GroupTypeManager:
     from blumfeld.coordinator.group.consumer.groups import ConsumerGroups
 
-    return ConsumerGroups(partition)
+    return ConsumerGroups(shard)
 
 
-def _share_groups(partition: Partition) -> Kind:
+def _share_groups(shard: GroupShardState) -> GroupTypeManager:
     from blumfeld.coordinator.group.share.groups import ShareGroups
 
-    return ShareGroups(partition)
+    return ShareGroups(shard)
 
 
-def _streams_groups(partition: Partition) -> Kind:
+def _streams_groups(shard: GroupShardState) -> GroupTypeManager:
     from blumfeld.coordinator.group.streams.groups import StreamsGroups
 
-    return StreamsGroups(partition)
+    return StreamsGroups(shard)
 
 
-KINDS: dict[str, Callable[[Partition], Kind]] = {
+KINDS: dict[str, Callable[[GroupShardState], GroupTypeManager]] = {
     "consumer": _consumer_groups,
     "share": _share_groups,
     "streams": _streams_groups,
@@ -116,18 +116,18 @@ class GroupMachine:
         self.offsets = OffsetStore()
         self._config = config
         self._rebalances = Rebalances(timers, config)
-        self._joining = Joining(self.groups, self._rebalances, config, entropy, max_record_bytes)
-        self._syncing = Syncing(self.groups, self._rebalances)
+        self._join_handler = JoinHandler(self.groups, self._rebalances, config, entropy, max_record_bytes)
+        self._sync_handler = SyncHandler(self.groups, self._rebalances)
         self._offsets = Offsets(self.groups, self.modern, self.offsets, self._rebalances, config, max_record_bytes)
         self._overview = Overview(self.groups, self.modern, self.offsets)
         self._expiry = Expiry(self.groups, self.modern, self.offsets, timers, config)
         self._kinds: dict[str, Any] = {}
-        self._partition = Partition(
+        self._shard = GroupShardState(
             self.groups,
             self.modern,
             self.offsets,
             self._rebalances,
-            self._joining,
+            self._join_handler,
             timers,
             config,
             entropy,
@@ -136,18 +136,18 @@ class GroupMachine:
             max_record_bytes,
         )
 
-    def kind(self, name: str) -> Kind:
+    def kind(self, name: str) -> GroupTypeManager:
         """Return the manager for a group type, creating it on first use."""
-        found: Kind | None = self._kinds.get(name)
-        if found is None:
-            found = self._kinds[name] = KINDS[name](self._partition)
-        return found
+        manager: GroupTypeManager | None = self._kinds.get(name)
+        if manager is None:
+            manager = self._kinds[name] = KINDS[name](self._shard)
+        return manager
 
     @property
     def consumer(self) -> ConsumerGroups:
         """The manager of consumer groups (KIP-848)."""
-        known: ConsumerGroups | None = self._kinds.get("consumer")  # Hot path for heartbeats.
-        return cast("ConsumerGroups", self.kind("consumer")) if known is None else known
+        manager: ConsumerGroups | None = self._kinds.get("consumer")  # Hot path for heartbeats.
+        return cast("ConsumerGroups", self.kind("consumer")) if manager is None else manager
 
     @property
     def share(self) -> ShareGroups:
@@ -166,39 +166,39 @@ class GroupMachine:
         join = Join.of(request, version, client, ticket)
         group = self.modern.get(request.group_id)
         if group is None:
-            return self._joining.join(join, now_ms)
+            return self._join_handler.join(join, now_ms)
         if group.is_empty and group.MAY_BECOME_CLASSIC:
-            return self._joining.create(join, now_ms, group.tombstones())
-        consumers = self._consumers(request.group_id)
-        if consumers is not None:
-            return self.consumer.classic.join(join, consumers, now_ms)
-        return join.refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+            return self._join_handler.create(join, now_ms, group.tombstones())
+        consumer_group = self._consumer_group(request.group_id)
+        if consumer_group is not None:
+            return self.consumer.classic.join(join, consumer_group, now_ms)
+        return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
 
-    def _consumers(self, group_id: str) -> ConsumerGroup | None:
+    def _consumer_group(self, group_id: str) -> ConsumerGroup | None:
         """Return the consumer group with this ID, or None if it is missing or has another type."""
         group = self.modern.get(group_id)
         return cast("ConsumerGroup", group) if group is not None and group.KIND == "consumer" else None
 
     def sync(self, request: SyncGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
         """Handle SyncGroup for a classic or consumer group."""
-        consumers = self._consumers(request.group_id)
-        if consumers is not None:
-            return self.consumer.classic.sync(request, consumers, ticket)
-        return self._syncing.sync(request, ticket, now_ms)
+        consumer_group = self._consumer_group(request.group_id)
+        if consumer_group is not None:
+            return self.consumer.classic.sync(request, consumer_group, ticket)
+        return self._sync_handler.sync(request, ticket, now_ms)
 
     def heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
         """Handle Heartbeat and return its error code."""
-        consumers = self._consumers(request.group_id) if self.modern else None
-        if consumers is not None:
-            return self.consumer.classic.heartbeat(request, consumers)
-        return self._syncing.heartbeat(request)
+        consumer_group = self._consumer_group(request.group_id) if self.modern else None
+        if consumer_group is not None:
+            return self.consumer.classic.heartbeat(request, consumer_group)
+        return self._sync_handler.heartbeat(request)
 
-    def leave(self, request: LeaveGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
+    def remove(self, request: LeaveGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
         """Handle LeaveGroup for a classic or consumer group."""
-        consumers = self._consumers(request.group_id)
-        if consumers is not None:
-            return self.consumer.classic.leave(request, consumers, ticket, now_ms)
-        return self._syncing.leave(request, ticket, now_ms)
+        consumer_group = self._consumer_group(request.group_id)
+        if consumer_group is not None:
+            return self.consumer.classic.remove(request, consumer_group, ticket, now_ms)
+        return self._sync_handler.leave(request, ticket, now_ms)
 
     def commit(self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int) -> Decision:
         """Handle OffsetCommit."""
@@ -233,13 +233,13 @@ class GroupMachine:
         """Handle DeleteGroups for groups in this partition."""
         return self._overview.delete(group_ids, ticket)
 
-    def forget_topics(self, deleted: Collection[tuple[str, bytes]]) -> Decision:
+    def on_topics_deleted(self, deleted: Collection[tuple[str, bytes]]) -> Decision:
         """Delete the committed offsets of deleted topics, given as (name, ID)."""
-        return self._expiry.forget_topics(deleted)
+        return self._expiry.on_topics_deleted(deleted)
 
-    def forget_shared_topics(self, topic_ids: Collection[bytes]) -> Decision:
+    def on_share_topics_deleted(self, topic_ids: Collection[bytes]) -> Decision:
         """Remove deleted topics from the state partition metadata of share groups."""
-        return self.share.forget_topics(topic_ids) if "share" in self._kinds else NOTHING
+        return self.share.on_topics_deleted(topic_ids) if "share" in self._kinds else NOTHING
 
     def is_share_group(self, group_id: str) -> bool:
         """Return whether the group exists and is a share group."""
@@ -249,35 +249,35 @@ class GroupMachine:
     def topics_changed(self, names: Collection[str]) -> None:
         """Notify the groups that topics were created, deleted, expanded or reassigned."""
         if self._kinds:
-            self._partition.hashes.forget(names)
+            self._shard.hashes.invalidate(names)
             for kind in self._kinds.values():
                 kind.topics_changed(names)
 
-    def hurry(self, group_id: str, member_id: str, timeout_ms: int) -> None:
+    def shorten_session(self, group_id: str, member_id: str, timeout_ms: int) -> None:
         """Shorten the session of a member whose connection has closed. Static members keep their full session."""
         group = self.groups.get(group_id)
         member = None if group is None else group.members.get(member_id)
         if group is not None and member is not None and not member.is_static:
-            self._rebalances.hear_of(group, member, min(timeout_ms, member.session_timeout_ms))
+            self._rebalances.renew_session(group, member, min(timeout_ms, member.session_timeout_ms))
 
     # --- Timers ---
 
-    def patience_ms(self, key: tuple[str, ...]) -> int:
+    def grace_period_ms(self, key: tuple[str, ...]) -> int:
         """Return the time that a live member needs for its next heartbeat, or 0 if `key` is not a session timer."""
         if key[0] == "session":
-            return CLASSIC_HEARTBEAT_MS + DELAYED_MS
+            return CLASSIC_HEARTBEAT_MS + HEARTBEAT_SLACK_MS
         if key[0] not in self._kinds or key[1] != "session":
             return 0
         member = self.modern[key[2]].members.get(key[3]) if key[2] in self.modern else None
         if getattr(member, "classic", None) is not None:
-            return CLASSIC_HEARTBEAT_MS + DELAYED_MS
-        return self._partition.setting(key[2], f"{key[0]}.heartbeat.interval.ms") + DELAYED_MS
+            return CLASSIC_HEARTBEAT_MS + HEARTBEAT_SLACK_MS
+        return self._shard.setting(key[2], f"{key[0]}.heartbeat.interval.ms") + HEARTBEAT_SLACK_MS
 
     def on_loaded(self, now_ms: int) -> Decision:
         """Start the timers after loading, and rebalance groups that are too large or were just downgraded."""
         for group in self.groups.values():
             for member in group.members.values():
-                self._rebalances.hear_of(group, member)
+                self._rebalances.renew_session(group, member)
             reason = None
             if len(group.members) > self._config.max_size:
                 reason = "the group is larger than group.max.size"
@@ -286,17 +286,17 @@ class GroupMachine:
             if reason is not None:
                 decision = self._rebalances.prepare(group, now_ms, [], reason)
                 assert not decision.records
-                assert not decision.answers
+                assert not decision.responses
         for kind in self._kinds.values():
             kind.on_loaded(now_ms)
         self._expiry.start()
-        return self.share.forget_missing_topics() if "share" in self._kinds else NOTHING
+        return self.share.remove_missing_topics() if "share" in self._kinds else NOTHING
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
         """Handle an expired timer. `key` starts with "session", "join", "sync", "sweep" or a group type."""
         if key == SWEEP_KEY:
             return self._expiry.sweep(now_ms)
-        kind: Kind | None = self._kinds.get(key[0])
+        kind: GroupTypeManager | None = self._kinds.get(key[0])
         if kind is not None:
             return kind.expire(key, now_ms)
         group = self.groups.get(key[1])
@@ -327,16 +327,16 @@ class GroupMachine:
                     value.offset, -1, value.metadata, value.commit_timestamp, record_offset=offset
                 )
             else:
-                committed = CommittedOffset.of_record(value, offset)
+                committed = CommittedOffset.from_record(value, offset)
             self.offsets.put(key.group, key.topic, key.partition, committed, producer_id)
-            self._partition.ensure(key.group)
+            self._shard.ensure(key.group)
         elif isinstance(key, GroupMetadataKey):
             if value is None:
-                self._partition.drop_classic(key.group)
+                self._shard.drop_classic(key.group)
             else:
                 group = self.groups.setdefault(key.group, ClassicGroup(key.group))
                 for member in group.replay(value):
-                    self._rebalances.forget_session(group, member.member_id)
+                    self._rebalances.cancel_session(group, member.member_id)
         else:
             self.kind(KIND_OF_RECORD[key.KEY]).replay(record)
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.group.records import Stored
+    from blumfeld.coordinator.group.records import EncodedMember
     from blumfeld.coordinator.runtime.decision import Ticket
     from blumfeld.protocol.messages.join_group import JoinGroupRequest
     from blumfeld.protocol.messages.offsets_log import GroupMetadataValue
@@ -18,7 +18,7 @@ class Client(NamedTuple):
     client_id: str
     host: str
     connection_id: int = -1
-    sees_topic: Callable[[str], bool] | None = None
+    can_describe_topic: Callable[[str], bool] | None = None
     """A function that returns whether the client may describe a topic. None allows all topics."""
 
 
@@ -31,10 +31,10 @@ class MemberProtocol(NamedTuple):
 
 def distinct_protocols(protocols: Iterable[JoinGroupRequest.Protocol]) -> tuple[MemberProtocol, ...]:
     """Return the protocols in order of preference, without duplicate names."""
-    found: dict[str, MemberProtocol] = {}
+    by_name: dict[str, MemberProtocol] = {}
     for protocol in protocols:
-        found.setdefault(protocol.name, MemberProtocol(protocol.name, protocol.metadata))
-    return tuple(found.values())
+        by_name.setdefault(protocol.name, MemberProtocol(protocol.name, protocol.metadata))
+    return tuple(by_name.values())
 
 
 def rebalance_timeout_of(stored: GroupMetadataValue.Member) -> int:
@@ -50,8 +50,8 @@ class Member:
         "client_host",
         "client_id",
         "connection_id",
+        "has_queued_response",
         "instance_id",
-        "is_being_told",
         "is_new",
         "join_ticket",
         "member_id",
@@ -82,11 +82,11 @@ class Member:
         self.session_timeout_ms = session_timeout_ms
         self.protocols = protocols
         self.assignment = assignment
-        self.stored: Stored | None = None
+        self.stored: EncodedMember | None = None
         """The cached record encoding of the member, which is cleared when its metadata changes."""
         self.join_ticket: Ticket | None = None
         self.sync_ticket: Ticket | None = None
-        self.is_being_told = False
+        self.has_queued_response = False
         """Whether the member's response is queued as part of a response to the whole group."""
         self.is_new = False
         """Whether the member is still waiting for its first JoinGroup response, and so cannot send heartbeats."""
@@ -95,7 +95,7 @@ class Member:
         return f"Member({self.member_id!r}, instance={self.instance_id!r})"
 
     @classmethod
-    def of_record(cls, stored: GroupMetadataValue.Member, protocol: str | None) -> Member:
+    def from_record(cls, stored: GroupMetadataValue.Member, protocol: str | None) -> Member:
         """Create a member from a group record, which stores only the selected protocol."""
         return cls(
             stored.member_id,
@@ -113,10 +113,10 @@ class Member:
         return self.instance_id is not None
 
     @property
-    def is_parked(self) -> bool:
+    def is_awaiting_response(self) -> bool:
         """Whether the member is waiting for a response, in which case its session does not expire."""
-        waits = self.join_ticket is not None or self.sync_ticket is not None or self.is_being_told
-        return waits and not self.is_new
+        is_waiting = self.join_ticket is not None or self.sync_ticket is not None or self.has_queued_response
+        return is_waiting and not self.is_new
 
     def metadata(self, protocol: str | None) -> bytes | None:
         """Return the member's metadata for `protocol`, or None if the member does not support it."""

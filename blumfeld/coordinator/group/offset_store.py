@@ -96,8 +96,8 @@ class OffsetStore:
         for (group_id, topic, partition), offset in self._pending.pop(producer_id, {}).items():
             self._close(group_id, topic, partition, producer_id)
             if committed:
-                known = self.get(group_id, topic, partition)
-                if known is None or offset.record_offset > known.record_offset:
+                current = self.get(group_id, topic, partition)
+                if current is None or offset.record_offset > current.record_offset:
                     self.put(group_id, topic, partition, offset, -1)
 
     def _close(self, group_id: str, topic: str, partition: int, producer_id: int | None = None) -> set[int]:

@@ -12,7 +12,7 @@ from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.coordinator.group.state import GroupState
-from blumfeld.coordinator.runtime.decision import Answer, Decision, LogRecord, Ticket
+from blumfeld.coordinator.runtime.decision import Completion, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
@@ -31,14 +31,14 @@ if TYPE_CHECKING:
 FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND = 9
 NO_OFFSET = -1
 _FOREVER = (1 << 63) - 1
-SMALLEST_RECORD_BYTES = 40
+MIN_RECORD_BYTES = 40
 """A lower bound on the size of an offset commit record."""
 
-_GroupAnswer = OffsetFetchResponse.Group
-_PartitionAnswer = OffsetFetchResponse.Group.Topic.Partition
+_GroupResult = OffsetFetchResponse.Group
+_PartitionResult = OffsetFetchResponse.Group.Topic.Partition
 
 
-def refused_commit(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse:
+def commit_response(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse:
     """Return an OffsetCommit response with the same error code for every partition."""
     return OffsetCommitResponse(
         topics=[
@@ -55,7 +55,7 @@ def refused_commit(request: OffsetCommitRequest, error: ErrorCode) -> OffsetComm
     )
 
 
-def names_a_member(request: OffsetCommitRequest) -> bool:
+def identifies_member(request: OffsetCommitRequest) -> bool:
     """Return whether the request carries a generation, a member ID or an instance ID."""
     return bool(
         request.generation_id_or_member_epoch >= 0 or request.member_id or request.group_instance_id is not None
@@ -85,13 +85,13 @@ class Offsets:
 
     def commit(self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int) -> Decision:
         """Commit offsets. A partition with oversized metadata fails without affecting the others."""
-        refusal = self._commit_refusal(request, version) or self._size_refusal(request)
-        if refusal is not ErrorCode.NONE:
-            return Decision(answers=[Answer(ticket, refused_commit(request, refusal))])
+        error = self._validate_commit(request, version) or self._validate_size(request)
+        if error is not ErrorCode.NONE:
+            return Decision(responses=[Completion(ticket, commit_response(request, error))])
         retention_ms = request.retention_time_ms
         expire_timestamp_ms = -1 if retention_ms == -1 else min(now_ms + retention_ms, _FOREVER)
-        response = refused_commit(request, ErrorCode.NONE)
-        return Decision(self._records(request, response, now_ms, expire_timestamp_ms), [Answer(ticket, response)])
+        response = commit_response(request, ErrorCode.NONE)
+        return Decision(self._records(request, response, now_ms, expire_timestamp_ms), [Completion(ticket, response)])
 
     def commit_in_transaction(
         self,
@@ -100,11 +100,13 @@ class Offsets:
         now_ms: int,
     ) -> Decision:
         """Commit offsets in a transaction. Fencing (KIP-447) applies only if the request identifies a member."""
-        refusal = self._transactional_refusal(request) or self._size_refusal(request)
-        response = refused_commit(request, refusal)
-        if refusal is not ErrorCode.NONE:
-            return Decision(answers=[Answer(ticket, response)])
-        return Decision(self._records(request, response, now_ms, -1, with_topic_ids=False), [Answer(ticket, response)])
+        error = self._validate_transactional_commit(request) or self._validate_size(request)
+        response = commit_response(request, error)
+        if error is not ErrorCode.NONE:
+            return Decision(responses=[Completion(ticket, response)])
+        return Decision(
+            self._records(request, response, now_ms, -1, with_topic_ids=False), [Completion(ticket, response)]
+        )
 
     def _records(
         self,
@@ -120,11 +122,11 @@ class Offsets:
         Apache Kafka stores transactional commits without topic IDs.
         """
         to_write: list[LogRecord] = []
-        for topic, answer in zip(request.topics, response.topics, strict=True):
-            for partition, partition_answer in zip(topic.partitions, answer.partitions, strict=True):
+        for topic, topic_result in zip(request.topics, response.topics, strict=True):
+            for partition, partition_result in zip(topic.partitions, topic_result.partitions, strict=True):
                 metadata = partition.committed_metadata or ""
                 if len(metadata) > self._config.offset_metadata_max_bytes:
-                    partition_answer.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
+                    partition_result.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
                     continue
                 committed = CommittedOffset(
                     partition.committed_offset,
@@ -139,31 +141,31 @@ class Offsets:
                 )
         return to_write
 
-    def _size_refusal(self, request: OffsetCommitRequest) -> ErrorCode:
+    def _validate_size(self, request: OffsetCommitRequest) -> ErrorCode:
         """Return the error for an oversized batch if the commit cannot fit in one, without building the records."""
         count = sum(len(topic.partitions) for topic in request.topics)
-        is_too_large = count * SMALLEST_RECORD_BYTES > self._max_record_bytes()
+        is_too_large = count * MIN_RECORD_BYTES > self._max_record_bytes()
         return ErrorCode.UNKNOWN_SERVER_ERROR if is_too_large else ErrorCode.NONE
 
-    def _transactional_refusal(self, request: OffsetCommitRequest) -> ErrorCode:
+    def _validate_transactional_commit(self, request: OffsetCommitRequest) -> ErrorCode:
         modern = self._modern.get(request.group_id)
         if modern is not None:
-            return modern.commit_refusal(request, 0, in_transaction=True)
+            return modern.validate_offset_commit(request, 0, in_transaction=True)
         group = self._groups.get(request.group_id)
         generation = request.generation_id_or_member_epoch
         if group is None:
             return ErrorCode.NONE if generation < 0 else ErrorCode.ILLEGAL_GENERATION
-        if not names_a_member(request) or (generation < 0 and group.state is GroupState.EMPTY):
+        if not identifies_member(request) or (generation < 0 and group.state is GroupState.EMPTY):
             return ErrorCode.NONE
-        refusal = group.refusal(request.member_id, request.group_instance_id)
-        if refusal is ErrorCode.NONE and generation != group.generation:
+        error = group.validate_member(request.member_id, request.group_instance_id)
+        if error is ErrorCode.NONE and generation != group.generation:
             return ErrorCode.ILLEGAL_GENERATION
-        return refusal
+        return error
 
-    def _commit_refusal(self, request: OffsetCommitRequest, version: int) -> ErrorCode:
+    def _validate_commit(self, request: OffsetCommitRequest, version: int) -> ErrorCode:
         modern = self._modern.get(request.group_id)
         if modern is not None:
-            return modern.commit_refusal(request, version, in_transaction=False)
+            return modern.validate_offset_commit(request, version, in_transaction=False)
         group = self._groups.get(request.group_id)
         generation = request.generation_id_or_member_epoch
         if group is None:
@@ -176,14 +178,14 @@ class Offsets:
             return ErrorCode.NONE
         if generation < 0 and not request.member_id and request.group_instance_id is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
-        refusal = group.refusal(request.member_id, request.group_instance_id)
-        if refusal is not ErrorCode.NONE:
-            return refusal
+        error = group.validate_member(request.member_id, request.group_instance_id)
+        if error is not ErrorCode.NONE:
+            return error
         if generation != group.generation:
             return ErrorCode.ILLEGAL_GENERATION
         if group.state is GroupState.COMPLETING_REBALANCE:
             return ErrorCode.REBALANCE_IN_PROGRESS
-        self._rebalances.hear_of(group, group.members[request.member_id])
+        self._rebalances.renew_session(group, group.members[request.member_id])
         return ErrorCode.NONE
 
     # --- OffsetFetch -----------------------------------------------------------------------------------------------
@@ -195,26 +197,26 @@ class Offsets:
         Every fetch waits for earlier writes to be committed; Kafka does so only with `require_stable`.
         """
         modern = self._modern.get(request.group_id)
-        refusal = ErrorCode.NONE
+        error = ErrorCode.NONE
         if modern is not None:
-            refusal = modern.fetch_refusal(request.member_id, request.member_epoch)
-        if refusal is not ErrorCode.NONE:
-            refused = _GroupAnswer(group_id=request.group_id, topics=[], error_code=refusal)
-            return Decision(answers=[Answer(ticket, OffsetFetchResponse(groups=[refused]))])
-        known = self._store.of_group(request.group_id)
+            error = modern.validate_offset_fetch(request.member_id, request.member_epoch)
+        if error is not ErrorCode.NONE:
+            group_result = _GroupResult(group_id=request.group_id, topics=[], error_code=error)
+            return Decision(responses=[Completion(ticket, OffsetFetchResponse(groups=[group_result]))])
+        group_offsets = self._store.of_group(request.group_id)
         topics = []
         if request.topics is None:
-            for name, offsets in known.items():
+            for name, offsets in group_offsets.items():
                 partitions = self._read(request.group_id, name, ZERO_UUID, offsets, offsets, require_stable)
-                topics.append(_GroupAnswer.Topic(name=name, partitions=partitions))
+                topics.append(_GroupResult.Topic(name=name, partitions=partitions))
         else:
             for topic in request.topics:
-                offsets = known.get(topic.name, {})
+                offsets = group_offsets.get(topic.name, {})
                 partitions = self._read(
                     request.group_id, topic.name, topic.topic_id, topic.partition_indexes, offsets, require_stable
                 )
-                topics.append(_GroupAnswer.Topic(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
-        return Decision(answers=[Answer(ticket, _one_group(request.group_id, topics))], settled=True)
+                topics.append(_GroupResult.Topic(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
+        return Decision(responses=[Completion(ticket, _one_group(request.group_id, topics))], await_commit=True)
 
     def _read(
         self,
@@ -224,17 +226,17 @@ class Offsets:
         partitions: Iterable[int],
         offsets: Mapping[int, CommittedOffset],
         require_stable: bool,
-    ) -> list[_PartitionAnswer]:
-        answers = []
+    ) -> list[_PartitionResult]:
+        results = []
         for index in partitions:
             committed = offsets.get(index)
             if require_stable and self._store.is_unstable(group_id, topic, index):
-                answers.append(_no_offset(index, ErrorCode.UNSTABLE_OFFSET_COMMIT))
+                results.append(_no_offset(index, ErrorCode.UNSTABLE_OFFSET_COMMIT))
             elif committed is None or _is_of_another_topic(committed, topic_id):
-                answers.append(_no_offset(index))
+                results.append(_no_offset(index))
             else:
-                answers.append(
-                    _PartitionAnswer(
+                results.append(
+                    _PartitionResult(
                         partition_index=index,
                         committed_offset=committed.offset,
                         committed_leader_epoch=committed.leader_epoch,
@@ -242,7 +244,7 @@ class Offsets:
                         error_code=ErrorCode.NONE,
                     )
                 )
-        return answers
+        return results
 
     # --- OffsetDelete ----------------------------------------------------------------------------------------------
 
@@ -253,34 +255,34 @@ class Offsets:
         if group is None:
             error = ErrorCode.GROUP_ID_NOT_FOUND
         elif not isinstance(group, ClassicGroup):
-            error = group.delete_offsets_refusal
+            error = group.offset_delete_error
         elif group.state is not GroupState.EMPTY and not group.is_consumer_group:
             error = ErrorCode.NON_EMPTY_GROUP
         response = OffsetDeleteResponse(error_code=error, topics=[])
         if group is None or error is not ErrorCode.NONE:
-            return Decision(answers=[Answer(ticket, response)])
+            return Decision(responses=[Completion(ticket, response)])
         to_write: list[LogRecord] = []
         for topic in request.topics:
             in_use = group.is_subscribed_to(topic.name)
             topic_error = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC if in_use else ErrorCode.NONE
-            answer = OffsetDeleteResponse.Topic(name=topic.name, partitions=[])
-            response.topics.append(answer)
+            topic_result = OffsetDeleteResponse.Topic(name=topic.name, partitions=[])
+            response.topics.append(topic_result)
             for partition in topic.partitions:
                 index = partition.partition_index
-                answer.partitions.append(
+                topic_result.partitions.append(
                     OffsetDeleteResponse.Topic.Partition(partition_index=index, error_code=topic_error)
                 )
-                if not in_use and self._has_any(request.group_id, topic.name, index):
+                if not in_use and self._has_offset(request.group_id, topic.name, index):
                     to_write.append(records.offset_tombstone(request.group_id, topic.name, index))
-        return Decision(to_write, [Answer(ticket, response)])
+        return Decision(to_write, [Completion(ticket, response)])
 
-    def _has_any(self, group_id: str, topic: str, partition: int) -> bool:
+    def _has_offset(self, group_id: str, topic: str, partition: int) -> bool:
         store = self._store
         return store.get(group_id, topic, partition) is not None or store.is_unstable(group_id, topic, partition)
 
 
-def _no_offset(partition: int, error: ErrorCode = ErrorCode.NONE) -> _PartitionAnswer:
-    return _PartitionAnswer(partition_index=partition, committed_offset=NO_OFFSET, metadata="", error_code=error)
+def _no_offset(partition: int, error: ErrorCode = ErrorCode.NONE) -> _PartitionResult:
+    return _PartitionResult(partition_index=partition, committed_offset=NO_OFFSET, metadata="", error_code=error)
 
 
 def _is_of_another_topic(committed: CommittedOffset, topic_id: bytes) -> bool:
@@ -288,5 +290,5 @@ def _is_of_another_topic(committed: CommittedOffset, topic_id: bytes) -> bool:
     return ZERO_UUID not in (committed.topic_id, topic_id) and committed.topic_id != topic_id
 
 
-def _one_group(group_id: str, topics: list[_GroupAnswer.Topic]) -> OffsetFetchResponse:
-    return OffsetFetchResponse(groups=[_GroupAnswer(group_id=group_id, topics=topics)])
+def _one_group(group_id: str, topics: list[_GroupResult.Topic]) -> OffsetFetchResponse:
+    return OffsetFetchResponse(groups=[_GroupResult(group_id=group_id, topics=topics)])

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.state import DEAD, GroupState
-from blumfeld.coordinator.runtime.decision import Answer, Decision, LogRecord, Ticket
+from blumfeld.coordinator.runtime.decision import Completion, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_groups import DeleteGroupsResponse
 from blumfeld.protocol.messages.describe_groups import DescribeGroupsResponse
@@ -28,7 +28,7 @@ CLASSIC_TYPE = "classic"
 FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND = 6
 
 
-def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> DescribeGroupsResponse.Group:
+def describe_error(group_id: str, error: ErrorCode, message: str | None = None) -> DescribeGroupsResponse.Group:
     """Return the DescribeGroups error result for one group."""
     return DescribeGroupsResponse.Group(
         error_code=error,
@@ -55,12 +55,12 @@ class Overview:
         """Describe a classic group. As in Kafka, the protocol and subscriptions are included only if it is Stable."""
         group = self._groups.get(group_id)
         if group is None:
-            unknown = undescribed(group_id, ErrorCode.NONE)
+            unknown = describe_error(group_id, ErrorCode.NONE)
             unknown.group_state = DEAD
             if version >= FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND:
                 unknown.error_code = ErrorCode.GROUP_ID_NOT_FOUND
-                is_other = "is not a classic group" if group_id in self._modern else "not found"
-                unknown.error_message = f"Group {group_id} {is_other}."
+                problem = "is not a classic group" if group_id in self._modern else "not found"
+                unknown.error_message = f"Group {group_id} {problem}."
             return unknown
         is_stable = group.state is GroupState.STABLE
         protocol = group.protocol_name if is_stable else None
@@ -70,7 +70,7 @@ class Overview:
             group_state=group.state.value,
             protocol_type=group.protocol_type or "",
             protocol_data=protocol or "",
-            members=[_described(member, protocol) for member in group.members.values()],
+            members=[_describe_member(member, protocol) for member in group.members.values()],
         )
 
     def list(self, states: Collection[str], types: Collection[str]) -> Iterator[ListGroupsResponse.Group]:
@@ -103,11 +103,11 @@ class Overview:
         response = DeleteGroupsResponse(results=[])
         to_write: list[LogRecord] = []
         for group_id in group_ids:
-            error = self._why_not_deletable(group_id)
+            error = self._validate_deletion(group_id)
             if error is ErrorCode.NONE:
                 to_write.extend(self.tombstones(group_id))
             response.results.append(DeleteGroupsResponse.Result(group_id=group_id, error_code=error))
-        return Decision(to_write, [Answer(ticket, response)], settled=True, atomic=False)
+        return Decision(to_write, [Completion(ticket, response)], await_commit=True, atomic=False)
 
     def tombstones(self, group_id: str) -> Iterator[LogRecord]:
         """Yield the tombstones that delete a group and its offsets."""
@@ -124,7 +124,7 @@ class Overview:
         else:
             yield from modern.tombstones()
 
-    def _why_not_deletable(self, group_id: str) -> ErrorCode:
+    def _validate_deletion(self, group_id: str) -> ErrorCode:
         modern = self._modern.get(group_id)
         if modern is not None:
             return ErrorCode.NONE if modern.is_empty else ErrorCode.NON_EMPTY_GROUP
@@ -134,7 +134,7 @@ class Overview:
         return ErrorCode.NONE if group.state is GroupState.EMPTY else ErrorCode.NON_EMPTY_GROUP
 
 
-def _described(member: Member, protocol: str | None) -> DescribeGroupsResponse.Group.Member:
+def _describe_member(member: Member, protocol: str | None) -> DescribeGroupsResponse.Group.Member:
     return DescribeGroupsResponse.Group.Member(
         member_id=member.member_id,
         group_instance_id=member.instance_id,

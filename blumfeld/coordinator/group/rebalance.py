@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.state import GroupState
-from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision
+from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.join_group import JoinGroupResponse
 from blumfeld.protocol.messages.sync_group import SyncGroupResponse
@@ -37,17 +37,17 @@ RETRY_MS = 1_000
 """The retry delay for writing an empty group, and the minimum wait when only absent static members remain."""
 
 
-def refused_join(error: ErrorCode, member_id: str) -> JoinGroupResponse:
+def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
     """Return a JoinGroup error response."""
     return JoinGroupResponse(error_code=error, protocol_name=None, leader="", member_id=member_id, members=[])
 
 
-def refused_sync(error: ErrorCode) -> SyncGroupResponse:
+def sync_error(error: ErrorCode) -> SyncGroupResponse:
     """Return a SyncGroup error response."""
     return SyncGroupResponse(error_code=error, assignment=b"")
 
 
-def joined(
+def join_response(
     group: ClassicGroup,
     member_id: str,
     *,
@@ -86,7 +86,7 @@ def joined(
     )
 
 
-def synced(group: ClassicGroup, member: Member) -> SyncGroupResponse:
+def sync_response(group: ClassicGroup, member: Member) -> SyncGroupResponse:
     """Return a successful SyncGroup response with the member's assignment."""
     return SyncGroupResponse(
         error_code=ErrorCode.NONE,
@@ -105,7 +105,7 @@ class Rebalances:
 
     # --- Sessions ---
 
-    def hear_of(self, group: ClassicGroup, member: Member, timeout_ms: int | None = None) -> None:
+    def renew_session(self, group: ClassicGroup, member: Member, timeout_ms: int | None = None) -> None:
         """Restart the member's session timer."""
         self._timers.schedule(
             ("session", group.group_id, member.member_id),
@@ -117,128 +117,134 @@ class Rebalances:
         group.pending_joins[member_id] = None
         self._timers.schedule(("session", group.group_id, member_id), timeout_ms)
 
-    def forget_session(self, group: ClassicGroup, member_id: str) -> None:
+    def cancel_session(self, group: ClassicGroup, member_id: str) -> None:
         self._timers.cancel(("session", group.group_id, member_id))
 
-    def has_synced(self, group: ClassicGroup, member_id: str) -> None:
+    def mark_synced(self, group: ClassicGroup, member_id: str) -> None:
         """Mark a member as synced, and cancel the sync timer if it was the last one."""
         group.pending_syncs.pop(member_id, None)
         if not group.pending_syncs:
             self._timers.cancel(("sync", group.group_id))
 
-    def drop(self, group: ClassicGroup, member_id: str, answers: list[Answer]) -> None:
+    def remove_member(self, group: ClassicGroup, member_id: str, responses: list[Completion]) -> None:
         """Remove a member or a pending member, and fail its pending requests with UNKNOWN_MEMBER_ID."""
-        self.forget_session(group, member_id)
+        self.cancel_session(group, member_id)
         member = group.remove(member_id)
         if member is not None:
-            self._dismiss(member, answers)
+            self._fail_pending_requests(member, responses)
 
-    def _dismiss(self, member: Member, answers: list[Answer]) -> None:
+    def _fail_pending_requests(self, member: Member, responses: list[Completion]) -> None:
         if member.join_ticket is not None:
-            answers.append(Answer(member.join_ticket, refused_join(ErrorCode.UNKNOWN_MEMBER_ID, "")))
+            responses.append(Completion(member.join_ticket, join_error(ErrorCode.UNKNOWN_MEMBER_ID, "")))
         if member.sync_ticket is not None:
-            answers.append(Answer(member.sync_ticket, refused_sync(ErrorCode.UNKNOWN_MEMBER_ID)))
+            responses.append(Completion(member.sync_ticket, sync_error(ErrorCode.UNKNOWN_MEMBER_ID)))
         member.join_ticket = member.sync_ticket = None
 
     # --- PreparingRebalance ---
 
-    def prepare(self, group: ClassicGroup, now_ms: int, answers: list[Answer], reason: str) -> Decision:
+    def prepare(self, group: ClassicGroup, now_ms: int, responses: list[Completion], reason: str) -> Decision:
         """Start a rebalance, which requires all members to rejoin."""
         if group.state is GroupState.COMPLETING_REBALANCE:
-            self._cancel_syncs(group, answers)
+            self._cancel_syncs(group, responses)
         group.pending_syncs.clear()
         self._timers.cancel(("sync", group.group_id))
         was_empty = group.state is GroupState.EMPTY
-        group.move_to(GroupState.PREPARING_REBALANCE, now_ms)
+        group.transition_to(GroupState.PREPARING_REBALANCE, now_ms)
         _log.info("Preparing to rebalance group %s for generation %d: %s", group.group_id, group.generation + 1, reason)
-        self._config.causes.note(group.group_id, reason)
+        self._config.causes.record(group.group_id, reason)
         if was_empty:
-            group.gathers_until_ms = now_ms + max(group.rebalance_timeout_ms, self._config.initial_rebalance_delay_ms)
-            self.gather(group, now_ms)
+            group.initial_delay_deadline_ms = now_ms + max(
+                group.rebalance_timeout_ms, self._config.initial_rebalance_delay_ms
+            )
+            self.extend_initial_delay(group, now_ms)
         elif group.has_all_joined:
-            return self.complete(group, now_ms, answers)
+            return self.complete(group, now_ms, responses)
         else:
             self._timers.schedule(("join", group.group_id), group.rebalance_timeout_ms)
-        return Decision(answers=answers)
+        return Decision(responses=responses)
 
-    def gather(self, group: ClassicGroup, now_ms: int) -> None:
+    def extend_initial_delay(self, group: ClassicGroup, now_ms: int) -> None:
         """Extend the initial rebalance delay after a member has joined a previously empty group."""
-        if group.gathers_until_ms is not None:
-            delay_ms = min(self._config.initial_rebalance_delay_ms, group.gathers_until_ms - now_ms)
+        if group.initial_delay_deadline_ms is not None:
+            delay_ms = min(self._config.initial_rebalance_delay_ms, group.initial_delay_deadline_ms - now_ms)
             self._timers.schedule(("join", group.group_id), max(delay_ms, 0))
 
-    def prepare_or_complete(self, group: ClassicGroup, now_ms: int, answers: list[Answer], reason: str) -> Decision:
+    def prepare_or_complete(
+        self, group: ClassicGroup, now_ms: int, responses: list[Completion], reason: str
+    ) -> Decision:
         """Start a rebalance or, if one is in progress, complete its join phase once all members have rejoined."""
         if group.state is GroupState.PREPARING_REBALANCE:
-            return self.complete_if_all_joined(group, now_ms, answers)
-        return self.prepare(group, now_ms, answers, reason)
+            return self.complete_if_all_joined(group, now_ms, responses)
+        return self.prepare(group, now_ms, responses, reason)
 
-    def complete_if_all_joined(self, group: ClassicGroup, now_ms: int, answers: list[Answer]) -> Decision:
+    def complete_if_all_joined(self, group: ClassicGroup, now_ms: int, responses: list[Completion]) -> Decision:
         """Complete the join phase if all members have rejoined and the initial rebalance delay does not apply."""
-        waits = group.previous_state is GroupState.EMPTY or not group.has_all_joined
-        if group.state is not GroupState.PREPARING_REBALANCE or waits:
-            return Decision(answers=answers)
-        return self.complete(group, now_ms, answers)
+        must_wait = group.previous_state is GroupState.EMPTY or not group.has_all_joined
+        if group.state is not GroupState.PREPARING_REBALANCE or must_wait:
+            return Decision(responses=responses)
+        return self.complete(group, now_ms, responses)
 
-    def _cancel_syncs(self, group: ClassicGroup, answers: list[Answer]) -> None:
+    def _cancel_syncs(self, group: ClassicGroup, responses: list[Completion]) -> None:
         for member in group.members.values():
             member.assignment = b""
             if member.sync_ticket is not None:
-                answers.append(Answer(member.sync_ticket, refused_sync(ErrorCode.REBALANCE_IN_PROGRESS)))
+                responses.append(Completion(member.sync_ticket, sync_error(ErrorCode.REBALANCE_IN_PROGRESS)))
                 member.sync_ticket = None
-                self.hear_of(group, member)
+                self.renew_session(group, member)
 
     # --- CompletingRebalance ---
 
-    def complete(self, group: ClassicGroup, now_ms: int, answers: list[Answer]) -> Decision:
+    def complete(self, group: ClassicGroup, now_ms: int, responses: list[Completion]) -> Decision:
         """Complete the join phase. Members that did not rejoin are removed, except for static members."""
         self._timers.cancel(("join", group.group_id))
         for member in list(group.members.values()):
             if member.join_ticket is None and not member.is_static:
-                self.drop(group, member.member_id, answers)
+                self.remove_member(group, member.member_id, responses)
         if not group.members:
-            return self._complete_empty(group, now_ms, answers)
+            return self._complete_empty(group, now_ms, responses)
         if not group.elect_leader():
             self._timers.schedule(("join", group.group_id), max(group.rebalance_timeout_ms, RETRY_MS))
-            return Decision(answers=answers)
+            return Decision(responses=responses)
         group.next_generation(now_ms)
-        group.gathers_until_ms = None
+        group.initial_delay_deadline_ms = None
         _log.info("Group %s has %d member(s) in generation %d", group.group_id, len(group.members), group.generation)
-        to_tell = []
+        recipients = []
         for member in group.members.values():
-            to_tell.append((member, member.join_ticket))
+            recipients.append((member, member.join_ticket))
             group.await_join(member, None)
             member.is_new = False
-            member.is_being_told = True
+            member.has_queued_response = True
         self._timers.schedule(("sync", group.group_id), group.rebalance_timeout_ms)
-        return Decision(answers=chain(answers, self._tell(group, group.generation, group.leader, to_tell)))
+        return Decision(
+            responses=chain(responses, self._join_responses(group, group.generation, group.leader, recipients))
+        )
 
-    def _tell(
-        self, group: ClassicGroup, generation: int, leader: str | None, to_tell: list[tuple[Member, Ticket | None]]
-    ) -> Iterator[Answer]:
+    def _join_responses(
+        self, group: ClassicGroup, generation: int, leader: str | None, recipients: list[tuple[Member, Ticket | None]]
+    ) -> Iterator[Completion]:
         """Yield the JoinGroup responses of a generation, starting each member's session as its response is sent.
 
         Each member's part of the group record is also encoded here, which shortens the leader's SyncGroup request.
         """
-        for member, ticket in to_tell:
-            self.has_been_told(group, member)
+        for member, ticket in recipients:
+            self.on_response_sent(group, member)
             if group.generation == generation:
                 records.stored(member, group.protocol_name)
             if ticket is None:
                 continue
             if group.generation == generation:
-                leads = member.member_id == leader
-                yield Answer(ticket, joined(group, member.member_id, leader=leader, with_members=leads))
+                is_leader = member.member_id == leader
+                yield Completion(ticket, join_response(group, member.member_id, leader=leader, with_members=is_leader))
             else:  # A later generation has already started.
-                yield Answer(ticket, refused_join(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
+                yield Completion(ticket, join_error(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
 
-    def has_been_told(self, group: ClassicGroup, member: Member) -> None:
+    def on_response_sent(self, group: ClassicGroup, member: Member) -> None:
         """Restart a member's session now that its queued response is being sent."""
-        member.is_being_told = False
+        member.has_queued_response = False
         if group.members.get(member.member_id) is member:
-            self.hear_of(group, member)
+            self.renew_session(group, member)
 
-    def _complete_empty(self, group: ClassicGroup, now_ms: int, answers: list[Answer]) -> Decision:
+    def _complete_empty(self, group: ClassicGroup, now_ms: int, responses: list[Completion]) -> Decision:
         """Write the record that makes a group without members Empty. The join timer retries a failed write."""
         self._timers.schedule(("join", group.group_id), RETRY_MS)
 
@@ -247,22 +253,22 @@ class Rebalances:
             self._timers.cancel(("join", group.group_id))
             return NOTHING
 
-        return Decision([records.emptied_group(group, now_ms)], answers, then=emptied)
+        return Decision([records.emptied_group(group, now_ms)], responses, then=emptied)
 
     # --- Timers ---
 
     def expire_session(self, group: ClassicGroup, member_id: str, now_ms: int) -> Decision:
         """Remove a member or a pending member whose session has timed out."""
         member = group.members.get(member_id)
-        if member is not None and member.is_parked:
+        if member is not None and member.is_awaiting_response:
             return NOTHING
-        answers: list[Answer] = []
-        self.drop(group, member_id, answers)
+        responses: list[Completion] = []
+        self.remove_member(group, member_id, responses)
         if group.state is GroupState.PREPARING_REBALANCE and group.has_all_joined:
-            return self.complete(group, now_ms, answers)
+            return self.complete(group, now_ms, responses)
         if member is not None and group.state in (GroupState.STABLE, GroupState.COMPLETING_REBALANCE):
-            return self.prepare(group, now_ms, answers, f"the session of member {member_id} timed out")
-        return Decision(answers=answers)
+            return self.prepare(group, now_ms, responses, f"the session of member {member_id} timed out")
+        return Decision(responses=responses)
 
     def expire_join(self, group: ClassicGroup, now_ms: int) -> Decision:
         """Complete the join phase when its timer expires."""
@@ -272,8 +278,8 @@ class Rebalances:
         """Remove the members that did not send SyncGroup in time, and start a rebalance."""
         if group.state not in (GroupState.COMPLETING_REBALANCE, GroupState.STABLE) or not group.pending_syncs:
             return NOTHING
-        answers: list[Answer] = []
+        responses: list[Completion] = []
         late = list(group.pending_syncs)
         for member_id in late:
-            self.drop(group, member_id, answers)
-        return self.prepare(group, now_ms, answers, f"{len(late)} member(s) did not send SyncGroup in time")
+            self.remove_member(group, member_id, responses)
+        return self.prepare(group, now_ms, responses, f"{len(late)} member(s) did not send SyncGroup in time")

@@ -48,7 +48,7 @@ class CommittedOffset(NamedTuple):
     """The log offset of the commit record. Of two commits, the one with the later record wins (KIP-447)."""
 
     @classmethod
-    def of_record(cls, value: OffsetCommitValue, record_offset: int) -> CommittedOffset:
+    def from_record(cls, value: OffsetCommitValue, record_offset: int) -> CommittedOffset:
         return cls(
             value.offset,
             value.leader_epoch,
@@ -114,7 +114,7 @@ def emptied_group(group: ClassicGroup, now_ms: int) -> LogRecord:
     return record(GroupMetadataKey(group=group.group_id), value, GROUP_VERSION)
 
 
-class Stored(NamedTuple):
+class EncodedMember(NamedTuple):
     """A member's entry in the group record for one protocol, without the assignment."""
 
     protocol: str | None
@@ -122,10 +122,10 @@ class Stored(NamedTuple):
     encoded: bytes
 
 
-def stored(member: Member, protocol: str | None) -> Stored:
+def stored(member: Member, protocol: str | None) -> EncodedMember:
     """Return a member's cached record entry. Encoding 1,000 members at once would block the loop for 4 ms."""
-    known = member.stored
-    if known is None or known.protocol != protocol:
+    cached = member.stored
+    if cached is None or cached.protocol != protocol:
         fields = GroupMetadataValue.Member(
             member_id=member.member_id,
             group_instance_id=member.instance_id,
@@ -136,8 +136,8 @@ def stored(member: Member, protocol: str | None) -> Stored:
             subscription=member.metadata(protocol) or b"",
             assignment=b"",
         )
-        known = member.stored = Stored(protocol, fields, _encoded(fields))
-    return known
+        cached = member.stored = EncodedMember(protocol, fields, _encoded(fields))
+    return cached
 
 
 def _encoded(member: GroupMetadataValue.Member) -> bytes:

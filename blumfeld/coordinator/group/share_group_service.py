@@ -17,12 +17,12 @@ from copy import copy
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from blumfeld.concurrency import budgets
-from blumfeld.concurrency.time_slicing import unhurried
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.concurrency.time_slicing import yield_every
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.group.share import states as state_changes
-from blumfeld.coordinator.group.share.group import NO_STATES, ShareGroup, States, StateTopic
-from blumfeld.coordinator.group.share.groups import JOINING_EPOCH, LEAVING_EPOCH, refused_heartbeat, undescribed
-from blumfeld.coordinator.runtime.decision import Answer, Decision
+from blumfeld.coordinator.group.share.group import NO_STATES, ShareGroup, StatePartitionMetadata, StateTopic
+from blumfeld.coordinator.group.share.groups import JOINING_EPOCH, LEAVING_EPOCH, describe_error, heartbeat_error
+from blumfeld.coordinator.runtime.decision import Completion, Decision
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsResponse
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.machine import GroupMachine
     from blumfeld.coordinator.group.member import Client
     from blumfeld.coordinator.runtime.shard import RequestTicket
-    from blumfeld.coordinator.share.machine import Summary
-    from blumfeld.coordinator.share.persister import ShareStates
+    from blumfeld.coordinator.share.machine import SummaryResult
+    from blumfeld.coordinator.share.persister import SharePersister
     from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
     from blumfeld.protocol.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest
     from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeResponse
@@ -50,7 +50,7 @@ R = TypeVar("R")
 Reply: TypeAlias = R | Awaitable[R]
 _Altered: TypeAlias = AlterShareGroupOffsetsResponse.Topic.Partition
 
-JOIN_PATIENCE_S: Final = 1.0
+JOIN_WAIT_S: Final = 1.0
 
 
 class ShareGroupCoordinator:
@@ -62,16 +62,16 @@ class ShareGroupCoordinator:
         replicas: The source of topic metadata.
     """
 
-    def __init__(self, groups: GroupCoordinator, states: ShareStates, replicas: ReplicaManager) -> None:
+    def __init__(self, groups: GroupCoordinator, states: SharePersister, replicas: ReplicaManager) -> None:
         self._groups = groups
         self._states = states
         self._replicas = replicas
-        self._beginning: dict[str, asyncio.Task[None]] = {}
+        self._initializations: dict[str, asyncio.Task[None]] = {}
         """The running initialization task of each group."""
 
     async def stop(self) -> None:
         """Cancel the running initializations. The next coordinator of the groups restarts them."""
-        tasks = list(self._beginning.values())
+        tasks = list(self._initializations.values())
         for task in tasks:
             task.cancel()
         if tasks:
@@ -81,24 +81,24 @@ class ShareGroupCoordinator:
 
     def heartbeat(self, request: ShareGroupHeartbeatRequest, client: Client) -> Reply[ShareGroupHeartbeatResponse]:
         """Handle ShareGroupHeartbeat, and start initializing any new partitions."""
-        invalid = _why_invalid(request)
+        invalid = _validation_error(request)
         if invalid is not None:
-            return refused_heartbeat(ErrorCode.INVALID_REQUEST, invalid)
-        reply = self._beat(request, client)
+            return heartbeat_error(ErrorCode.INVALID_REQUEST, invalid)
+        reply = self._heartbeat(request, client)
         if isinstance(reply, asyncio.Future):
-            reply.add_done_callback(lambda _: self._begin_states(request.group_id))
+            reply.add_done_callback(lambda _: self._start_initialization(request.group_id))
         else:
-            self._begin_states(request.group_id)
-        may_begin = isinstance(reply, asyncio.Future) or request.group_id in self._beginning
-        return self._join(request, client, reply) if request.member_epoch == JOINING_EPOCH and may_begin else reply
+            self._start_initialization(request.group_id)
+        may_initialize = isinstance(reply, asyncio.Future) or request.group_id in self._initializations
+        return self._join(request, client, reply) if request.member_epoch == JOINING_EPOCH and may_initialize else reply
 
-    def _beat(
+    def _heartbeat(
         self, request: ShareGroupHeartbeatRequest, client: Client
     ) -> ShareGroupHeartbeatResponse | asyncio.Future[ShareGroupHeartbeatResponse]:
-        return self._ask(
+        return self._submit(
             request.group_id,
             lambda machine, ticket, now_ms: machine.share.heartbeat(request, client, ticket, now_ms),
-            refused_heartbeat,
+            heartbeat_error,
         )
 
     async def _join(
@@ -106,70 +106,70 @@ class ShareGroupCoordinator:
     ) -> ShareGroupHeartbeatResponse:
         """Handle a join. If partitions are initializing, wait briefly and respond with a second heartbeat's result."""
         response = await reply if isinstance(reply, Awaitable) else reply
-        beginning = self._beginning.get(request.group_id)
-        if response.error_code or beginning is None:
+        initialization = self._initializations.get(request.group_id)
+        if response.error_code or initialization is None:
             return response
-        await asyncio.wait([beginning], timeout=JOIN_PATIENCE_S)
+        await asyncio.wait([initialization], timeout=JOIN_WAIT_S)
         second = copy(request)
         second.member_epoch = response.member_epoch
-        again = self._beat(second, client)
-        return await again if isinstance(again, asyncio.Future) else again
+        second_reply = self._heartbeat(second, client)
+        return await second_reply if isinstance(second_reply, asyncio.Future) else second_reply
 
-    def _begin_states(self, group_id: str) -> None:
+    def _start_initialization(self, group_id: str) -> None:
         """Start initializing the group's pending partitions, unless an initialization is already running."""
-        group = self._look(group_id, lambda machine: machine.share.group(group_id))
-        if group is None or not group.states.beginning or group_id in self._beginning:
+        group = self._read(group_id, lambda machine: machine.share.group(group_id))
+        if group is None or not group.states.initializing or group_id in self._initializations:
             return
-        task = asyncio.get_running_loop().create_task(self._begin(group_id, group.epoch, group.states))
-        self._beginning[group_id] = task
-        task.add_done_callback(lambda _: self._beginning.pop(group_id))
+        task = asyncio.get_running_loop().create_task(self._initialize(group_id, group.epoch, group.states))
+        self._initializations[group_id] = task
+        task.add_done_callback(lambda _: self._initializations.pop(group_id))
 
-    async def _begin(self, group_id: str, epoch: int, states: States) -> None:
-        starts = dict.fromkeys(_keys(group_id, state_changes.never_begun(states).items()), -1)
+    async def _initialize(self, group_id: str, epoch: int, states: StatePartitionMetadata) -> None:
+        starts = dict.fromkeys(_keys(group_id, state_changes.never_initialized(states).items()), -1)
         failed: dict[bytes, set[int]] = {}
-        async for key, answer in unhurried(
+        async for key, result in yield_every(
             (await self._states.initialize(starts, epoch)).items(), budgets.SHARE_INITIALIZE_PARTITIONS
         ):
-            if answer.error_code:
+            if result.error_code:
                 _log.warning(
-                    "Group %s could not initialize the share state of %s: %s", group_id, key.text, answer.error_message
+                    "Group %s could not initialize the share state of %s: %s", group_id, key.text, result.error_message
                 )
                 failed.setdefault(key.topic_id, set()).add(key.partition)
         topics = {
-            topic_id: topic._replace(partitions=begun)
-            for topic_id, topic in states.beginning.items()
-            if (begun := topic.partitions - failed.get(topic_id, frozenset()))
+            topic_id: topic._replace(partitions=initialized)
+            for topic_id, topic in states.initializing.items()
+            if (initialized := topic.partitions - failed.get(topic_id, frozenset()))
         }
-        await self._write(group_id, lambda machine: machine.share.begun(group_id, topics))
+        await self._write(group_id, lambda machine: machine.share.mark_initialized(group_id, topics))
 
     # --- Administration ---
 
     def describe(self, group_ids: Iterable[str]) -> list[ShareGroupDescribeResponse.Group]:
         """Return the ShareGroupDescribe result for each group."""
 
-        def one(group_id: str) -> ShareGroupDescribeResponse.Group:
-            return self._groups.runtime.look(
+        def describe_one(group_id: str) -> ShareGroupDescribeResponse.Group:
+            return self._groups.runtime.read(
                 self._groups.partition_for(group_id),
                 lambda machine: machine.share.describe(group_id),
-                lambda error: undescribed(group_id, error),
+                lambda error: describe_error(group_id, error),
             )
 
-        return [one(group_id) for group_id in group_ids]
+        return [describe_one(group_id) for group_id in group_ids]
 
     def partitions(self, group_id: str) -> dict[bytes, StateTopic] | ErrorCode:
         """Return a group's initialized partitions by topic ID, or an error code."""
         error = ErrorCode.NONE
 
-        def refuse(why: ErrorCode) -> ShareGroup | None:
+        def make_error(cause: ErrorCode) -> ShareGroup | None:
             nonlocal error
-            error = why
+            error = cause
             return None
 
         index = self._groups.partition_for(group_id)
-        group = self._groups.runtime.look(index, lambda machine: machine.share.group(group_id), refuse)
-        return error or ({} if group is None else dict(group.states.begun))
+        group = self._groups.runtime.read(index, lambda machine: machine.share.group(group_id), make_error)
+        return error or ({} if group is None else dict(group.states.initialized))
 
-    async def summarize(self, keys: Sequence[ShareKey]) -> dict[ShareKey, Summary]:
+    async def summarize(self, keys: Sequence[ShareKey]) -> dict[ShareKey, SummaryResult]:
         """Read the state summary of each given share partition."""
         return await self._states.summarize(list(keys))
 
@@ -178,154 +178,159 @@ class ShareGroupCoordinator:
         group_id = request.group_id
         response = AlterShareGroupOffsetsResponse(error_code=ErrorCode.NONE, responses=[])
         starts: dict[ShareKey, int] = {}
-        answers: dict[ShareKey, _Altered] = {}
+        partition_results: dict[ShareKey, _Altered] = {}
         topics: dict[bytes, StateTopic] = {}
-        for asked in request.topics:
-            topic = self._replicas.image.topics.get(asked.topic_name)
+        for request_topic in request.topics:
+            topic = self._replicas.image.topics.get(request_topic.topic_name)
             result = AlterShareGroupOffsetsResponse.Topic(
-                topic_name=asked.topic_name, topic_id=bytes(16) if topic is None else topic.id, partitions=[]
+                topic_name=request_topic.topic_name, topic_id=bytes(16) if topic is None else topic.id, partitions=[]
             )
             response.responses.append(result)
-            for partition in asked.partitions:
+            for partition in request_topic.partitions:
                 index = partition.partition_index
-                answer = _Altered(partition_index=index, error_code=ErrorCode.NONE)
-                result.partitions.append(answer)
+                partition_result = _Altered(partition_index=index, error_code=ErrorCode.NONE)
+                result.partitions.append(partition_result)
                 if topic is None or index not in topic.partitions:
-                    _refuse(answer, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+                    _set_error(partition_result, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
                     continue
                 key = ShareKey(group_id, topic.id, index)
-                starts[key], answers[key] = partition.start_offset, answer
-                known = topics.get(topic.id, StateTopic(topic.name, frozenset()))
-                topics[topic.id] = known._replace(partitions=known.partitions | {index})
+                starts[key], partition_results[key] = partition.start_offset, partition_result
+                existing = topics.get(topic.id, StateTopic(topic.name, frozenset()))
+                topics[topic.id] = existing._replace(partitions=existing.partitions | {index})
 
-        def intend(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
+        def write_intent(machine: GroupMachine, ticket: RequestTicket[int | RequestRejected], _: int) -> Decision:
             group = machine.share.group(group_id)
             if group is None and (group_id in machine.groups or group_id in machine.modern):
-                return _refusal(ticket, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a share group.")
+                return _rejection(ticket, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a share group.")
             if group is not None and group.members:
-                return _refusal(ticket, ErrorCode.NON_EMPTY_GROUP)
-            changed = state_changes.to_begin(NO_STATES if group is None else group.states, topics)
-            return machine.share.change_states(group_id, changed, Answer(ticket, 1 if group is None else group.epoch))
+                return _rejection(ticket, ErrorCode.NON_EMPTY_GROUP)
+            changed = state_changes.mark_initializing(NO_STATES if group is None else group.states, topics)
+            return machine.share.change_states(
+                group_id, changed, Completion(ticket, 1 if group is None else group.epoch)
+            )
 
-        epoch = await self._ask_later(group_id, intend)
-        if isinstance(epoch, Refused):
-            return _not_altered(epoch)
-        begun: dict[bytes, set[int]] = {}
-        for key, done in (await self._states.initialize(starts, epoch)).items():
-            if done.error_code:
-                _refuse(answers[key], ErrorCode(done.error_code))
+        epoch = await self._submit_and_wait(group_id, write_intent)
+        if isinstance(epoch, RequestRejected):
+            return _alter_error(epoch)
+        initialized: dict[bytes, set[int]] = {}
+        for key, outcome in (await self._states.initialize(starts, epoch)).items():
+            if outcome.error_code:
+                _set_error(partition_results[key], ErrorCode(outcome.error_code))
             else:
-                begun.setdefault(key.topic_id, set()).add(key.partition)
-        moved = {i: topics[i]._replace(partitions=frozenset(parts)) for i, parts in begun.items()}
-        noted = await self._write(group_id, lambda machine: machine.share.begun(group_id, moved))
-        return _not_altered(noted) if isinstance(noted, Refused) else response
+                initialized.setdefault(key.topic_id, set()).add(key.partition)
+        moved = {i: topics[i]._replace(partitions=frozenset(parts)) for i, parts in initialized.items()}
+        written = await self._write(group_id, lambda machine: machine.share.mark_initialized(group_id, moved))
+        return _alter_error(written) if isinstance(written, RequestRejected) else response
 
     async def delete_offsets(self, request: DeleteShareGroupOffsetsRequest) -> DeleteShareGroupOffsetsResponse:
         """Handle DeleteShareGroupOffsets, which deletes an empty group's state for whole topics."""
         group_id = request.group_id
         response = DeleteShareGroupOffsetsResponse(error_code=ErrorCode.NONE, responses=[])
-        wanted: dict[bytes, str] = {}
+        topic_names: dict[bytes, str] = {}
         keys: list[ShareKey] = []
 
-        def intend(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
+        def write_intent(machine: GroupMachine, ticket: RequestTicket[int | RequestRejected], _: int) -> Decision:
             try:
-                group = machine.share.known(group_id)
-            except Refused as refused:
-                return _refusal(ticket, refused.error, refused.message)
+                group = machine.share.get_or_raise(group_id)
+            except RequestRejected as rejection:
+                return _rejection(ticket, rejection.error, rejection.message)
             if group.members:
-                return _refusal(ticket, ErrorCode.NON_EMPTY_GROUP)
-            for asked in request.topics:
-                topic = self._replicas.image.topics.get(asked.topic_name)
+                return _rejection(ticket, ErrorCode.NON_EMPTY_GROUP)
+            for request_topic in request.topics:
+                topic = self._replicas.image.topics.get(request_topic.topic_name)
                 if topic is None:
-                    response.responses.append(_deleted(asked.topic_name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
-                elif topic.id not in group.states.begun and topic.id not in group.states.ending:
+                    response.responses.append(_deleted(request_topic.topic_name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+                elif topic.id not in group.states.initialized and topic.id not in group.states.deleting:
                     text = "There is no offset information to delete."
                     response.responses.append(_deleted(topic.name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, text))
                 else:
-                    wanted[topic.id] = topic.name
+                    topic_names[topic.id] = topic.name
                     keys.extend(ShareKey(group_id, topic.id, index) for index in topic.partitions)
-            changed = state_changes.to_end(group.states, wanted)
-            return machine.share.change_states(group_id, changed, Answer(ticket, group.epoch))
+            changed = state_changes.mark_deleting(group.states, topic_names)
+            return machine.share.change_states(group_id, changed, Completion(ticket, group.epoch))
 
-        intended = await self._ask_later(group_id, intend)
-        if isinstance(intended, Refused):
-            return DeleteShareGroupOffsetsResponse(
-                error_code=intended.error, error_message=intended.message, responses=[]
-            )
-        failed = await self._end(group_id, keys)
+        intent = await self._submit_and_wait(group_id, write_intent)
+        if isinstance(intent, RequestRejected):
+            return DeleteShareGroupOffsetsResponse(error_code=intent.error, error_message=intent.message, responses=[])
+        failed = await self._delete_partitions(group_id, keys)
         response.responses += [
-            _deleted(name, failed.get(topic_id, ErrorCode.NONE), topic_id=topic_id) for topic_id, name in wanted.items()
+            _deleted(name, failed.get(topic_id, ErrorCode.NONE), topic_id=topic_id)
+            for topic_id, name in topic_names.items()
         ]
         return response
 
-    async def forget(self, group_id: str) -> ErrorCode:
+    async def delete_state(self, group_id: str) -> ErrorCode:
         """Delete all share state of a group, before the group itself is deleted."""
         keys: list[ShareKey] = []
 
-        def intend(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
+        def write_intent(machine: GroupMachine, ticket: RequestTicket[int | RequestRejected], _: int) -> Decision:
             group = machine.share.group(group_id)
             if group is None:
-                return Decision(answers=[Answer(ticket, 0)])
+                return Decision(responses=[Completion(ticket, 0)])
             if group.members:
-                return _refusal(ticket, ErrorCode.NON_EMPTY_GROUP)
-            known = (*group.states.begun.items(), *group.states.beginning.items())
-            wanted = {topic_id: topic.name for topic_id, topic in known} | dict(group.states.ending)
-            for topic_id in wanted:
+                return _rejection(ticket, ErrorCode.NON_EMPTY_GROUP)
+            existing = (*group.states.initialized.items(), *group.states.initializing.items())
+            topic_names = {topic_id: topic.name for topic_id, topic in existing} | dict(group.states.deleting)
+            for topic_id in topic_names:
                 topic = self._replicas.image.topics.get_by_id(topic_id)
                 keys.extend(ShareKey(group_id, topic_id, index) for index in (topic.partitions if topic else ()))
-            changed = state_changes.to_end(group.states, wanted)
-            return machine.share.change_states(group_id, changed, Answer(ticket, group.epoch))
+            changed = state_changes.mark_deleting(group.states, topic_names)
+            return machine.share.change_states(group_id, changed, Completion(ticket, group.epoch))
 
-        intended = await self._ask_later(group_id, intend)
-        if isinstance(intended, Refused):
-            return intended.error
-        return next(iter((await self._end(group_id, keys)).values()), ErrorCode.NONE)
+        intent = await self._submit_and_wait(group_id, write_intent)
+        if isinstance(intent, RequestRejected):
+            return intent.error
+        return next(iter((await self._delete_partitions(group_id, keys)).values()), ErrorCode.NONE)
 
-    async def _end(self, group_id: str, keys: list[ShareKey]) -> dict[bytes, ErrorCode]:
+    async def _delete_partitions(self, group_id: str, keys: list[ShareKey]) -> dict[bytes, ErrorCode]:
         """Delete the state of the given share partitions. Return the error of each topic that failed."""
         failed: dict[bytes, ErrorCode] = {}
-        for key, answer in (await self._states.delete(keys)).items():
-            if answer.error_code:
-                failed[key.topic_id] = ErrorCode(answer.error_code)
-        ended = {key.topic_id for key in keys} - failed.keys()
+        for key, result in (await self._states.delete(keys)).items():
+            if result.error_code:
+                failed[key.topic_id] = ErrorCode(result.error_code)
+        deleted_topic_ids = {key.topic_id for key in keys} - failed.keys()
 
         def write(machine: GroupMachine) -> Decision:
             group = machine.share.group(group_id)
             states = NO_STATES if group is None else group.states
-            return machine.share.change_states(group_id, state_changes.ended(states, ended)) if group else Decision()
+            return (
+                machine.share.change_states(group_id, state_changes.remove_topics(states, deleted_topic_ids))
+                if group
+                else Decision()
+            )
 
         await self._write(group_id, write)
         return failed
 
     # --- Access to the runtime ---
 
-    def _look(self, group_id: str, look: Callable[[GroupMachine], R | None]) -> R | None:
-        return self._groups.runtime.look(self._groups.partition_for(group_id), look, lambda _: None)
+    def _read(self, group_id: str, query: Callable[[GroupMachine], R | None]) -> R | None:
+        return self._groups.runtime.read(self._groups.partition_for(group_id), query, lambda _: None)
 
-    def _ask(
+    def _submit(
         self,
         group_id: str,
         decide: Callable[[GroupMachine, RequestTicket[R], int], Decision],
-        refuse: Callable[[ErrorCode], R],
+        make_error: Callable[[ErrorCode], R],
     ) -> R | asyncio.Future[R]:
-        return self._groups.runtime.request(self._groups.partition_for(group_id), decide, refuse)
+        return self._groups.runtime.request(self._groups.partition_for(group_id), decide, make_error)
 
-    async def _ask_later(
-        self, group_id: str, decide: Callable[[GroupMachine, RequestTicket[int | Refused], int], Decision]
-    ) -> int | Refused:
-        reply = self._ask(group_id, decide, lambda error: Refused(error, error.text))
+    async def _submit_and_wait(
+        self, group_id: str, decide: Callable[[GroupMachine, RequestTicket[int | RequestRejected], int], Decision]
+    ) -> int | RequestRejected:
+        reply = self._submit(group_id, decide, lambda error: RequestRejected(error, error.text))
         return await reply if isinstance(reply, asyncio.Future) else reply
 
-    async def _write(self, group_id: str, decide: Callable[[GroupMachine], Decision]) -> int | Refused:
+    async def _write(self, group_id: str, decide: Callable[[GroupMachine], Decision]) -> int | RequestRejected:
         """Write the records of a decision and wait until they are committed."""
 
-        def and_answer(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
-            return decide(machine)._replace(answers=[Answer(ticket, 0)], settled=True)
+        def decide_and_respond(machine: GroupMachine, ticket: RequestTicket[int | RequestRejected], _: int) -> Decision:
+            return decide(machine)._replace(responses=[Completion(ticket, 0)], await_commit=True)
 
-        return await self._ask_later(group_id, and_answer)
+        return await self._submit_and_wait(group_id, decide_and_respond)
 
 
-def _why_invalid(request: ShareGroupHeartbeatRequest) -> str | None:
+def _validation_error(request: ShareGroupHeartbeatRequest) -> str | None:
     if not request.member_id.strip():
         return "MemberId can't be empty."
     if not request.group_id.strip():
@@ -341,16 +346,16 @@ def _keys(group_id: str, topics: Iterable[tuple[bytes, StateTopic]]) -> Iterable
     return (ShareKey(group_id, topic_id, index) for topic_id, topic in topics for index in topic.partitions)
 
 
-def _refusal(ticket: RequestTicket[int | Refused], error: ErrorCode, message: str | None = None) -> Decision:
-    return Decision(answers=[Answer(ticket, Refused(error, message or error.text))])
+def _rejection(ticket: RequestTicket[int | RequestRejected], error: ErrorCode, message: str | None = None) -> Decision:
+    return Decision(responses=[Completion(ticket, RequestRejected(error, message or error.text))])
 
 
-def _not_altered(why: Refused) -> AlterShareGroupOffsetsResponse:
-    return AlterShareGroupOffsetsResponse(error_code=why.error, error_message=why.message, responses=[])
+def _alter_error(cause: RequestRejected) -> AlterShareGroupOffsetsResponse:
+    return AlterShareGroupOffsetsResponse(error_code=cause.error, error_message=cause.message, responses=[])
 
 
-def _refuse(answer: _Altered, error: ErrorCode) -> None:
-    answer.error_code, answer.error_message = error, error.text
+def _set_error(result: _Altered, error: ErrorCode) -> None:
+    result.error_code, result.error_message = error, error.text
 
 
 def _deleted(

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlice
 from blumfeld.coordinator.runtime.deadlines import DeadlineQueue
-from blumfeld.coordinator.runtime.decision import Decision, Machine, Timers
+from blumfeld.coordinator.runtime.decision import Decision, StateMachine, Timers
 from blumfeld.coordinator.runtime.shard import RequestTicket, Shard, ShardTimers, State
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -38,12 +38,12 @@ _log = logging.getLogger("blumfeld.coordinator.runtime")
 
 R = TypeVar("R")
 T = TypeVar("T")
-M = TypeVar("M", bound=Machine)
+M = TypeVar("M", bound=StateMachine)
 
 _STALL_MS = 500
 _GRACE_MS = 100
-_MOMENT_MS = 500
-_SPARED_MS = 86_400_000
+_SHORT_DELAY_MS = 500
+_POSTPONED_MS = 86_400_000
 
 
 class CoordinatorRuntime(Generic[M]):
@@ -87,8 +87,8 @@ class CoordinatorRuntime(Generic[M]):
 
     def elected(self, index: int, log: ShardLog) -> None:
         """Start loading a partition that this broker now leads. An existing shard is kept unless it failed to load."""
-        standing = self._shards.get(index)
-        if standing is not None and standing.state is State.FAILED:
+        existing = self._shards.get(index)
+        if existing is not None and existing.state is State.FAILED:
             self.resigned(index)
         if index in self._shards or self._stopped:
             log.close()
@@ -127,7 +127,7 @@ class CoordinatorRuntime(Generic[M]):
         self,
         index: int,
         decide: Callable[[M, RequestTicket[R], int], Decision],
-        refuse: Callable[[ErrorCode], R],
+        make_error: Callable[[ErrorCode], R],
         transaction: Transaction | None = None,
     ) -> R | asyncio.Future[R]:
         """Run a request on the state machine of partition `index`.
@@ -142,42 +142,42 @@ class CoordinatorRuntime(Generic[M]):
         """
         shard = self._shards.get(index)
         if shard is None or shard.state is not State.ACTIVE:
-            return refuse(self.why_not_active(index))
-        return shard.request(decide, refuse, transaction)
+            return make_error(self.inactive_error(index))
+        return shard.request(decide, make_error, transaction)
 
     def end_transaction(self, index: int, markers: Markers) -> ErrorCode | asyncio.Future[ErrorCode]:
         """Write a transaction marker to partition `index`. The result is NONE once the marker is committed."""
         shard = self._shards.get(index)
         if shard is None or shard.state is not State.ACTIVE:
-            return self.why_not_active(index)
+            return self.inactive_error(index)
         return shard.end_transaction(markers)
 
-    def look(self, index: int, look: Callable[[M], T], refuse: Callable[[ErrorCode], T]) -> T:
+    def read(self, index: int, query: Callable[[M], T], make_error: Callable[[ErrorCode], T]) -> T:
         """Run a read-only query on the state machine of partition `index`. The query may see uncommitted state."""
         machine = self.machine(index)
-        return refuse(self.why_not_active(index)) if machine is None else look(machine)
+        return make_error(self.inactive_error(index)) if machine is None else query(machine)
 
     def machine(self, index: int) -> M | None:
         """Return the state machine of partition `index` for read-only use, or None if the shard is not active."""
         shard = self._shards.get(index)
         return None if shard is None or shard.state is not State.ACTIVE else shard.machine
 
-    def glance(self, index: int, look: Callable[[M], T | None]) -> T | None:
+    def try_read(self, index: int, query: Callable[[M], T | None]) -> T | None:
         """Run a query on partition `index` if all its writes are committed. Otherwise return None."""
         shard = self._shards.get(index)
-        return None if shard is None or not shard.is_settled else look(shard.machine)
+        return None if shard is None or not shard.is_committed else query(shard.machine)
 
-    def tell(self, index: int, decide: Callable[[M, int], Decision]) -> None:
+    def execute(self, index: int, decide: Callable[[M, int], Decision]) -> None:
         """Run an operation that has no response on partition `index`, if its shard is active."""
         shard = self._shards.get(index)
         if shard is not None and shard.state is State.ACTIVE:
-            shard.carry_out(decide(shard.machine, self._clock.time_ms()))
+            shard.execute(decide(shard.machine, self._clock.time_ms()))
 
-    def tell_all(self, decide: Callable[[M, int], Decision]) -> None:
+    def execute_all(self, decide: Callable[[M, int], Decision]) -> None:
         """Run an operation that has no response on every active shard."""
         now_ms = self._clock.time_ms()
         for machine, shard in list(self.machines()):
-            shard.carry_out(decide(machine, now_ms))
+            shard.execute(decide(machine, now_ms))
 
     def machines(self) -> Iterator[tuple[M, Shard[M]]]:
         """Yield the state machine and shard of each active partition."""
@@ -191,11 +191,11 @@ class CoordinatorRuntime(Generic[M]):
         return bool(self._to_load)
 
     @property
-    def led(self) -> list[int]:
+    def led_partitions(self) -> list[int]:
         """The indexes of the partitions that this broker leads."""
         return sorted(self._shards)
 
-    def why_not_active(self, index: int) -> ErrorCode:
+    def inactive_error(self, index: int) -> ErrorCode:
         """Return the error code for a partition without an active shard, and prioritize it if it is waiting to load."""
         shard = self._shards.get(index)
         if shard is None or shard.state is State.FAILED:
@@ -243,9 +243,9 @@ class CoordinatorRuntime(Generic[M]):
                     await self._load(shard)
                 except Exception as error:  # noqa: BLE001  - even a bug must not stop the other shards from loading
                     if self._shards.get(index) is shard:
-                        is_defect = not isinstance(error, ProtocolError | OSError)
+                        is_bug = not isinstance(error, ProtocolError | OSError)
                         text = "Failed to load %s-%d, so its coordinator is unavailable: %s"
-                        _log.error(text, self._topic, index, error, exc_info=is_defect)
+                        _log.error(text, self._topic, index, error, exc_info=is_bug)
                     shard.fail()
                 if self._to_load.get(index) is shard:
                     del self._to_load[index]
@@ -310,22 +310,22 @@ class CoordinatorRuntime(Generic[M]):
         finally:
             self._arm()
 
-    def clock_moved(self, patience_ms: Callable[[M, tuple[str, ...]], int] | None = None) -> None:
+    def clock_moved(self, grace_period_ms: Callable[[M, tuple[str, ...]], int] | None = None) -> None:
         """Recheck the deadlines after a test has advanced, held or released the clock.
 
         `grace_period_ms` returns how long, in real time, an overdue deadline is postponed.
         """
         now, loop = self._now(), asyncio.get_running_loop()
-        for entry in self._deadlines.overdue(now) if patience_ms is not None else ():
+        for entry in self._deadlines.overdue(now) if grace_period_ms is not None else ():
             assert isinstance(entry, tuple)
             shard, key = entry
-            if patience_ms is not None and (wait_ms := patience_ms(shard.machine, key)):
-                self._deadlines.schedule(entry, now + _SPARED_MS)
-                loop.call_later(wait_ms / 1000, self._spare_no_longer, entry, now + _SPARED_MS)
+            if grace_period_ms is not None and (wait_ms := grace_period_ms(shard.machine, key)):
+                self._deadlines.schedule(entry, now + _POSTPONED_MS)
+                loop.call_later(wait_ms / 1000, self._end_grace_period, entry, now + _POSTPONED_MS)
         if self._deadlines.next_due() is not None:
             self._set_timer(now)
 
-    def _spare_no_longer(self, entry: tuple[Shard[M], tuple[str, ...]], due: int) -> None:
+    def _end_grace_period(self, entry: tuple[Shard[M], tuple[str, ...]], due: int) -> None:
         if self._deadlines.due(entry) == due:
             self._deadlines.schedule(entry, self._now())
             self._set_timer(self._now())
@@ -353,7 +353,7 @@ class CoordinatorRuntime(Generic[M]):
             self._set_timer(now + _GRACE_MS)
             return
         self._in_grace = False
-        self.expire(self._timer_due if now < self._timer_due <= now + _MOMENT_MS else now)
+        self.expire(self._timer_due if now < self._timer_due <= now + _SHORT_DELAY_MS else now)
 
     def _now(self) -> int:
         return int(self._clock.elapsed() * 1000)

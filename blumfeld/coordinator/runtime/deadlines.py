@@ -18,7 +18,7 @@ from collections.abc import Hashable
 from blumfeld.concurrency import budgets
 
 NEVER = -1
-_FEW = 64
+_HEAP_SLACK = 64
 
 
 class Deadline:
@@ -116,7 +116,7 @@ class DeadlineQueue:
         self._shrink()
 
     def _shrink(self) -> None:
-        if len(self._heap) > 2 * len(self._deadlines) + _FEW:
+        if len(self._heap) > 2 * len(self._deadlines) + _HEAP_SLACK:
             self._heap = []
             for number, deadline in enumerate(self._deadlines.values()):
                 deadline.queued_ms = deadline.due_ms

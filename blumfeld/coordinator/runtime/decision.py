@@ -32,7 +32,7 @@ class Ticket:
     __slots__ = ()
 
 
-class Answer(NamedTuple):
+class Completion(NamedTuple):
     """A response together with the ticket of the request that it completes."""
 
     ticket: Ticket
@@ -53,9 +53,9 @@ class Decision(NamedTuple):
     """The result of handling a request or timer: the records to write and the responses to send."""
 
     records: Sequence[LogRecord] = ()
-    answers: Iterable[Answer] = ()
+    responses: Iterable[Completion] = ()
     """The responses to send. Those for a whole group are an iterator, which is consumed in time slices."""
-    settled: bool = False
+    await_commit: bool = False
     """Whether the responses expose persisted state and must therefore wait until all earlier writes are committed."""
     atomic: bool = True
     """Whether the records must be written as one batch. If false, they are split into batches as needed."""
@@ -82,7 +82,7 @@ class Timers(Protocol):
         ...
 
 
-class Machine(Protocol):
+class StateMachine(Protocol):
     """The state machine of one partition of an internal topic."""
 
     def decode(self, key: Bytes, value: Bytes | None) -> LogRecord | None:

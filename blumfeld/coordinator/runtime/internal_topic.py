@@ -107,8 +107,8 @@ class InternalTopic:
         self._controller = controller
         self._exists = False
         self._creation: asyncio.Task[bool] | None = None
-        self._known: asyncio.Event = asyncio.Event()
-        self._obstacle: str | None = None
+        self._in_metadata: asyncio.Event = asyncio.Event()
+        self._last_error: str | None = None
         """The error of the last failed creation."""
 
     @property
@@ -131,9 +131,9 @@ class InternalTopic:
         self._exists = topic is not None
         if topic is not None:
             self._partitions = len(topic.partitions)
-            self._known.set()
+            self._in_metadata.set()
         else:
-            self._known.clear()
+            self._in_metadata.clear()
 
     async def ensure(self, timeout_ms: int) -> bool:
         """Create the topic if necessary. Return whether it is in the local metadata within `timeout_ms`."""
@@ -142,7 +142,7 @@ class InternalTopic:
         if self._creation is None or self._creation.done():
             self._creation = asyncio.get_running_loop().create_task(self._create())
         creation = self._creation
-        arrival = asyncio.ensure_future(self._arrival(creation))
+        arrival = asyncio.ensure_future(self._wait_for_metadata(creation))
         try:
             await asyncio.wait({arrival}, timeout=timeout_ms / 1000)
             if arrival.done():
@@ -158,9 +158,9 @@ class InternalTopic:
             creation.cancel()
             await asyncio.gather(creation, return_exceptions=True)
 
-    async def _arrival(self, creation: asyncio.Task[bool]) -> None:
+    async def _wait_for_metadata(self, creation: asyncio.Task[bool]) -> None:
         if await asyncio.shield(creation):
-            await self._known.wait()
+            await self._in_metadata.wait()
 
     async def _create(self) -> bool:
         factor, configs = self._replication()
@@ -190,8 +190,8 @@ class InternalTopic:
         response: CreateTopicsResponse = await self._controller.send(request, timeout_ms=CREATE_TIMEOUT_MS)
         return response.topics[0]
 
-    def _failed(self, obstacle: str) -> bool:
-        if obstacle != self._obstacle:
-            _log.warning("Failed to create internal topic %s: %s", self.name, obstacle)
-        self._obstacle = obstacle
+    def _failed(self, error: str) -> bool:
+        if error != self._last_error:
+            _log.warning("Failed to create internal topic %s: %s", self.name, error)
+        self._last_error = error
         return False

@@ -12,13 +12,13 @@ from typing import Any, Generic, TypeVar
 R = TypeVar("R")
 
 
-class Later(Generic[R]):
+class LazyResponse(Generic[R]):
     """An awaitable that calls `start` and awaits the result. Await it only once."""
 
-    __slots__ = ("_ask",)
+    __slots__ = ("_start",)
 
-    def __init__(self, ask: Callable[[], Awaitable[R]]) -> None:
-        self._ask = ask
+    def __init__(self, start: Callable[[], Awaitable[R]]) -> None:
+        self._start = start
 
     def __await__(self) -> Generator[Any, None, R]:
-        return self._ask().__await__()
+        return self._start().__await__()

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from blumfeld.concurrency.executor import run_in_thread
-from blumfeld.coordinator.runtime.shard_log import Appended
+from blumfeld.coordinator.runtime.shard_log import AppendResult
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -35,30 +35,30 @@ class ReplicaLog:
 
     @property
     def log_start_offset(self) -> int:
-        return self._partition.log_start_offset
+        return self._shard.log_start_offset
 
     @property
     def log_end_offset(self) -> int:
-        return self._partition.log_end_offset
+        return self._shard.log_end_offset
 
     @property
     def high_watermark(self) -> int:
-        return self._partition.high_watermark
+        return self._shard.high_watermark
 
     @property
     def leader_epoch(self) -> int:
-        return self._partition.leader_epoch
+        return self._shard.leader_epoch
 
     @property
     def max_batch_bytes(self) -> int:
-        return self._partition.log.config.max_message_bytes
+        return self._shard.log.config.max_message_bytes
 
     def append(
         self, batch: Bytes, now_ms: int, *, verification: Verification | None = None, transaction_version: int = 0
-    ) -> Appended:
+    ) -> AppendResult:
         partition = self._find()
         if partition is None:
-            return Appended(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            return AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         result = partition.append_as_leader(
             batch,
             acks=_ALL_IN_SYNC,
@@ -72,21 +72,21 @@ class ReplicaLog:
             try:
                 partition.log.flush(result.last_offset + 1)
             except OSError:  # The log directory is now offline.
-                return Appended(ErrorCode.KAFKA_STORAGE_ERROR)
-        return Appended(result.error, result.base_offset)
+                return AppendResult(ErrorCode.KAFKA_STORAGE_ERROR)
+        return AppendResult(result.error, result.base_offset)
 
-    def settle(self) -> None:
+    def notify_waiters(self) -> None:
         partition = self._find()
         if partition is not None:
-            self._replicas.settle(partition)
+            self._replicas.notify_waiters(partition)
 
     async def read(self, offset: int, max_bytes: int) -> Buffer:
         partition = self._find()
         if partition is None:
             raise OSError("the replica was removed")
         result = partition.log.read(offset, max_bytes)
-        if result.cold is not None:
-            result = await run_in_thread(result.cold)
+        if result.blocking_read is not None:
+            result = await run_in_thread(result.blocking_read)
         if result.error is not ErrorCode.NONE:
             raise OSError(f"reading at offset {offset} failed: {result.error.name}")
         return result.records
@@ -95,11 +95,11 @@ class ReplicaLog:
         partition = self._find()
         if partition is not None:
             partition.delete_records(min(offset, partition.high_watermark))
-            self._replicas.settle(partition)
+            self._replicas.notify_waiters(partition)
 
     def watch(self, on_commit: Callable[[], None]) -> None:
         self._on_commit = on_commit
-        self._replicas.watch(self._partition, self)
+        self._replicas.watch(self._shard, self)
 
     def close(self) -> None:
         self._is_closed = True
@@ -122,7 +122,7 @@ class ReplicaLog:
         """Do nothing, because the runtime learns of leadership changes through its coordinator."""
 
     @property
-    def _partition(self) -> Partition:
+    def _shard(self) -> Partition:
         partition = self._find()
         assert partition is not None, "a shard outlived its partition"
         return partition

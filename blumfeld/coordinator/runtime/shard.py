@@ -19,9 +19,9 @@ from enum import IntEnum
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
-from blumfeld.concurrency.time_slicing import Pace
+from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.coordinator.runtime.deadlines import NEVER
-from blumfeld.coordinator.runtime.decision import Answer, Decision, LogRecord, Machine, Ticket
+from blumfeld.coordinator.runtime.decision import Completion, Decision, LogRecord, StateMachine, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch
 
@@ -32,14 +32,14 @@ if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
 
 R = TypeVar("R")
-M = TypeVar("M", bound=Machine)
+M = TypeVar("M", bound=StateMachine)
 
 COMMIT_KEY = ("commit",)
 """The timer key for the oldest response that is waiting for the high watermark."""
 
 NO_TRANSACTION = (-1, -1, None)
 
-FEW = 16
+RESPONSES_PER_SLICE = 16
 """The number of responses to send between checks of the clock."""
 
 _RECORD_OVERHEAD_BYTES = 32
@@ -57,31 +57,31 @@ class State(IntEnum):
 class RequestTicket(Ticket, Generic[R]):
     """A ticket that holds the response to its request, or a future for the response."""
 
-    __slots__ = ("_answered", "_future", "_refuse", "_response")
+    __slots__ = ("_future", "_has_response", "_make_error", "_response")
 
-    def __init__(self, refuse: Callable[[ErrorCode], R]) -> None:
-        self._refuse = refuse
+    def __init__(self, reject: Callable[[ErrorCode], R]) -> None:
+        self._make_error = reject
         self._response: R | None = None
-        self._answered = False
+        self._has_response = False
         self._future: asyncio.Future[R] | None = None
 
-    def answer(self, response: R) -> None:
+    def respond(self, response: R) -> None:
         """Complete the request. The response is dropped if the future was cancelled."""
-        assert not self._answered, "a request received two responses"
-        self._answered = True
+        assert not self._has_response, "a request received two responses"
+        self._has_response = True
         if self._future is None:
             self._response = response
         elif not self._future.done():
             self._future.set_result(response)
 
-    def refuse(self, error: ErrorCode) -> None:
+    def reject(self, error: ErrorCode) -> None:
         """Complete the request with an error, unless it already has a response."""
-        if not self._answered:
-            self.answer(self._refuse(client_error(error)))
+        if not self._has_response:
+            self.respond(self._make_error(client_error(error)))
 
     def reply(self) -> R | asyncio.Future[R]:
         """Return the response if it is ready, or else a future for it."""
-        if self._answered:
+        if self._has_response:
             assert self._response is not None
             return self._response
         self._future = asyncio.get_running_loop().create_future()
@@ -146,10 +146,10 @@ class ShardTimers:
         self._deadlines.pop(key, None)
 
 
-class _Waiting(NamedTuple):
+class _PendingResponses(NamedTuple):
     end_offset: int
     deadline: float
-    answers: Iterable[Answer]
+    responses: Iterable[Completion]
 
 
 class Shard(Generic[M]):
@@ -185,17 +185,17 @@ class Shard(Generic[M]):
         self._codec = codec
         self._written = 0
         self._committed = 0  # The last high watermark that was read. It never decreases.
-        self._waiting: deque[_Waiting] = deque()
-        self._to_call: deque[tuple[int, Callable[[], None]]] = deque()
+        self._waiting: deque[_PendingResponses] = deque()
+        self._commit_callbacks: deque[tuple[int, Callable[[], None]]] = deque()
         self._tickets: dict[RequestTicket[Any], None] = {}
-        self._pace: Pace | None = None
+        self._pace: TimeSlicer | None = None
 
     def activate(self) -> None:
         """Start handling requests after the whole log has been replayed."""
         self.state = State.ACTIVE
         self._written = self.log.log_end_offset
         self.log.watch(self.release)
-        self.carry_out(self.machine.on_loaded(self._clock.time_ms()))
+        self.execute(self.machine.on_loaded(self._clock.time_ms()))
 
     def fail(self) -> None:
         """Mark the shard as failed because its log could not be replayed."""
@@ -203,7 +203,7 @@ class Shard(Generic[M]):
         self._timers.cancel_all()
 
     @property
-    def is_settled(self) -> bool:
+    def is_committed(self) -> bool:
         """Whether the shard is active and all its writes are committed, so that reads need not wait."""
         if self._committed < self._written:
             self._committed = self.log.high_watermark
@@ -212,13 +212,13 @@ class Shard(Generic[M]):
     def request(
         self,
         decide: Callable[[M, RequestTicket[R], int], Decision],
-        refuse: Callable[[ErrorCode], R],
+        make_error: Callable[[ErrorCode], R],
         transaction: Transaction | None = None,
     ) -> R | asyncio.Future[R]:
         """Run a request on the state machine and execute the decision, in `transaction` if one is given."""
         assert self.state is State.ACTIVE
-        ticket = RequestTicket(refuse)
-        self.carry_out(decide(self.machine, ticket, self._clock.time_ms()), ticket, transaction)
+        ticket = RequestTicket(make_error)
+        self.execute(decide(self.machine, ticket, self._clock.time_ms()), ticket, transaction)
         return self._reply(ticket)
 
     def end_transaction(self, markers: Markers) -> ErrorCode | asyncio.Future[ErrorCode]:
@@ -231,11 +231,11 @@ class Shard(Generic[M]):
         if appended.error is ErrorCode.NONE:
             self._written = appended.base_offset + 1
             self.machine.replay_end_transaction(markers.producer_id, committed=markers.committed)
-            self._wait([Answer(ticket, ErrorCode.NONE)])
-            self.log.settle()
+            self._wait([Completion(ticket, ErrorCode.NONE)])
+            self.log.notify_waiters()
             self.release()
         else:
-            ticket.refuse(appended.error)
+            ticket.reject(appended.error)
         return self._reply(ticket)
 
     def _reply(self, ticket: RequestTicket[R]) -> R | asyncio.Future[R]:
@@ -249,55 +249,55 @@ class Shard(Generic[M]):
         """Handle an expired timer of this shard."""
         self._timers.expired(key)
         if key == COMMIT_KEY:
-            self._give_up_waiting()
+            self._expire_pending_responses()
         else:
-            self.carry_out(self.machine.expire(key, self._clock.time_ms()))
+            self.execute(self.machine.expire(key, self._clock.time_ms()))
 
-    def carry_out(
+    def execute(
         self, decision: Decision, ticket: RequestTicket[Any] | None = None, transaction: Transaction | None = None
     ) -> None:
         """Execute a decision: append, replay and respond. A failed append fails all of the decision's requests."""
-        records, answers, settled, atomic, then, committed = decision
+        records, responses, await_commit, atomic, then, committed = decision
         if not records:
             assert then is None
             if committed is not None:
-                self._to_call.append((self._written, committed))
+                self._commit_callbacks.append((self._written, committed))
                 self.release()
-            if settled and answers:
-                self._answer_when_committed(answers)
+            if await_commit and responses:
+                self._respond_when_committed(responses)
             else:
-                self._deliver(answers)
+                self._deliver(responses)
             return
         error = self._append(records, transaction, atomic=atomic)
         if error is not ErrorCode.NONE:
-            for answer in answers:
-                _ticket_of(answer).refuse(error)
+            for completion in responses:
+                _ticket_of(completion).reject(error)
             if ticket is not None:
-                ticket.refuse(error)
-            self.log.settle()  # An earlier batch may have been written.
+                ticket.reject(error)
+            self.log.notify_waiters()  # An earlier batch may have been written.
             return
         if then is not None:
-            further = then()
-            assert not further.records
-            assert further.then is None
-            answers = chain(answers, further.answers) if answers else further.answers
+            follow_up = then()
+            assert not follow_up.records
+            assert follow_up.then is None
+            responses = chain(responses, follow_up.responses) if responses else follow_up.responses
         if committed is not None:
-            self._to_call.append((self._written, committed))
-        if answers:
-            self._wait(answers)
-        self.log.settle()
+            self._commit_callbacks.append((self._written, committed))
+        if responses:
+            self._wait(responses)
+        self.log.notify_waiters()
         self.release()
 
     def release(self) -> None:
         """Run the callbacks and then send the responses whose records are now committed."""
-        while self._to_call and self._to_call[0][0] <= self.log.high_watermark:
-            self._to_call.popleft()[1]()
+        while self._commit_callbacks and self._commit_callbacks[0][0] <= self.log.high_watermark:
+            self._commit_callbacks.popleft()[1]()
         waiting = self._waiting
         if not waiting:
             return
         high_watermark = self.log.high_watermark
         while waiting and waiting[0].end_offset <= high_watermark:
-            self._deliver(waiting.popleft().answers)
+            self._deliver(waiting.popleft().responses)
         if not waiting:
             self._timers.cancel(COMMIT_KEY)
 
@@ -305,17 +305,17 @@ class Shard(Generic[M]):
         """Close the shard and fail all pending requests, after a loss of leadership or at shutdown."""
         self.log.close()
         self._timers.cancel_all()
-        self._to_call.clear()
+        self._commit_callbacks.clear()
         self._waiting.clear()
         self._pace = None
         for ticket in list(self._tickets):
-            ticket.refuse(error)
+            ticket.reject(error)
         self._tickets.clear()
 
     def _append(self, records: Sequence[LogRecord], transaction: Transaction | None, *, atomic: bool) -> ErrorCode:
         now_ms = self._clock.time_ms()
         producer_id, producer_epoch, verification = transaction or NO_TRANSACTION
-        for part in (records,) if atomic else _in_parts(records, self.log.max_batch_bytes):
+        for part in (records,) if atomic else _split_into_batches(records, self.log.max_batch_bytes):
             batch = build_batch(
                 [Record(n, now_ms, record.key_bytes, record.value_bytes) for n, record in enumerate(part)],
                 codec=self._codec,
@@ -331,51 +331,51 @@ class Shard(Generic[M]):
                 self.machine.replay(record, offset, producer_id)
         return ErrorCode.NONE
 
-    def _deliver(self, answers: Iterable[Answer]) -> None:
+    def _deliver(self, responses: Iterable[Completion]) -> None:
         """Send a few responses immediately, or a larger number in time slices."""
-        if isinstance(answers, list | tuple) and len(answers) <= FEW:
-            for answer in answers:
-                _ticket_of(answer).answer(answer.response)
+        if isinstance(responses, list | tuple) and len(responses) <= RESPONSES_PER_SLICE:
+            for completion in responses:
+                _ticket_of(completion).respond(completion.response)
             return
         if self._pace is None:
-            self._pace = Pace(self._clock.monotonic)
-        self._pace.do(self._delivering(answers, self._pace))
+            self._pace = TimeSlicer(self._clock.monotonic)
+        self._pace.do(self._deliver_in_slices(responses, self._pace))
 
-    def _delivering(self, answers: Iterable[Answer], pace: Pace) -> Iterator[None]:
-        for number, answer in enumerate(answers):
-            _ticket_of(answer).answer(answer.response)
-            if number % FEW == 0:
+    def _deliver_in_slices(self, responses: Iterable[Completion], pace: TimeSlicer) -> Iterator[None]:
+        for number, completion in enumerate(responses):
+            _ticket_of(completion).respond(completion.response)
+            if number % RESPONSES_PER_SLICE == 0:
                 yield
                 if self._pace is not pace:
                     return  # The shard was closed, which failed all pending requests.
 
-    def _answer_when_committed(self, answers: Iterable[Answer]) -> None:
-        if self.is_settled:
-            self._deliver(answers)
+    def _respond_when_committed(self, responses: Iterable[Completion]) -> None:
+        if self.is_committed:
+            self._deliver(responses)
         else:
-            self._wait(answers)
+            self._wait(responses)
 
-    def _wait(self, answers: Iterable[Answer]) -> None:
+    def _wait(self, responses: Iterable[Completion]) -> None:
         deadline = self._clock.monotonic() + self._write_timeout_ms / 1000
         if not self._waiting:
             self._timers.schedule(COMMIT_KEY, self._write_timeout_ms)
-        self._waiting.append(_Waiting(self._written, deadline, answers))
+        self._waiting.append(_PendingResponses(self._written, deadline, responses))
 
-    def _give_up_waiting(self) -> None:
+    def _expire_pending_responses(self) -> None:
         now = self._clock.monotonic()
         while self._waiting and self._waiting[0].deadline <= now:
-            for answer in self._waiting.popleft().answers:
-                _ticket_of(answer).refuse(ErrorCode.REQUEST_TIMED_OUT)
+            for completion in self._waiting.popleft().responses:
+                _ticket_of(completion).reject(ErrorCode.REQUEST_TIMED_OUT)
         if self._waiting:
             self._timers.schedule(COMMIT_KEY, int((self._waiting[0].deadline - now) * 1000) + 1)
 
 
-def _ticket_of(answer: Answer) -> RequestTicket[Any]:
-    assert isinstance(answer.ticket, RequestTicket)
-    return answer.ticket
+def _ticket_of(completion: Completion) -> RequestTicket[Any]:
+    assert isinstance(completion.ticket, RequestTicket)
+    return completion.ticket
 
 
-def _in_parts(records: Sequence[LogRecord], max_bytes: int) -> Iterator[Sequence[LogRecord]]:
+def _split_into_batches(records: Sequence[LogRecord], max_bytes: int) -> Iterator[Sequence[LogRecord]]:
     """Split records into chunks that each fit in one batch."""
     first, size = 0, _BATCH_OVERHEAD_BYTES
     for index, record in enumerate(records):

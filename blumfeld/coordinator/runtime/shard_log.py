@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from blumfeld.storage.producer_state.state_manager import Verification
 
 
-class Appended(NamedTuple):
+class AppendResult(NamedTuple):
     """The result of an append: the batch's base offset, or an error code."""
 
     error: ErrorCode
@@ -53,14 +53,14 @@ class ShardLog(Protocol):
 
     def append(
         self, batch: Bytes, now_ms: int, *, verification: Verification | None = None, transaction_version: int = 0
-    ) -> Appended:
+    ) -> AppendResult:
         """Append one batch as the leader, with acks=all. The caller must then call `notify_waiters`.
 
         `verification` is passed with the first write of a transaction, and `transaction_version` with a marker.
         """
         ...
 
-    def settle(self) -> None:
+    def notify_waiters(self) -> None:
         """Wake the fetchers that wait for appends. The high watermark may advance during this call."""
         ...
 

@@ -34,25 +34,25 @@ def overlay(older: Sequence[StateBatch], newer: Iterable[StateBatch], start_offs
     """Merge newer batches into older ones and drop the offsets below `start_offset`, unless it is -1."""
     runs = list(older)
     for batch in newer:
-        _lay(runs, batch)
+        _merge_batch(runs, batch)
     if start_offset != NO_OFFSET:
-        _cut(runs, start_offset)
+        _trim_below(runs, start_offset)
     return runs
 
 
-def _lay(runs: list[StateBatch], batch: StateBatch) -> None:
+def _merge_batch(runs: list[StateBatch], batch: StateBatch) -> None:
     """Merge one batch into a sorted list in place, coalescing it with adjacent batches of equal rank."""
     low = bisect_left(runs, batch.first, key=_last)
     high = bisect_right(runs, batch.last, key=_first)
-    if low and _follow(runs[low - 1], batch):
+    if low and _are_contiguous(runs[low - 1], batch):
         low -= 1
-    if high < len(runs) and _follow(batch, runs[high]):
+    if high < len(runs) and _are_contiguous(batch, runs[high]):
         high += 1
     merged: list[StateBatch] = []
-    at = batch.first
+    next_offset = batch.first
     for run in runs[low:high]:
-        if run.first > at:  # Only the new batch covers this gap.
-            _join(merged, batch._replace(first=at, last=min(run.first - 1, batch.last)))
+        if run.first > next_offset:  # Only the new batch covers this gap.
+            _join(merged, batch._replace(first=next_offset, last=min(run.first - 1, batch.last)))
         if run.rank >= batch.rank or run.last < batch.first or run.first > batch.last:
             _join(merged, run)
         else:
@@ -61,26 +61,26 @@ def _lay(runs: list[StateBatch], batch: StateBatch) -> None:
             _join(merged, batch._replace(first=max(run.first, batch.first), last=min(run.last, batch.last)))
             if run.last > batch.last:
                 _join(merged, run._replace(first=batch.last + 1))
-        at = max(at, run.last + 1)
-    if at <= batch.last:
-        _join(merged, batch._replace(first=at))
+        next_offset = max(next_offset, run.last + 1)
+    if next_offset <= batch.last:
+        _join(merged, batch._replace(first=next_offset))
     runs[low:high] = merged
 
 
-def _cut(runs: list[StateBatch], start_offset: int) -> None:
+def _trim_below(runs: list[StateBatch], start_offset: int) -> None:
     del runs[: bisect_left(runs, start_offset, key=_last)]
     if runs and runs[0].first < start_offset:
         runs[0] = runs[0]._replace(first=start_offset)
 
 
 def _join(runs: list[StateBatch], run: StateBatch) -> None:
-    if runs and _follow(runs[-1], run):
+    if runs and _are_contiguous(runs[-1], run):
         runs[-1] = runs[-1]._replace(last=run.last)
     else:
         runs.append(run)
 
 
-def _follow(one: StateBatch, other: StateBatch) -> bool:
+def _are_contiguous(one: StateBatch, other: StateBatch) -> bool:
     """Return whether the second batch directly follows the first and has the same rank."""
     return one.last + 1 == other.first and one.rank == other.rank
 

@@ -18,7 +18,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from blumfeld.concurrency import budgets
-from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
+from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.batches import NO_OFFSET, StateBatch, overlay
 from blumfeld.coordinator.share.state import UNKNOWN_COUNT, ShareKey, ShareState
@@ -41,29 +41,29 @@ if TYPE_CHECKING:
 
     from blumfeld.coordinator.share.config import ShareStateConfig
 
-Written = WriteShareGroupStateResponse.Topic.Partition
-Read = ReadShareGroupStateResponse.Topic.Partition
-Summary = ReadShareGroupStateSummaryResponse.Topic.Partition
-Initialized = InitializeShareGroupStateResponse.Topic.Partition
-Deleted = DeleteShareGroupStateResponse.Topic.Partition
+WriteResult = WriteShareGroupStateResponse.Topic.Partition
+ReadResult = ReadShareGroupStateResponse.Topic.Partition
+SummaryResult = ReadShareGroupStateSummaryResponse.Topic.Partition
+InitializeResult = InitializeShareGroupStateResponse.Topic.Partition
+DeleteResult = DeleteShareGroupStateResponse.Topic.Partition
 
-R = TypeVar("R", Written, Read, Summary, Initialized, Deleted)
+R = TypeVar("R", WriteResult, ReadResult, SummaryResult, InitializeResult, DeleteResult)
 
-_NOTHING_ELSE: dict[type, dict[str, Any]] = {
-    Written: {},
-    Read: {"state_epoch": 0, "start_offset": 0, "state_batches": []},
-    Summary: {"state_epoch": 0, "leader_epoch": 0, "start_offset": 0},
-    Initialized: {},
-    Deleted: {},
+_ERROR_DEFAULTS: dict[type, dict[str, Any]] = {
+    WriteResult: {},
+    ReadResult: {"state_epoch": 0, "start_offset": 0, "state_batches": []},
+    SummaryResult: {"state_epoch": 0, "leader_epoch": 0, "start_offset": 0},
+    InitializeResult: {},
+    DeleteResult: {},
 }
 
 PRUNE_KEY = ("prune",)
 SNAPSHOT_KEY = ("snapshot",)
 NO_EPOCH = -1
-NEXT_TURN_MS = 10
+SLICE_INTERVAL_MS = 10
 
 
-class Surroundings(Protocol):
+class ShardContext(Protocol):
     """The broker services that the share state machine uses."""
 
     def has_partition(self, topic_id: bytes, partition: int) -> bool:
@@ -84,18 +84,18 @@ class ShareMachine:
         context: Access to topic metadata and log pruning.
     """
 
-    def __init__(self, timers: Timers, config: ShareStateConfig, surroundings: Surroundings) -> None:
+    def __init__(self, timers: Timers, config: ShareStateConfig, context: ShardContext) -> None:
         self.states: dict[ShareKey, ShareState] = {}
         self._timers = timers
         self._config = config
-        self._surroundings = surroundings
+        self._context = context
         self._leader_epochs: dict[ShareKey, int] = {}
         """The highest leader epoch seen per share partition. Kept separately because a reset writes epoch 0."""
         self._updates: dict[ShareKey, int] = {}
         """The number of updates since each share partition's last periodic snapshot."""
         self._snapshot_offsets: dict[ShareKey, int] = {}
         self._pruned = 0
-        self._is_watching = False
+        self._timers_running = False
         """Whether the periodic timers are running. They stop while there are no states."""
 
     # --- Requests ---
@@ -104,9 +104,9 @@ class ShareMachine:
         self, key: ShareKey, request: WriteShareGroupStateRequest.Topic.Partition, ticket: Ticket, now_ms: int
     ) -> Decision:
         """Handle WriteShareGroupState for one partition."""
-        found = self.states.get(key)
-        error, message = self._why_not(key, found, request.leader_epoch)
-        if not error and found is not None and NO_EPOCH != request.state_epoch < found.state_epoch:
+        current = self.states.get(key)
+        error, message = self._validate_leader(key, current, request.leader_epoch)
+        if not error and current is not None and NO_EPOCH != request.state_epoch < current.state_epoch:
             error = ErrorCode.FENCED_STATE_EPOCH
         batches = [
             StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in request.state_batches
@@ -114,84 +114,88 @@ class ShareMachine:
         if not error and any(not 0 <= batch.first <= batch.last for batch in batches):
             error, message = ErrorCode.INVALID_REQUEST, "A state batch has an invalid offset range."
         if error:
-            return _answer(ticket, refused(Written, key.partition, error, message))
-        assert found is not None
-        start = max(request.start_offset, found.start_offset)  # A late write must not move the start offset back.
-        record = self._change(key, found, start, request.delivery_complete_count, found.leader_epoch, batches, now_ms)
-        return Decision([record], [Answer(ticket, Written(partition=key.partition, error_code=ErrorCode.NONE))])
+            return _respond(ticket, error_result(WriteResult, key.partition, error, message))
+        assert current is not None
+        start = max(request.start_offset, current.start_offset)  # A late write must not move the start offset back.
+        record = self._change(
+            key, current, start, request.delivery_complete_count, current.leader_epoch, batches, now_ms
+        )
+        return Decision([record], [Completion(ticket, WriteResult(partition=key.partition, error_code=ErrorCode.NONE))])
 
     def read(self, key: ShareKey, leader_epoch: int, ticket: Ticket, now_ms: int) -> Decision:
         """Handle ReadShareGroupState for one partition. A new leader epoch is persisted to fence earlier leaders."""
-        found = self.states.get(key)
-        error, message = self._why_not(key, found, leader_epoch)
+        current = self.states.get(key)
+        error, message = self._validate_leader(key, current, leader_epoch)
         if error:
-            return _answer(ticket, refused(Read, key.partition, error, message))
-        assert found is not None
-        response = Read(
+            return _respond(ticket, error_result(ReadResult, key.partition, error, message))
+        assert current is not None
+        response = ReadResult(
             partition=key.partition,
             error_code=ErrorCode.NONE,
-            state_epoch=found.state_epoch,
-            start_offset=found.start_offset,
+            state_epoch=current.state_epoch,
+            start_offset=current.start_offset,
             state_batches=[
-                Read.StateBatch(first_offset=first, last_offset=last, delivery_state=state, delivery_count=count)
-                for first, last, state, count in found.batches
+                ReadResult.StateBatch(first_offset=first, last_offset=last, delivery_state=state, delivery_count=count)
+                for first, last, state, count in current.batches
             ],
         )
         if leader_epoch in (NO_EPOCH, self._leader_epochs.get(key)):
-            return Decision(answers=[Answer(ticket, response)], settled=True)  # The epoch must be committed first.
-        record = self._change(key, found, found.start_offset, found.complete_count, leader_epoch, (), now_ms)
-        return Decision([record], [Answer(ticket, response)])
+            return Decision(
+                responses=[Completion(ticket, response)], await_commit=True
+            )  # The epoch must be committed first.
+        record = self._change(key, current, current.start_offset, current.complete_count, leader_epoch, (), now_ms)
+        return Decision([record], [Completion(ticket, response)])
 
     def summarize(self, key: ShareKey, ticket: Ticket) -> Decision:
         """Handle ReadShareGroupStateSummary for one partition."""
-        error, message = self._why_unknown(key)
+        error, message = self._validate_partition(key)
         if error:
-            return _answer(ticket, refused(Summary, key.partition, error, message))
-        found = self.states.get(key) or ShareState(0, 0)
-        response = Summary(
+            return _respond(ticket, error_result(SummaryResult, key.partition, error, message))
+        current = self.states.get(key) or ShareState(0, 0)
+        response = SummaryResult(
             partition=key.partition,
             error_code=ErrorCode.NONE,
-            state_epoch=found.state_epoch,
-            leader_epoch=found.leader_epoch,
-            start_offset=found.start_offset,
-            delivery_complete_count=found.complete_count,
+            state_epoch=current.state_epoch,
+            leader_epoch=current.leader_epoch,
+            start_offset=current.start_offset,
+            delivery_complete_count=current.complete_count,
         )
-        return _answer(ticket, response)
+        return _respond(ticket, response)
 
     def initialize(
         self, key: ShareKey, request: InitializeShareGroupStateRequest.Topic.Partition, ticket: Ticket, now_ms: int
     ) -> Decision:
         """Handle InitializeShareGroupState for one partition, which creates or resets its state."""
-        found = self.states.get(key)
-        error, message = self._why_unknown(key)
-        if not error and found is not None and NO_EPOCH != request.state_epoch < found.state_epoch:
+        current = self.states.get(key)
+        error, message = self._validate_partition(key)
+        if not error and current is not None and NO_EPOCH != request.state_epoch < current.state_epoch:
             error = ErrorCode.FENCED_STATE_EPOCH
         if error:
-            return _answer(ticket, refused(Initialized, key.partition, error, message))
-        response = Initialized(partition=key.partition, error_code=ErrorCode.NONE)
-        if found is not None and (request.state_epoch, request.start_offset) == (found.state_epoch, NO_OFFSET):
-            return _answer(ticket, response)
+            return _respond(ticket, error_result(InitializeResult, key.partition, error, message))
+        response = InitializeResult(partition=key.partition, error_code=ErrorCode.NONE)
+        if current is not None and (request.state_epoch, request.start_offset) == (current.state_epoch, NO_OFFSET):
+            return _respond(ticket, response)
         state = ShareState(
-            snapshot_epoch=0 if found is None else found.snapshot_epoch + 1,
+            snapshot_epoch=0 if current is None else current.snapshot_epoch + 1,
             state_epoch=request.state_epoch,
             start_offset=request.start_offset,
             complete_count=UNKNOWN_COUNT if request.start_offset == NO_OFFSET else 0,
             created_ms=now_ms,
             written_ms=now_ms,
         )
-        return Decision([records.snapshot(key, state)], [Answer(ticket, response)], then=self._watch)
+        return Decision([records.snapshot(key, state)], [Completion(ticket, response)], then=self._start_timers)
 
     def delete(self, key: ShareKey, ticket: Ticket) -> Decision:
         """Handle DeleteShareGroupState for one partition. Missing state is not an error."""
-        error, message = self._why_unknown(key)
+        error, message = self._validate_partition(key)
         if error:
-            return _answer(ticket, refused(Deleted, key.partition, error, message))
-        response = Deleted(partition=key.partition, error_code=ErrorCode.NONE)
+            return _respond(ticket, error_result(DeleteResult, key.partition, error, message))
+        response = DeleteResult(partition=key.partition, error_code=ErrorCode.NONE)
         if key not in self.states:
-            return _answer(ticket, response)
-        return Decision([records.tombstone(key)], [Answer(ticket, response)])
+            return _respond(ticket, response)
+        return Decision([records.tombstone(key)], [Completion(ticket, response)])
 
-    def forget_topics(self, topic_ids: Collection[bytes]) -> Decision:
+    def on_topics_deleted(self, topic_ids: Collection[bytes]) -> Decision:
         """Delete the share state of deleted topics."""
         return Decision([records.tombstone(key) for key in self.states if key.topic_id in topic_ids], atomic=False)
 
@@ -199,14 +203,14 @@ class ShareMachine:
 
     def on_loaded(self, now_ms: int) -> Decision:
         """Start the timers, and delete the state of topics that were deleted while the shard had no coordinator."""
-        self._watch()
+        self._start_timers()
         topic_ids = {key.topic_id for key in self.states}
-        return self.forget_topics({i for i in topic_ids if not self._surroundings.has_partition(i, 0)})
+        return self.on_topics_deleted({i for i in topic_ids if not self._context.has_partition(i, 0)})
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
         """Handle an expired "prune" or "snapshot" timer."""
         if not self.states:
-            self._is_watching = False
+            self._timers_running = False
             return NOTHING
         if key == SNAPSHOT_KEY:
             return self._renew_snapshots(now_ms)
@@ -214,9 +218,9 @@ class ShareMachine:
         self._timers.schedule(PRUNE_KEY, self._config.prune_interval_ms)
         return self._prune()
 
-    def _watch(self) -> Decision:
-        if self.states and not self._is_watching:
-            self._is_watching = True
+    def _start_timers(self) -> Decision:
+        if self.states and not self._timers_running:
+            self._timers_running = True
             self._timers.schedule(PRUNE_KEY, self._config.prune_interval_ms)
             self._timers.schedule(SNAPSHOT_KEY, self._config.snapshot_interval_ms)
         return NOTHING
@@ -227,7 +231,7 @@ class ShareMachine:
         if oldest <= self._pruned:
             return NOTHING
         self._pruned = oldest
-        return Decision(committed=lambda: self._surroundings.delete_before(oldest))
+        return Decision(committed=lambda: self._context.delete_before(oldest))
 
     def _renew_snapshots(self, now_ms: int) -> Decision:
         """Rewrite old snapshots, unless every snapshot is already a rewrite of an idle share partition."""
@@ -240,8 +244,8 @@ class ShareMachine:
                     old.append(records.snapshot(key, renewed))
                     if len(old) == budgets.SHARE_SNAPSHOTS:
                         break
-        is_all = len(old) < budgets.SHARE_SNAPSHOTS
-        self._timers.schedule(SNAPSHOT_KEY, self._config.snapshot_interval_ms if is_all else NEXT_TURN_MS)
+        is_done = len(old) < budgets.SHARE_SNAPSHOTS
+        self._timers.schedule(SNAPSHOT_KEY, self._config.snapshot_interval_ms if is_done else SLICE_INTERVAL_MS)
         return Decision(old, atomic=False)
 
     # --- Replay ---
@@ -255,10 +259,10 @@ class ShareMachine:
         value = record.value
         key = ShareKey(record.key.group_id, record.key.topic_id, record.key.partition)
         if value is None:
-            for known in (self.states, self._leader_epochs, self._updates, self._snapshot_offsets):
-                known.pop(key, None)
+            for mapping in (self.states, self._leader_epochs, self._updates, self._snapshot_offsets):
+                mapping.pop(key, None)
             return
-        found = self.states.get(key)
+        current = self.states.get(key)
         self._leader_epochs[key] = max(self._leader_epochs.get(key, value.leader_epoch), value.leader_epoch)
         if isinstance(value, ShareSnapshotValue):
             self.states[key] = ShareState(
@@ -277,14 +281,14 @@ class ShareMachine:
             return
         assert isinstance(value, ShareUpdateValue)
         self._updates[key] = self._updates.get(key, 0) + 1
-        if found is None:
-            found = ShareState(value.snapshot_epoch, 0)
-        start = found.start_offset if value.start_offset == NO_OFFSET else value.start_offset
-        self.states[key] = found._replace(
-            leader_epoch=found.leader_epoch if value.leader_epoch == NO_EPOCH else value.leader_epoch,
+        if current is None:
+            current = ShareState(value.snapshot_epoch, 0)
+        start = current.start_offset if value.start_offset == NO_OFFSET else value.start_offset
+        self.states[key] = current._replace(
+            leader_epoch=current.leader_epoch if value.leader_epoch == NO_EPOCH else value.leader_epoch,
             start_offset=start,
             complete_count=value.delivery_complete_count,
-            batches=tuple(overlay(found.batches, records.batches_of(value), start)),
+            batches=tuple(overlay(current.batches, records.batches_of(value), start)),
         )
 
     def replay_end_transaction(self, producer_id: int, *, committed: bool) -> None:
@@ -295,7 +299,7 @@ class ShareMachine:
     def _change(
         self,
         key: ShareKey,
-        found: ShareState,
+        current: ShareState,
         start_offset: int,
         complete_count: int,
         leader_epoch: int,
@@ -306,47 +310,51 @@ class ShareMachine:
         if self._updates.get(key, 0) < self._config.updates_per_snapshot:
             return records.update(
                 key,
-                snapshot_epoch=found.snapshot_epoch,
+                snapshot_epoch=current.snapshot_epoch,
                 leader_epoch=leader_epoch,
                 start_offset=start_offset,
                 complete_count=complete_count,
                 batches=overlay((), batches, start_offset),
             )
-        start = found.start_offset if start_offset == NO_OFFSET else start_offset
+        start = current.start_offset if start_offset == NO_OFFSET else start_offset
         state = ShareState(
-            snapshot_epoch=found.snapshot_epoch + 1,
-            state_epoch=found.state_epoch,
+            snapshot_epoch=current.snapshot_epoch + 1,
+            state_epoch=current.state_epoch,
             leader_epoch=leader_epoch,
             start_offset=start,
             complete_count=complete_count,
             created_ms=now_ms,
             written_ms=now_ms,
-            batches=tuple(overlay(found.batches, batches, start)),
+            batches=tuple(overlay(current.batches, batches, start)),
         )
         return records.snapshot(key, state)
 
-    def _why_not(self, key: ShareKey, found: ShareState | None, leader_epoch: int) -> tuple[ErrorCode, str | None]:
+    def _validate_leader(
+        self, key: ShareKey, current: ShareState | None, leader_epoch: int
+    ) -> tuple[ErrorCode, str | None]:
         """Validate a leader's read or write, checking in the same order as Apache Kafka."""
         if key.partition < 0:
-            return self._why_unknown(key)
-        if found is None:
+            return self._validate_partition(key)
+        if current is None:
             return ErrorCode.INVALID_REQUEST, "The share partition is not initialized."
         if NO_EPOCH != leader_epoch < self._leader_epochs.get(key, NO_EPOCH):
             return ErrorCode.FENCED_LEADER_EPOCH, None
-        return self._why_unknown(key)
+        return self._validate_partition(key)
 
-    def _why_unknown(self, key: ShareKey) -> tuple[ErrorCode, str | None]:
+    def _validate_partition(self, key: ShareKey) -> tuple[ErrorCode, str | None]:
         if key.partition < 0:
             return ErrorCode.INVALID_REQUEST, "The partition id cannot be a negative number."
-        known = self._surroundings.has_partition(key.topic_id, key.partition)
-        return (ErrorCode.NONE if known else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION), None
+        exists = self._context.has_partition(key.topic_id, key.partition)
+        return (ErrorCode.NONE if exists else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION), None
 
 
-def refused(kind: type[R], partition: int, error: ErrorCode, message: str | None = None) -> R:
+def error_result(result_type: type[R], partition: int, error: ErrorCode, message: str | None = None) -> R:
     """Return the error result of the given type for one partition."""
-    return kind(partition=partition, error_code=error, error_message=message or error.text, **_NOTHING_ELSE[kind])
+    return result_type(
+        partition=partition, error_code=error, error_message=message or error.text, **_ERROR_DEFAULTS[result_type]
+    )
 
 
-def _answer(ticket: Ticket, response: object) -> Decision:
+def _respond(ticket: Ticket, response: object) -> Decision:
     """Return a decision that sends a response once all earlier writes are committed."""
-    return Decision(answers=[Answer(ticket, response)], settled=True)
+    return Decision(responses=[Completion(ticket, response)], await_commit=True)

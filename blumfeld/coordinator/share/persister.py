@@ -15,9 +15,16 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeAlias, Ty
 
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.backoff import Backoff
-from blumfeld.concurrency.time_slicing import unhurried
-from blumfeld.coordinator.broker_pool import OtherBrokers
-from blumfeld.coordinator.share.machine import Deleted, Initialized, Read, Summary, Written, refused
+from blumfeld.concurrency.time_slicing import yield_every
+from blumfeld.coordinator.broker_pool import BrokerPool
+from blumfeld.coordinator.share.machine import (
+    DeleteResult,
+    InitializeResult,
+    ReadResult,
+    SummaryResult,
+    WriteResult,
+    error_result,
+)
 from blumfeld.coordinator.share.share_coordinator import SHARES_TOPIC, ShareCoordinator
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -36,14 +43,14 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.coordinator.share_states")
 
-R = TypeVar("R", Written, Read, Summary, Initialized, Deleted)
+R = TypeVar("R", WriteResult, ReadResult, SummaryResult, InitializeResult, DeleteResult)
 Reply: TypeAlias = R | asyncio.Future[R]
 
-PATIENCE_S: Final = 15.0
-FIRST_PAUSE_S: Final = 0.02
-LONGEST_PAUSE_S: Final = 1.0
+RETRY_TIMEOUT_S: Final = 15.0
+INITIAL_BACKOFF_S: Final = 0.02
+MAX_BACKOFF_S: Final = 1.0
 CREATION_WAIT_MS: Final = 5_000
-NOT_YET: Final = frozenset(
+RETRIABLE_ERRORS: Final = frozenset(
     {
         ErrorCode.NOT_COORDINATOR,
         ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -54,22 +61,22 @@ NOT_YET: Final = frozenset(
 """The errors after which a retry may reach an available coordinator."""
 
 
-class _Question(NamedTuple, Generic[R]):
+class _Api(NamedTuple, Generic[R]):
     """One of the five share state APIs: its request type, result type and local handler."""
 
     request: type[Any]
-    answer: type[R]
-    ask_here: Callable[[ShareCoordinator, ShareKey, Any], Reply[R]]
+    result_type: type[R]
+    handle_locally: Callable[[ShareCoordinator, ShareKey, Any], Reply[R]]
 
 
-_WRITE = _Question(WriteShareGroupStateRequest, Written, ShareCoordinator.write)
-_READ = _Question(ReadShareGroupStateRequest, Read, ShareCoordinator.read)
-_SUMMARIZE = _Question(ReadShareGroupStateSummaryRequest, Summary, ShareCoordinator.summarize)
-_INITIALIZE = _Question(InitializeShareGroupStateRequest, Initialized, ShareCoordinator.initialize)
-_DELETE = _Question(DeleteShareGroupStateRequest, Deleted, ShareCoordinator.delete)
+_WRITE = _Api(WriteShareGroupStateRequest, WriteResult, ShareCoordinator.write)
+_READ = _Api(ReadShareGroupStateRequest, ReadResult, ShareCoordinator.read)
+_SUMMARIZE = _Api(ReadShareGroupStateSummaryRequest, SummaryResult, ShareCoordinator.summarize)
+_INITIALIZE = _Api(InitializeShareGroupStateRequest, InitializeResult, ShareCoordinator.initialize)
+_DELETE = _Api(DeleteShareGroupStateRequest, DeleteResult, ShareCoordinator.delete)
 
 
-class ShareStates:
+class SharePersister:
     """One broker's access to the share state of the whole cluster (Kafka's Persister).
 
     Args:
@@ -87,7 +94,7 @@ class ShareStates:
         self._timeout_ms = config.int("request.timeout.ms")
         self._replicas = replicas
         self._coordinator = coordinator
-        self._brokers = OtherBrokers(env, replicas.membership, listener, "share-states")
+        self._brokers = BrokerPool(env, replicas.membership, listener, "share-states")
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def apply(self, delta: MetadataDelta) -> None:
@@ -106,47 +113,49 @@ class ShareStates:
 
     # --- For partition leaders ---
 
-    def read(self, key: ShareKey, leader_epoch: int) -> Reply[Read]:
+    def read(self, key: ShareKey, leader_epoch: int) -> Reply[ReadResult]:
         """Read the state of a share partition."""
-        asked = ReadShareGroupStateRequest.Topic.Partition(partition=key.partition, leader_epoch=leader_epoch)
-        return self._ask(_READ, key, asked)
+        request = ReadShareGroupStateRequest.Topic.Partition(partition=key.partition, leader_epoch=leader_epoch)
+        return self._send(_READ, key, request)
 
-    def write(self, key: ShareKey, change: WriteShareGroupStateRequest.Topic.Partition) -> Reply[Written]:
+    def write(self, key: ShareKey, change: WriteShareGroupStateRequest.Topic.Partition) -> Reply[WriteResult]:
         """Persist a change to the state of a share partition."""
-        return self._ask(_WRITE, key, change)
+        return self._send(_WRITE, key, change)
 
     # --- For group coordinators ---
 
-    async def summarize(self, keys: list[ShareKey]) -> dict[ShareKey, Summary]:
+    async def summarize(self, keys: list[ShareKey]) -> dict[ShareKey, SummaryResult]:
         """Read the state summary of each share partition."""
-        asked = ReadShareGroupStateSummaryRequest.Topic.Partition
-        return await self._ask_all(_SUMMARIZE, {k: asked(partition=k.partition, leader_epoch=-1) for k in keys})
+        partition_type = ReadShareGroupStateSummaryRequest.Topic.Partition
+        return await self._send_all(
+            _SUMMARIZE, {k: partition_type(partition=k.partition, leader_epoch=-1) for k in keys}
+        )
 
-    async def initialize(self, starts: Mapping[ShareKey, int], state_epoch: int) -> dict[ShareKey, Initialized]:
+    async def initialize(self, starts: Mapping[ShareKey, int], state_epoch: int) -> dict[ShareKey, InitializeResult]:
         """Initialize share partitions at the given start offsets. With -1, the partition leader picks the offset."""
-        asked = InitializeShareGroupStateRequest.Topic.Partition
+        partition_type = InitializeShareGroupStateRequest.Topic.Partition
         parts = {
-            key: asked(partition=key.partition, state_epoch=state_epoch, start_offset=start)
+            key: partition_type(partition=key.partition, state_epoch=state_epoch, start_offset=start)
             for key, start in starts.items()
         }
-        return await self._ask_all(_INITIALIZE, parts)
+        return await self._send_all(_INITIALIZE, parts)
 
-    async def delete(self, keys: list[ShareKey]) -> dict[ShareKey, Deleted]:
+    async def delete(self, keys: list[ShareKey]) -> dict[ShareKey, DeleteResult]:
         """Delete the state of share partitions."""
-        asked = DeleteShareGroupStateRequest.Topic.Partition
-        return await self._ask_all(_DELETE, {key: asked(partition=key.partition) for key in keys})
+        partition_type = DeleteShareGroupStateRequest.Topic.Partition
+        return await self._send_all(_DELETE, {key: partition_type(partition=key.partition) for key in keys})
 
     # --- Routing and retries ---
 
-    def _ask(self, question: _Question[R], key: ShareKey, part: Any) -> Reply[R]:
+    def _send(self, api: _Api[R], key: ShareKey, part: Any) -> Reply[R]:
         """Send a request for one partition. The result is immediate if the local coordinator can respond directly."""
         if self._leader_of(key) == self._replicas.membership.node_id:
-            reply = question.ask_here(self._coordinator, key, part)
-            if not isinstance(reply, asyncio.Future) and reply.error_code not in NOT_YET:
+            reply = api.handle_locally(self._coordinator, key, part)
+            if not isinstance(reply, asyncio.Future) and reply.error_code not in RETRIABLE_ERRORS:
                 return reply
             if isinstance(reply, asyncio.Future):
-                return self._task(self._after(question, key, part, reply))
-        return self._task(self._ask_one(question, key, part))
+                return self._task(self._retry_if_needed(api, key, part, reply))
+        return self._task(self._send_one(api, key, part))
 
     def _task(self, work: Any) -> asyncio.Task[Any]:
         task: asyncio.Task[Any] = asyncio.get_running_loop().create_task(work)
@@ -154,57 +163,59 @@ class ShareStates:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def _after(self, question: _Question[R], key: ShareKey, part: Any, reply: asyncio.Future[R]) -> R:
-        answer = await reply
-        return await self._ask_one(question, key, part) if answer.error_code in NOT_YET else answer
+    async def _retry_if_needed(self, api: _Api[R], key: ShareKey, part: Any, reply: asyncio.Future[R]) -> R:
+        result = await reply
+        return await self._send_one(api, key, part) if result.error_code in RETRIABLE_ERRORS else result
 
-    async def _ask_one(self, question: _Question[R], key: ShareKey, part: Any) -> R:
-        return (await self._ask_all(question, {key: part}))[key]
+    async def _send_one(self, api: _Api[R], key: ShareKey, part: Any) -> R:
+        return (await self._send_all(api, {key: part}))[key]
 
-    async def _ask_all(self, question: _Question[R], parts: Mapping[ShareKey, Any]) -> dict[ShareKey, R]:
+    async def _send_all(self, api: _Api[R], parts: Mapping[ShareKey, Any]) -> dict[ShareKey, R]:
         """Send a request for all partitions, retrying unavailable coordinators for up to RETRY_TIMEOUT_S."""
-        answers: dict[ShareKey, R] = {}
-        left = dict(parts)
-        ends, backoff = self._clock.monotonic() + PATIENCE_S, Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
-        if left and not self._coordinator.topic.exists:
+        results: dict[ShareKey, R] = {}
+        remaining = dict(parts)
+        deadline, backoff = self._clock.monotonic() + RETRY_TIMEOUT_S, Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
+        if remaining and not self._coordinator.topic.exists:
             await self._coordinator.topic.ensure(CREATION_WAIT_MS)
-        while left:
-            for found in await asyncio.gather(*await self._ask_once(question, left)):
-                answers.update(found)
-            left = {key: part for key, part in left.items() if answers[key].error_code in NOT_YET}
-            if not left or self._clock.monotonic() >= ends:
+        while remaining:
+            for broker_results in await asyncio.gather(*await self._route(api, remaining)):
+                results.update(broker_results)
+            remaining = {key: part for key, part in remaining.items() if results[key].error_code in RETRIABLE_ERRORS}
+            if not remaining or self._clock.monotonic() >= deadline:
                 break
             await asyncio.sleep(backoff.next_delay_s())
-        return answers
+        return results
 
-    async def _ask_once(self, question: _Question[R], parts: Mapping[ShareKey, Any]) -> list[Any]:
+    async def _route(self, api: _Api[R], parts: Mapping[ShareKey, Any]) -> list[Any]:
         """Return one coroutine for each broker that coordinates some of the partitions."""
         by_broker: dict[int, dict[ShareKey, Any]] = {}
-        async for key, part in unhurried(parts.items(), budgets.SHARE_STATE_LOOKUPS):
+        async for key, part in yield_every(parts.items(), budgets.SHARE_STATE_LOOKUPS):
             by_broker.setdefault(self._leader_of(key), {})[key] = part
-        me = self._replicas.membership.node_id
+        local_id = self._replicas.membership.node_id
         return [
-            self._ask_here(question, some) if broker == me else self._ask_there(question, broker, some)
-            for broker, some in by_broker.items()
+            self._send_local(api, broker_parts) if broker == local_id else self._send_remote(api, broker, broker_parts)
+            for broker, broker_parts in by_broker.items()
         ]
 
-    async def _ask_here(self, question: _Question[R], parts: Mapping[ShareKey, Any]) -> dict[ShareKey, R]:
+    async def _send_local(self, api: _Api[R], parts: Mapping[ShareKey, Any]) -> dict[ShareKey, R]:
         replies = {}
-        async for key, part in unhurried(parts.items(), budgets.SHARE_STATE_CALLS):
-            replies[key] = question.ask_here(self._coordinator, key, part)
+        async for key, part in yield_every(parts.items(), budgets.SHARE_STATE_CALLS):
+            replies[key] = api.handle_locally(self._coordinator, key, part)
         return {key: await reply if isinstance(reply, asyncio.Future) else reply for key, reply in replies.items()}
 
-    async def _ask_there(self, question: _Question[R], broker: int, parts: Mapping[ShareKey, Any]) -> dict[ShareKey, R]:
-        answers = {key: refused(question.answer, key.partition, ErrorCode.COORDINATOR_NOT_AVAILABLE) for key in parts}
+    async def _send_remote(self, api: _Api[R], broker: int, parts: Mapping[ShareKey, Any]) -> dict[ShareKey, R]:
+        results = {
+            key: error_result(api.result_type, key.partition, ErrorCode.COORDINATOR_NOT_AVAILABLE) for key in parts
+        }
         if broker < 0:
-            return answers
+            return results
         by_group: dict[str, dict[bytes, list[Any]]] = {}
         for key, part in parts.items():
             by_group.setdefault(key.group_id, {}).setdefault(key.topic_id, []).append(part)
         for group_id, topics in by_group.items():
-            request = question.request(
+            request = api.request(
                 group_id=group_id,
-                topics=[question.request.Topic(topic_id=t, partitions=asked) for t, asked in topics.items()],
+                topics=[api.request.Topic(topic_id=t, partitions=entries) for t, entries in topics.items()],
             )
             try:
                 response = await self._brokers.ask(broker, request, self._timeout_ms)
@@ -212,11 +223,11 @@ class ShareStates:
                 _log.debug("Request to broker %d for %d share partition(s) failed: %s", broker, len(parts), failure)
                 continue
             for topic in response.results:
-                for answer in topic.partitions:
-                    key = ShareKey(group_id, topic.topic_id, answer.partition)
-                    if key in answers:
-                        answers[key] = cast("R", answer)
-        return answers
+                for result in topic.partitions:
+                    key = ShareKey(group_id, topic.topic_id, result.partition)
+                    if key in results:
+                        results[key] = cast("R", result)
+        return results
 
     def _leader_of(self, key: ShareKey) -> int:
         """Return the ID of the broker that coordinates a share partition, or -1 if there is none."""

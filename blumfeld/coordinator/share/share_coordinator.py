@@ -16,7 +16,15 @@ from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replication_of
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.coordinator.share.config import ShareStateConfig
-from blumfeld.coordinator.share.machine import Deleted, Initialized, Read, ShareMachine, Summary, Written, refused
+from blumfeld.coordinator.share.machine import (
+    DeleteResult,
+    InitializeResult,
+    ReadResult,
+    ShareMachine,
+    SummaryResult,
+    WriteResult,
+    error_result,
+)
 from blumfeld.protocol.compression import Codec
 
 if TYPE_CHECKING:
@@ -37,7 +45,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.read_share_group_state_summary import ReadShareGroupStateSummaryRequest
     from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
 
-R = TypeVar("R", Written, Read, Summary, Initialized, Deleted)
+R = TypeVar("R", WriteResult, ReadResult, SummaryResult, InitializeResult, DeleteResult)
 Reply: TypeAlias = R | asyncio.Future[R]
 
 SHARES_TOPIC = "__share_group_state"
@@ -59,7 +67,7 @@ class ShareCoordinator:
         state_config = ShareStateConfig.of(config)
 
         def make_machine(log: ShardLog, timers: Timers) -> ShareMachine:
-            return ShareMachine(timers, state_config, _Surroundings(replicas, log))
+            return ShareMachine(timers, state_config, _ShardContext(replicas, log))
 
         self.runtime: CoordinatorRuntime[ShareMachine] = CoordinatorRuntime(
             SHARES_TOPIC,
@@ -89,7 +97,7 @@ class ShareCoordinator:
             self.topic.apply(image.topics)
             deleted = frozenset(topic.id for topic in delta.topics.deleted.values())
             if deleted:
-                self.runtime.tell_all(lambda machine, _: machine.forget_topics(deleted))
+                self.runtime.execute_all(lambda machine, _: machine.on_topics_deleted(deleted))
 
     def on_elected(self, partition: Partition) -> None:
         """Load a `__share_group_state` partition that this broker leads, unless it is already loaded."""
@@ -107,38 +115,44 @@ class ShareCoordinator:
         """Return the `__share_group_state` partition that stores a share partition's state."""
         return self.topic.partition_for(key.text)
 
-    def write(self, key: ShareKey, request: WriteShareGroupStateRequest.Topic.Partition) -> Reply[Written]:
+    def write(self, key: ShareKey, request: WriteShareGroupStateRequest.Topic.Partition) -> Reply[WriteResult]:
         """Handle WriteShareGroupState for one partition."""
-        return self._ask(key, lambda machine, ticket, now_ms: machine.write(key, request, ticket, now_ms), Written)
+        return self._submit(
+            key, lambda machine, ticket, now_ms: machine.write(key, request, ticket, now_ms), WriteResult
+        )
 
-    def read(self, key: ShareKey, request: ReadShareGroupStateRequest.Topic.Partition) -> Reply[Read]:
+    def read(self, key: ShareKey, request: ReadShareGroupStateRequest.Topic.Partition) -> Reply[ReadResult]:
         """Handle ReadShareGroupState for one partition."""
         epoch = request.leader_epoch
-        return self._ask(key, lambda machine, ticket, now_ms: machine.read(key, epoch, ticket, now_ms), Read)
+        return self._submit(key, lambda machine, ticket, now_ms: machine.read(key, epoch, ticket, now_ms), ReadResult)
 
-    def summarize(self, key: ShareKey, request: ReadShareGroupStateSummaryRequest.Topic.Partition) -> Reply[Summary]:
+    def summarize(
+        self, key: ShareKey, request: ReadShareGroupStateSummaryRequest.Topic.Partition
+    ) -> Reply[SummaryResult]:
         """Handle ReadShareGroupStateSummary for one partition."""
-        return self._ask(key, lambda machine, ticket, _: machine.summarize(key, ticket), Summary)
+        return self._submit(key, lambda machine, ticket, _: machine.summarize(key, ticket), SummaryResult)
 
     def initialize(
         self, key: ShareKey, request: InitializeShareGroupStateRequest.Topic.Partition
-    ) -> Reply[Initialized]:
+    ) -> Reply[InitializeResult]:
         """Handle InitializeShareGroupState for one partition."""
-        return self._ask(
-            key, lambda machine, ticket, now_ms: machine.initialize(key, request, ticket, now_ms), Initialized
+        return self._submit(
+            key, lambda machine, ticket, now_ms: machine.initialize(key, request, ticket, now_ms), InitializeResult
         )
 
-    def delete(self, key: ShareKey, request: DeleteShareGroupStateRequest.Topic.Partition) -> Reply[Deleted]:
+    def delete(self, key: ShareKey, request: DeleteShareGroupStateRequest.Topic.Partition) -> Reply[DeleteResult]:
         """Handle DeleteShareGroupState for one partition."""
-        return self._ask(key, lambda machine, ticket, _: machine.delete(key, ticket), Deleted)
+        return self._submit(key, lambda machine, ticket, _: machine.delete(key, ticket), DeleteResult)
 
-    def _ask(
-        self, key: ShareKey, decide: Callable[[ShareMachine, RequestTicket[R], int], Decision], kind: type[R]
+    def _submit(
+        self, key: ShareKey, decide: Callable[[ShareMachine, RequestTicket[R], int], Decision], result_type: type[R]
     ) -> Reply[R]:
-        return self.runtime.request(self.partition_for(key), decide, lambda error: refused(kind, key.partition, error))
+        return self.runtime.request(
+            self.partition_for(key), decide, lambda error: error_result(result_type, key.partition, error)
+        )
 
 
-class _Surroundings:
+class _ShardContext:
     """The broker services for the state machine of one shard."""
 
     def __init__(self, replicas: ReplicaManager, log: ShardLog) -> None:

@@ -9,22 +9,22 @@ retry. Apache Kafka accepts such a request, and so gives a fenced producer the e
 
 from __future__ import annotations
 
-from blumfeld.coordinator.txn.state import EPOCH_RAISING_VERSION, LAST_GIVEN_EPOCH, Transaction, TransactionState
+from blumfeld.coordinator.txn.state import EPOCH_BUMP_VERSION, MAX_ISSUED_EPOCH, Transaction, TransactionState
 from blumfeld.protocol.errors import ErrorCode
 
 _OUTCOME = {TransactionState.COMPLETE_COMMIT: True, TransactionState.COMPLETE_ABORT: False}
 
 
-def why_not_end(
+def validate_end_txn(
     transaction: Transaction, producer_id: int, producer_epoch: int, *, committed: bool, client_version: int
 ) -> ErrorCode | None:
     """Return None if the transaction should be ended, NONE for a retry of a completed request, or an error code."""
-    if client_version < EPOCH_RAISING_VERSION:
-        return _with_lasting_epoch(transaction, producer_id, producer_epoch, committed=committed)
-    return _with_rising_epoch(transaction, producer_id, producer_epoch, committed=committed)
+    if client_version < EPOCH_BUMP_VERSION:
+        return _validate_without_epoch_bump(transaction, producer_id, producer_epoch, committed=committed)
+    return _validate_with_epoch_bump(transaction, producer_id, producer_epoch, committed=committed)
 
 
-def _with_lasting_epoch(
+def _validate_without_epoch_bump(
     transaction: Transaction, producer_id: int, producer_epoch: int, *, committed: bool
 ) -> ErrorCode | None:
     if transaction.producer_id != producer_id:
@@ -33,10 +33,10 @@ def _with_lasting_epoch(
         return ErrorCode.PRODUCER_FENCED
     if transaction.is_prepared:
         return ErrorCode.CONCURRENT_TRANSACTIONS
-    return None if transaction.state is TransactionState.ONGOING else _repeated(transaction, committed=committed)
+    return None if transaction.state is TransactionState.ONGOING else _validate_retry(transaction, committed=committed)
 
 
-def _with_rising_epoch(
+def _validate_with_epoch_bump(
     transaction: Transaction, producer_id: int, producer_epoch: int, *, committed: bool
 ) -> ErrorCode | None:
     """Validate a KIP-890 request. An abort is valid even without an open transaction, which a client cannot know."""
@@ -45,21 +45,19 @@ def _with_rising_epoch(
         return ErrorCode.CONCURRENT_TRANSACTIONS
     has_new_id = (
         transaction.previous_producer_id == producer_id
-        and producer_epoch == LAST_GIVEN_EPOCH
+        and producer_epoch == MAX_ISSUED_EPOCH
         and transaction.producer_epoch == 0
     )
     if transaction.producer_id != producer_id and not has_new_id:
         return ErrorCode.INVALID_PRODUCER_ID_MAPPING
-    was_raised = (
-        transaction.client_version >= EPOCH_RAISING_VERSION and transaction.producer_epoch == producer_epoch + 1
-    )
-    if transaction.state in _OUTCOME and (has_new_id or was_raised):
-        return _repeated(transaction, committed=committed)
+    was_bumped = transaction.client_version >= EPOCH_BUMP_VERSION and transaction.producer_epoch == producer_epoch + 1
+    if transaction.state in _OUTCOME and (has_new_id or was_bumped):
+        return _validate_retry(transaction, committed=committed)
     if transaction.producer_epoch != producer_epoch:
         return ErrorCode.PRODUCER_FENCED
     can_end = transaction.state is TransactionState.ONGOING or not committed
     return None if can_end else ErrorCode.INVALID_TXN_STATE
 
 
-def _repeated(transaction: Transaction, *, committed: bool) -> ErrorCode:
+def _validate_retry(transaction: Transaction, *, committed: bool) -> ErrorCode:
     return ErrorCode.NONE if _OUTCOME.get(transaction.state) is committed else ErrorCode.INVALID_TXN_STATE

@@ -16,15 +16,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from blumfeld.concurrency import budgets
-from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
+from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.txn import records
 from blumfeld.coordinator.txn.config import UNLIMITED_TIMEOUT_MS
-from blumfeld.coordinator.txn.ending import why_not_end
+from blumfeld.coordinator.txn.ending import validate_end_txn
 from blumfeld.coordinator.txn.markers import Markers, TopicPartition
 from blumfeld.coordinator.txn.state import (
-    EPOCH_RAISING_VERSION,
-    LAST_EPOCH,
-    LAST_GIVEN_EPOCH,
+    EPOCH_BUMP_VERSION,
+    MAX_EPOCH,
+    MAX_ISSUED_EPOCH,
     NO_EPOCH,
     NO_ID,
     Transaction,
@@ -44,10 +44,10 @@ EXPIRE_KEY = ("expire",)
 COMPLETE = "complete"
 
 COMPLETION_RETRY_MS = 100
-NEXT_TURN_MS = 10
+SLICE_INTERVAL_MS = 10
 
 
-class Surroundings(Protocol):
+class ShardContext(Protocol):
     """The broker services that the transaction state machine uses."""
 
     @property
@@ -78,16 +78,16 @@ class TransactionMachine:
         context: Access to feature levels, producer IDs and the marker sender.
     """
 
-    def __init__(self, timers: Timers, config: TransactionConfig, surroundings: Surroundings) -> None:
+    def __init__(self, timers: Timers, config: TransactionConfig, context: ShardContext) -> None:
         self.transactions: dict[str, Transaction] = {}
         self._timers = timers
         self._config = config
-        self._surroundings = surroundings
+        self._context = context
         self._open: set[str] = set()
         """The transactional IDs whose state is ONGOING."""
-        self._under_way: dict[str, Markers] = {}
-        self._epochs_before: dict[str, int] = {}
-        self._to_look_at: list[str] = []
+        self._pending_markers: dict[str, Markers] = {}
+        self._previous_epochs: dict[str, int] = {}
+        self._ids_to_check: list[str] = []
 
     # --- Requests ---
 
@@ -100,42 +100,42 @@ class TransactionMachine:
         transactional_id = request.transactional_id
         assert transactional_id is not None
         expected = request.producer_epoch if request.producer_id != NO_ID else None
-        found = self.transactions.get(transactional_id)
-        if found is not None:
-            if found.is_prepared:
-                return _uninitialized(ticket, ErrorCode.CONCURRENT_TRANSACTIONS)
-            if expected is not None and not _may_go_on(found, request.producer_id, request.producer_epoch):
-                return _uninitialized(ticket, ErrorCode.PRODUCER_FENCED)
-            if found.state is TransactionState.ONGOING:
-                return self._abort(transactional_id, found, now_ms, ticket)
-        producer_id = NO_ID if found is None else found.producer_id
-        epoch = NO_EPOCH if found is None else found.producer_epoch
-        before = NO_EPOCH
-        if found is not None and expected is not None and expected != epoch:
-            before = self._epoch_before(transactional_id, found)
-            if expected != before:
-                return _uninitialized(ticket, ErrorCode.PRODUCER_FENCED)
-        elif found is None or found.is_exhausted:
-            new_id = self._surroundings.take_producer_id()
+        current = self.transactions.get(transactional_id)
+        if current is not None:
+            if current.is_prepared:
+                return _init_error(ticket, ErrorCode.CONCURRENT_TRANSACTIONS)
+            if expected is not None and not _is_same_producer(current, request.producer_id, request.producer_epoch):
+                return _init_error(ticket, ErrorCode.PRODUCER_FENCED)
+            if current.state is TransactionState.ONGOING:
+                return self._abort(transactional_id, current, now_ms, ticket)
+        producer_id = NO_ID if current is None else current.producer_id
+        epoch = NO_EPOCH if current is None else current.producer_epoch
+        previous_epoch = NO_EPOCH
+        if current is not None and expected is not None and expected != epoch:
+            previous_epoch = self._previous_epoch(transactional_id, current)
+            if expected != previous_epoch:
+                return _init_error(ticket, ErrorCode.PRODUCER_FENCED)
+        elif current is None or current.is_exhausted:
+            new_id = self._context.take_producer_id()
             if new_id is None:
-                return _uninitialized(ticket, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
-            before = NO_EPOCH if expected is None else epoch
+                return _init_error(ticket, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+            previous_epoch = NO_EPOCH if expected is None else epoch
             producer_id, epoch = new_id, 0
         else:
-            before = NO_EPOCH if expected is None else epoch
+            previous_epoch = NO_EPOCH if expected is None else epoch
             epoch += 1
         if not self.transactions:
             self._timers.schedule(EXPIRE_KEY, self._config.expiration_interval_ms)
-        begun = (found or Transaction(producer_id)).initialized(
+        initialized = (current or Transaction(producer_id)).initialized(
             producer_id, epoch, request.transaction_timeout_ms, now_ms
         )
 
         def remember() -> Decision:
-            self._epochs_before[transactional_id] = before
+            self._previous_epochs[transactional_id] = previous_epoch
             return NOTHING
 
         response = InitProducerIdResponse(error_code=ErrorCode.NONE, producer_id=producer_id, producer_epoch=epoch)
-        return Decision([self._record(transactional_id, begun)], [Answer(ticket, response)], then=remember)
+        return Decision([self._record(transactional_id, initialized)], [Completion(ticket, response)], then=remember)
 
     def add_partitions(
         self,
@@ -148,20 +148,20 @@ class TransactionMachine:
         now_ms: int,
     ) -> Decision:
         """Handle AddPartitionsToTxn or AddOffsetsToTxn. Either all partitions are added or none."""
-        found = self.transactions.get(transactional_id)
-        error = _why_not_use(found, producer_id, producer_epoch)
-        if found is not None and found.is_prepared:
+        current = self.transactions.get(transactional_id)
+        error = _validate_producer(current, producer_id, producer_epoch)
+        if current is not None and current.is_prepared:
             error = ErrorCode.CONCURRENT_TRANSACTIONS  # The producer may already use its next producer ID.
         if error is not ErrorCode.NONE:
-            return _settled(ticket, dict.fromkeys(partitions, error))
-        assert found is not None
-        answer = dict.fromkeys(partitions, ErrorCode.NONE)
-        if found.state is TransactionState.ONGOING and found.partitions.issuperset(partitions):
-            return _settled(ticket, answer)
+            return _respond(ticket, dict.fromkeys(partitions, error))
+        assert current is not None
+        response = dict.fromkeys(partitions, ErrorCode.NONE)
+        if current.state is TransactionState.ONGOING and current.partitions.issuperset(partitions):
+            return _respond(ticket, response)
         if not self._open:
             self._timers.schedule(ABORT_KEY, self._config.abort_interval_ms)
-        changed = found.with_partitions(partitions, client_version, now_ms)
-        return Decision([self._record(transactional_id, changed)], [Answer(ticket, answer)])
+        changed = current.with_partitions(partitions, client_version, now_ms)
+        return Decision([self._record(transactional_id, changed)], [Completion(ticket, response)])
 
     def verify_partitions(
         self,
@@ -172,54 +172,56 @@ class TransactionMachine:
         ticket: Ticket,
     ) -> Decision:
         """Check that partitions are in the transaction, before their leader accepts its first batch (KIP-890)."""
-        found = self.transactions.get(transactional_id)
-        error = _why_not_use(found, producer_id, producer_epoch)
+        current = self.transactions.get(transactional_id)
+        error = _validate_producer(current, producer_id, producer_epoch)
         if error is not ErrorCode.NONE:
-            return _settled(ticket, dict.fromkeys(partitions, error))
-        assert found is not None
-        taking_part = found.partitions
-        return _settled(
-            ticket, {p: ErrorCode.NONE if p in taking_part else ErrorCode.TRANSACTION_ABORTABLE for p in partitions}
+            return _respond(ticket, dict.fromkeys(partitions, error))
+        assert current is not None
+        members = current.partitions
+        return _respond(
+            ticket, {p: ErrorCode.NONE if p in members else ErrorCode.TRANSACTION_ABORTABLE for p in partitions}
         )
 
     def end(self, request: EndTxnRequest, client_version: int, ticket: Ticket, now_ms: int) -> Decision:
         """Handle EndTxn. The response is sent once the outcome is committed, and the markers are written afterwards."""
         transactional_id, committed = request.transactional_id, request.committed
-        found = self.transactions.get(transactional_id)
-        if found is None:
-            return _not_ended(ticket, ErrorCode.INVALID_PRODUCER_ID_MAPPING)
-        error = why_not_end(
-            found, request.producer_id, request.producer_epoch, committed=committed, client_version=client_version
+        current = self.transactions.get(transactional_id)
+        if current is None:
+            return _end_error(ticket, ErrorCode.INVALID_PRODUCER_ID_MAPPING)
+        error = validate_end_txn(
+            current, request.producer_id, request.producer_epoch, committed=committed, client_version=client_version
         )
         if error is ErrorCode.NONE:
-            return _settled(ticket, _ended(client_version, found.producer_id, found.producer_epoch))
+            return _respond(ticket, _end_response(client_version, current.producer_id, current.producer_epoch))
         if error is not None:
-            return _not_ended(ticket, error)
-        epoch, next_id = found.producer_epoch, NO_ID
-        if client_version >= EPOCH_RAISING_VERSION:
-            if found.is_exhausted:
-                taken = self._surroundings.take_producer_id()
+            return _end_error(ticket, error)
+        epoch, next_id = current.producer_epoch, NO_ID
+        if client_version >= EPOCH_BUMP_VERSION:
+            if current.is_exhausted:
+                taken = self._context.take_producer_id()
                 if taken is None:
-                    return _not_ended(ticket, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+                    return _end_error(ticket, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
                 next_id = taken
-            epoch = min(epoch + 1, LAST_EPOCH)
-        prepared = found.prepared(
+            epoch = min(epoch + 1, MAX_EPOCH)
+        prepared = current.prepared(
             committed=committed, epoch=epoch, next_producer_id=next_id, client_version=client_version, now_ms=now_ms
         )
-        return self._prepare(transactional_id, prepared, Answer(ticket, _ended(client_version, *prepared.following)))
+        return self._prepare(
+            transactional_id, prepared, Completion(ticket, _end_response(client_version, *prepared.next_identity))
+        )
 
     # --- Markers and timers ---
 
-    def marked(self, markers: Markers, now_ms: int) -> Decision:
+    def on_markers_written(self, markers: Markers, now_ms: int) -> Decision:
         """Complete a transaction after each of its partitions has received the marker or was deleted."""
         transactional_id = markers.transactional_id
-        if self._under_way.get(transactional_id) is not markers:
+        if self._pending_markers.get(transactional_id) is not markers:
             return NOTHING
         return self._complete(transactional_id, now_ms)
 
-    def lead_on(self) -> Decision:
+    def resend_markers(self) -> Decision:
         """Resend the pending markers in a new leader epoch, because brokers may fence the old coordinator epoch."""
-        for transactional_id in list(self._under_way):
+        for transactional_id in list(self._pending_markers):
             self._send_markers(transactional_id)
         return NOTHING
 
@@ -245,16 +247,16 @@ class TransactionMachine:
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
         """Handle an expired timer: abort timed-out transactions, expire old IDs, or retry a completion."""
         if key == ABORT_KEY:
-            return self._abort_abandoned(now_ms)
+            return self._abort_timed_out(now_ms)
         if key == EXPIRE_KEY:
-            return self._forget_old(now_ms)
+            return self._expire_old_ids(now_ms)
         if key[0] == COMPLETE:
             return self._complete(key[1], now_ms)
         assert key[0] == "abandoned"
-        found = self.transactions.get(key[1])
-        if found is None or not self._is_abandoned(found, now_ms):
+        current = self.transactions.get(key[1])
+        if current is None or not self._is_timed_out(current, now_ms):
             return NOTHING
-        return self._abort(key[1], found, now_ms)
+        return self._abort(key[1], current, now_ms)
 
     # --- Replay ---
 
@@ -267,7 +269,7 @@ class TransactionMachine:
         transactional_id = record.key.transactional_id
         if record.value is None:
             self.transactions.pop(transactional_id, None)
-            self._epochs_before.pop(transactional_id, None)
+            self._previous_epochs.pop(transactional_id, None)
             self._open.discard(transactional_id)
             return
         transaction = self.transactions[transactional_id] = records.transaction_of(record.value)
@@ -281,19 +283,21 @@ class TransactionMachine:
 
     # --- Ending transactions ---
 
-    def _abort(self, transactional_id: str, found: Transaction, now_ms: int, ticket: Ticket | None = None) -> Decision:
+    def _abort(
+        self, transactional_id: str, current: Transaction, now_ms: int, ticket: Ticket | None = None
+    ) -> Decision:
         """Abort an open transaction on the coordinator's initiative, and bump the epoch to fence its producer."""
-        version, next_id = self._surroundings.transaction_version, NO_ID
-        if version < EPOCH_RAISING_VERSION:
+        version, next_id = self._context.transaction_version, NO_ID
+        if version < EPOCH_BUMP_VERSION:
             version = 0
-        elif found.is_exhausted:
-            taken = self._surroundings.take_producer_id()
+        elif current.is_exhausted:
+            taken = self._context.take_producer_id()
             if taken is None:
-                return NOTHING if ticket is None else _uninitialized(ticket, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+                return NOTHING if ticket is None else _init_error(ticket, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
             next_id = taken
-        prepared = found.prepared(
+        prepared = current.prepared(
             committed=False,
-            epoch=min(found.producer_epoch + 1, LAST_EPOCH),
+            epoch=min(current.producer_epoch + 1, MAX_EPOCH),
             next_producer_id=next_id,
             client_version=version,
             now_ms=now_ms,
@@ -301,36 +305,36 @@ class TransactionMachine:
         if ticket is None:
             return self._prepare(transactional_id, prepared)
         response = InitProducerIdResponse(error_code=ErrorCode.CONCURRENT_TRANSACTIONS, producer_epoch=NO_EPOCH)
-        return self._prepare(transactional_id, prepared, Answer(ticket, response))
+        return self._prepare(transactional_id, prepared, Completion(ticket, response))
 
-    def _prepare(self, transactional_id: str, prepared: Transaction, *answers: Answer) -> Decision:
+    def _prepare(self, transactional_id: str, prepared: Transaction, *responses: Completion) -> Decision:
         has_new_epoch = prepared.producer_epoch != self.transactions[transactional_id].producer_epoch
 
-        def forget_epoch() -> Decision:
+        def clear_previous_epoch() -> Decision:
             if has_new_epoch:
-                self._epochs_before.pop(transactional_id, None)
+                self._previous_epochs.pop(transactional_id, None)
             return NOTHING
 
         return Decision(
             [self._record(transactional_id, prepared)],
-            answers,
-            then=forget_epoch,
+            responses,
+            then=clear_previous_epoch,
             committed=partial(self._send_markers, transactional_id),
         )
 
     def _send_markers(self, transactional_id: str) -> None:
         ended = self.transactions[transactional_id]
         assert ended.is_prepared
-        markers = self._under_way[transactional_id] = Markers(
+        markers = self._pending_markers[transactional_id] = Markers(
             transactional_id=transactional_id,
             producer_id=ended.producer_id,
             producer_epoch=ended.producer_epoch,
-            coordinator_epoch=self._surroundings.coordinator_epoch,
+            coordinator_epoch=self._context.coordinator_epoch,
             committed=ended.state is TransactionState.PREPARE_COMMIT,
             transaction_version=ended.client_version,
             partitions=ended.partitions,
         )
-        self._surroundings.send(markers)
+        self._context.send(markers)
 
     def _complete(self, transactional_id: str, now_ms: int) -> Decision:
         """Write the COMPLETE_* record of a transaction. A timer retries the write if it fails."""
@@ -338,7 +342,7 @@ class TransactionMachine:
         self._timers.schedule(key, COMPLETION_RETRY_MS)
 
         def finish() -> Decision:
-            del self._under_way[transactional_id]
+            del self._pending_markers[transactional_id]
             self._timers.cancel(key)
             return NOTHING
 
@@ -347,89 +351,89 @@ class TransactionMachine:
 
     # --- Timeouts and expiry ---
 
-    def _abort_abandoned(self, now_ms: int) -> Decision:
+    def _abort_timed_out(self, now_ms: int) -> Decision:
         """Schedule a separate abort for each transaction that has timed out."""
         if self._open:
             self._timers.schedule(ABORT_KEY, self._config.abort_interval_ms)
         for transactional_id in self._open:
-            if self._is_abandoned(self.transactions[transactional_id], now_ms):
+            if self._is_timed_out(self.transactions[transactional_id], now_ms):
                 self._timers.schedule(("abandoned", transactional_id), 0)
         return NOTHING
 
-    def _is_abandoned(self, transaction: Transaction, now_ms: int) -> bool:
+    def _is_timed_out(self, transaction: Transaction, now_ms: int) -> bool:
         return (
             transaction.state is TransactionState.ONGOING
             and transaction.timeout_ms != UNLIMITED_TIMEOUT_MS
             and transaction.started_ms + transaction.timeout_ms < now_ms
         )
 
-    def _forget_old(self, now_ms: int) -> Decision:
+    def _expire_old_ids(self, now_ms: int) -> Decision:
         """Run one slice of the sweep that deletes IDs unused for transactional.id.expiration.ms."""
-        to_look_at = self._to_look_at or [*self.transactions]
-        self._to_look_at = []
-        if not to_look_at:
+        ids_to_check = self._ids_to_check or [*self.transactions]
+        self._ids_to_check = []
+        if not ids_to_check:
             return NOTHING
         self._timers.schedule(EXPIRE_KEY, self._config.expiration_interval_ms)
         oldest_ms = now_ms - self._config.id_expiration_ms
         tombstones: list[LogRecord] = []
-        for _ in range(min(len(to_look_at), budgets.EXPIRY_CHECKS)):
-            transactional_id = to_look_at.pop()
-            found = self.transactions.get(transactional_id)
-            if found is not None and _is_at_rest(found) and found.updated_ms <= oldest_ms:
+        for _ in range(min(len(ids_to_check), budgets.EXPIRY_CHECKS)):
+            transactional_id = ids_to_check.pop()
+            current = self.transactions.get(transactional_id)
+            if current is not None and _is_idle(current) and current.updated_ms <= oldest_ms:
                 tombstones.append(records.tombstone(transactional_id))
                 if len(tombstones) == budgets.EXPIRY_TOMBSTONES:
                     break
 
-        def go_on() -> Decision:
-            if to_look_at:
-                self._to_look_at = to_look_at
-                self._timers.schedule(EXPIRE_KEY, NEXT_TURN_MS)
+        def resume() -> Decision:
+            if ids_to_check:
+                self._ids_to_check = ids_to_check
+                self._timers.schedule(EXPIRE_KEY, SLICE_INTERVAL_MS)
             return NOTHING
 
-        return Decision(tombstones, atomic=False, then=go_on) if tombstones else go_on()
+        return Decision(tombstones, atomic=False, then=resume) if tombstones else resume()
 
     def _record(self, transactional_id: str, transaction: Transaction) -> LogRecord:
-        return records.transaction_record(transactional_id, transaction, self._surroundings.transaction_version)
+        return records.transaction_record(transactional_id, transaction, self._context.transaction_version)
 
-    def _epoch_before(self, transactional_id: str, found: Transaction) -> int:
+    def _previous_epoch(self, transactional_id: str, current: Transaction) -> int:
         """Return the epoch with which the producer may retry the request that gave it the current epoch."""
-        if found.client_version >= EPOCH_RAISING_VERSION and found.state is not TransactionState.EMPTY:
-            return found.producer_epoch - 1 if found.producer_epoch else LAST_GIVEN_EPOCH
-        return self._epochs_before.get(transactional_id, NO_EPOCH)
+        if current.client_version >= EPOCH_BUMP_VERSION and current.state is not TransactionState.EMPTY:
+            return current.producer_epoch - 1 if current.producer_epoch else MAX_ISSUED_EPOCH
+        return self._previous_epochs.get(transactional_id, NO_EPOCH)
 
 
-def _is_at_rest(transaction: Transaction) -> bool:
+def _is_idle(transaction: Transaction) -> bool:
     return transaction.state is not TransactionState.ONGOING and not transaction.is_prepared
 
 
-def _may_go_on(found: Transaction, producer_id: int, producer_epoch: int) -> bool:
+def _is_same_producer(current: Transaction, producer_id: int, producer_epoch: int) -> bool:
     """Return whether the request is from the current producer, which may have missed its new producer ID."""
-    has_new_id = producer_id == found.previous_producer_id and producer_epoch >= LAST_GIVEN_EPOCH
-    return producer_id == found.producer_id or has_new_id
+    has_new_id = producer_id == current.previous_producer_id and producer_epoch >= MAX_ISSUED_EPOCH
+    return producer_id == current.producer_id or has_new_id
 
 
-def _why_not_use(found: Transaction | None, producer_id: int, producer_epoch: int) -> ErrorCode:
-    if found is None or found.producer_id != producer_id:
+def _validate_producer(current: Transaction | None, producer_id: int, producer_epoch: int) -> ErrorCode:
+    if current is None or current.producer_id != producer_id:
         return ErrorCode.INVALID_PRODUCER_ID_MAPPING
-    if found.producer_epoch != producer_epoch:
+    if current.producer_epoch != producer_epoch:
         return ErrorCode.PRODUCER_FENCED
-    return ErrorCode.CONCURRENT_TRANSACTIONS if found.is_prepared else ErrorCode.NONE
+    return ErrorCode.CONCURRENT_TRANSACTIONS if current.is_prepared else ErrorCode.NONE
 
 
-def _settled(ticket: Ticket, answer: object) -> Decision:
+def _respond(ticket: Ticket, response: object) -> Decision:
     """Return a decision that sends a response once all earlier writes are committed."""
-    return Decision(answers=[Answer(ticket, answer)], settled=True)
+    return Decision(responses=[Completion(ticket, response)], await_commit=True)
 
 
-def _uninitialized(ticket: Ticket, error: ErrorCode) -> Decision:
-    return _settled(ticket, InitProducerIdResponse(error_code=error, producer_epoch=NO_EPOCH))
+def _init_error(ticket: Ticket, error: ErrorCode) -> Decision:
+    return _respond(ticket, InitProducerIdResponse(error_code=error, producer_epoch=NO_EPOCH))
 
 
-def _not_ended(ticket: Ticket, error: ErrorCode) -> Decision:
-    return _settled(ticket, EndTxnResponse(error_code=error))
+def _end_error(ticket: Ticket, error: ErrorCode) -> Decision:
+    return _respond(ticket, EndTxnResponse(error_code=error))
 
 
-def _ended(client_version: int, producer_id: int, producer_epoch: int) -> EndTxnResponse:
-    if client_version < EPOCH_RAISING_VERSION:
+def _end_response(client_version: int, producer_id: int, producer_epoch: int) -> EndTxnResponse:
+    if client_version < EPOCH_BUMP_VERSION:
         return EndTxnResponse(error_code=ErrorCode.NONE)
     return EndTxnResponse(error_code=ErrorCode.NONE, producer_id=producer_id, producer_epoch=producer_epoch)

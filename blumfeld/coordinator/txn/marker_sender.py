@@ -22,7 +22,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.concurrency.backoff import Backoff
-from blumfeld.coordinator.broker_pool import OtherBrokers
+from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from blumfeld.rpc.errors import LinkError
@@ -37,12 +37,12 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.coordinator.marking")
 
-FIRST_PAUSE_S: Final = 0.02
-LONGEST_PAUSE_S: Final = 1.0
-MOST_PARTITIONS: Final = 10_000
+INITIAL_BACKOFF_S: Final = 0.02
+MAX_BACKOFF_S: Final = 1.0
+MAX_PARTITIONS_PER_REQUEST: Final = 10_000
 """The maximum number of partitions per request, unless a single transaction has more."""
 
-SETTLED: Final = frozenset(
+FINAL_RESULTS: Final = frozenset(
     {
         ErrorCode.NONE,
         ErrorCode.INVALID_PRODUCER_EPOCH,  # The partition has a later marker.
@@ -53,29 +53,29 @@ SETTLED: Final = frozenset(
 """The results after which a partition no longer needs a marker."""
 
 
-class _Ending:
+class _PendingMarkers:
     """The progress of one transaction's markers: the remaining partitions and those that are waiting for a retry."""
 
-    __slots__ = ("backoff", "done", "left", "markers", "over", "resting", "timer")
+    __slots__ = ("backoff", "done", "is_finished", "markers", "remaining", "retrying", "timer")
 
     def __init__(self, markers: Markers, done: Callable[[], None]) -> None:
         self.markers = markers
         self.done = done
-        self.left = set(markers.partitions)
-        self.resting: set[TopicPartition] = set()
+        self.remaining = set(markers.partitions)
+        self.retrying: set[TopicPartition] = set()
         self.timer: asyncio.TimerHandle | None = None
-        self.backoff = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
-        self.over = False
+        self.backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
+        self.is_finished = False
 
-    def end(self) -> None:
+    def finish(self) -> None:
         """Stop sending these markers, without calling `done`."""
-        self.over = True
+        self.is_finished = True
         if self.timer is not None:
             self.timer.cancel()
             self.timer = None
 
 
-_Batch = dict[_Ending, set["TopicPartition"]]
+_Batch = dict[_PendingMarkers, set["TopicPartition"]]
 
 
 class MarkerSender:
@@ -103,15 +103,15 @@ class MarkerSender:
         self._replicas = replicas
         self._writer = writer
         self._partition_for = partition_for
-        self._brokers = OtherBrokers(env, replicas.membership, listener, "txn-markers")
-        self._endings: dict[str, _Ending] = {}
+        self._brokers = BrokerPool(env, replicas.membership, listener, "txn-markers")
+        self._pending: dict[str, _PendingMarkers] = {}
         self._queues: dict[int, _Batch] = {}
         """The queued markers by broker ID. A queue exists exactly while a task is draining it."""
         self._tasks: dict[asyncio.Task[None], None] = {}
 
     def __len__(self) -> int:
         """Return the number of transactions that are waiting for their markers."""
-        return len(self._endings)
+        return len(self._pending)
 
     def send(self, markers: Markers, done: Callable[[], None]) -> None:
         """Write markers to all their partitions, then call `done`. This replaces pending markers of the same ID.
@@ -119,31 +119,33 @@ class MarkerSender:
         Sending starts in the next loop iteration, so that the producer's response goes out first. Any request that
         arrives after that response still sees the markers in the local partitions.
         """
-        before = self._endings.pop(markers.transactional_id, None)
+        before = self._pending.pop(markers.transactional_id, None)
         if before is not None:
-            before.end()
-        ending = self._endings[markers.transactional_id] = _Ending(markers, done)
-        asyncio.get_running_loop().call_soon(self._route, ending, markers.partitions)
+            before.finish()
+        pending = self._pending[markers.transactional_id] = _PendingMarkers(markers, done)
+        asyncio.get_running_loop().call_soon(self._route, pending, markers.partitions)
 
-    def forget(self, partition: int) -> None:
+    def cancel_partition(self, partition: int) -> None:
         """Drop the markers of a `__transaction_state` partition that this broker no longer leads."""
-        for transactional_id in [known for known in self._endings if self._partition_for(known) == partition]:
-            self._endings.pop(transactional_id).end()
+        for transactional_id in [
+            pending_id for pending_id in self._pending if self._partition_for(pending_id) == partition
+        ]:
+            self._pending.pop(transactional_id).finish()
 
     def apply(self, delta: MetadataDelta) -> None:
         """Retry the waiting markers after a metadata change, because their partitions may have new leaders."""
         if delta.cluster is not None:
             self._brokers.brokers_changed()
         if delta.topics is not None or delta.cluster is not None:
-            for ending in list(self._endings.values()):
-                if ending.resting:
-                    self._try_again(ending)
+            for pending in list(self._pending.values()):
+                if pending.retrying:
+                    self._retry(pending)
 
     async def stop(self) -> None:
         """Stop sending. The next coordinator resends all pending markers."""
-        endings, self._endings = self._endings, {}
-        for ending in endings.values():
-            ending.end()
+        all_pending, self._pending = self._pending, {}
+        for pending in all_pending.values():
+            pending.finish()
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -153,34 +155,34 @@ class MarkerSender:
 
     # --- Routing ---
 
-    def _route(self, ending: _Ending, partitions: Iterable[TopicPartition]) -> None:
+    def _route(self, pending: _PendingMarkers, partitions: Iterable[TopicPartition]) -> None:
         """Route each partition's marker to its current leader, or schedule a retry if there is no available leader."""
-        if ending.over:
+        if pending.is_finished:
             return
         topics, own_id = self._replicas.image.topics, self._replicas.membership.node_id
-        here, nowhere = set(), set()
-        for place in partitions:
-            registration = topics.partition_by_name(*place)
+        local, leaderless = set(), set()
+        for topic_partition in partitions:
+            registration = topics.partition_by_name(*topic_partition)
             if registration is None:
-                ending.left.discard(place)  # The partition was deleted.
+                pending.remaining.discard(topic_partition)  # The partition was deleted.
             elif registration.leader == own_id:
-                here.add(place)
-            elif registration.leader < 0 or not self._brokers.is_there(registration.leader):
-                nowhere.add(place)
+                local.add(topic_partition)
+            elif registration.leader < 0 or not self._brokers.is_available(registration.leader):
+                leaderless.add(topic_partition)
             else:
-                self._queue(registration.leader).setdefault(ending, set()).add(place)
-        if nowhere:
-            self._rest(ending, nowhere)
-        if here:
-            self._write(ending, here)
+                self._queue(registration.leader).setdefault(pending, set()).add(topic_partition)
+        if leaderless:
+            self._schedule_retry(pending, leaderless)
+        if local:
+            self._write(pending, local)
         else:
-            self._finish_if_told(ending)
+            self._finish_if_done(pending)
 
     def _queue(self, broker_id: int) -> _Batch:
         queue = self._queues.get(broker_id)
         if queue is None:
             queue = self._queues[broker_id] = {}
-            self._start(self._tell(broker_id, queue))
+            self._start(self._drain_queue(broker_id, queue))
         return queue
 
     def _start(self, work: Awaitable[None]) -> None:
@@ -190,102 +192,109 @@ class MarkerSender:
 
     # --- Sending ---
 
-    def _write(self, ending: _Ending, partitions: set[TopicPartition]) -> None:
-        reply = self._writer.write(ending.markers._replace(partitions=frozenset(partitions)))
+    def _write(self, pending: _PendingMarkers, partitions: set[TopicPartition]) -> None:
+        reply = self._writer.write(pending.markers._replace(partitions=frozenset(partitions)))
         if isinstance(reply, Mapping):
-            self._told(ending, reply)
+            self._on_results(pending, reply)
         else:
-            self._start(self._written(ending, partitions, reply))
+            self._start(self._await_local_write(pending, partitions, reply))
 
-    async def _written(self, ending: _Ending, partitions: set[TopicPartition], reply: Awaitable[Errors]) -> None:
+    async def _await_local_write(
+        self, pending: _PendingMarkers, partitions: set[TopicPartition], reply: Awaitable[Errors]
+    ) -> None:
         try:
-            self._told(ending, await reply)
+            self._on_results(pending, await reply)
         except Exception:  # noqa: BLE001  - a bug must not leave a transaction open forever
-            _log.exception("Failed to write the transaction markers of %r", _id(ending))
-            self._rest(ending, partitions & ending.left)
+            _log.exception("Failed to write the transaction markers of %r", _id(pending))
+            self._schedule_retry(pending, partitions & pending.remaining)
 
-    async def _tell(self, broker_id: int, queue: _Batch) -> None:
+    async def _drain_queue(self, broker_id: int, queue: _Batch) -> None:
         """Send requests to a broker until its queue is empty."""
         try:
             while queue:
                 batch = _take(queue)
                 if batch:
-                    await self._tell_once(broker_id, batch)
+                    await self._send_batch(broker_id, batch)
         finally:
             del self._queues[broker_id]
 
-    async def _tell_once(self, broker_id: int, batch: _Batch) -> None:
+    async def _send_batch(self, broker_id: int, batch: _Batch) -> None:
         try:
-            self._answered(batch, await self._brokers.ask(broker_id, _request(batch), self._timeout_ms))
+            self._on_response(batch, await self._brokers.ask(broker_id, _request(batch), self._timeout_ms))
         except Exception as error:  # noqa: BLE001  - a bug must not leave a transaction open forever
-            is_defect = not isinstance(error, LinkError | ProtocolError)
-            level = logging.ERROR if is_defect else logging.DEBUG
+            is_bug = not isinstance(error, LinkError | ProtocolError)
+            level = logging.ERROR if is_bug else logging.DEBUG
             text = "Failed to send markers to broker %d for %d transaction(s): %s"
-            _log.log(level, text, broker_id, len(batch), error, exc_info=is_defect)
-            for ending, partitions in batch.items():
-                self._rest(ending, partitions & ending.left)
+            _log.log(level, text, broker_id, len(batch), error, exc_info=is_bug)
+            for pending, partitions in batch.items():
+                self._schedule_retry(pending, partitions & pending.remaining)
 
-    def _answered(self, batch: _Batch, response: WriteTxnMarkersResponse) -> None:
+    def _on_response(self, batch: _Batch, response: WriteTxnMarkersResponse) -> None:
         errors = {
             (marker.producer_id, topic.name, partition.partition_index): partition.error_code
             for marker in response.markers
             for topic in marker.topics
             for partition in topic.partitions
         }
-        for ending, partitions in batch.items():
-            producer_id = ending.markers.producer_id
-            unsaid = int(ErrorCode.UNKNOWN_SERVER_ERROR)
-            answers = {place: ErrorCode(errors.get((producer_id, *place), unsaid)) for place in partitions}
-            self._told(ending, answers)
+        for pending, partitions in batch.items():
+            producer_id = pending.markers.producer_id
+            default_error = int(ErrorCode.UNKNOWN_SERVER_ERROR)
+            results = {
+                topic_partition: ErrorCode(errors.get((producer_id, *topic_partition), default_error))
+                for topic_partition in partitions
+            }
+            self._on_results(pending, results)
 
-    def _told(self, ending: _Ending, errors: Errors) -> None:
+    def _on_results(self, pending: _PendingMarkers, errors: Errors) -> None:
         """Process the per-partition results of a marker write."""
-        if ending.over:
+        if pending.is_finished:
             return
         failed = set()
-        for place, error in errors.items():
-            if error in SETTLED:
-                ending.left.discard(place)
+        for topic_partition, error in errors.items():
+            if error in FINAL_RESULTS:
+                pending.remaining.discard(topic_partition)
             elif error is ErrorCode.TRANSACTION_COORDINATOR_FENCED:
                 _log.info(
-                    "%s-%d rejected the marker of %r because a newer coordinator has taken over", *place, _id(ending)
+                    "%s-%d rejected the marker of %r because a newer coordinator has taken over",
+                    *topic_partition,
+                    _id(pending),
                 )
-                del self._endings[_id(ending)]
-                ending.end()
+                del self._pending[_id(pending)]
+                pending.finish()
                 return
             else:
-                _log.debug("%s-%d rejected the marker of %r: %s", *place, _id(ending), error.name)
-                failed.add(place)
+                _log.debug("%s-%d rejected the marker of %r: %s", *topic_partition, _id(pending), error.name)
+                failed.add(topic_partition)
         if failed:
-            self._rest(ending, failed)
-        self._finish_if_told(ending)
+            self._schedule_retry(pending, failed)
+        self._finish_if_done(pending)
 
-    def _finish_if_told(self, ending: _Ending) -> None:
-        if not ending.left and not ending.over:
-            del self._endings[_id(ending)]
-            ending.end()
-            ending.done()
+    def _finish_if_done(self, pending: _PendingMarkers) -> None:
+        if not pending.remaining and not pending.is_finished:
+            del self._pending[_id(pending)]
+            pending.finish()
+            pending.done()
 
     # --- Retries ---
 
-    def _rest(self, ending: _Ending, partitions: set[TopicPartition]) -> None:
+    def _schedule_retry(self, pending: _PendingMarkers, partitions: set[TopicPartition]) -> None:
         """Schedule a retry for the given partitions, with exponential backoff."""
-        if ending.over:
+        if pending.is_finished:
             return
-        ending.resting |= partitions
-        if ending.timer is None:
-            ending.timer = asyncio.get_running_loop().call_later(ending.backoff.next_delay_s(), self._try_again, ending)
+        pending.retrying |= partitions
+        if pending.timer is None:
+            pending.timer = asyncio.get_running_loop().call_later(pending.backoff.next_delay_s(), self._retry, pending)
 
-    def _try_again(self, ending: _Ending) -> None:
-        if ending.timer is not None:
-            ending.timer.cancel()
-            ending.timer = None
-        partitions, ending.resting = ending.resting, set()
-        self._route(ending, partitions)
+    def _retry(self, pending: _PendingMarkers) -> None:
+        if pending.timer is not None:
+            pending.timer.cancel()
+            pending.timer = None
+        partitions, pending.retrying = pending.retrying, set()
+        self._route(pending, partitions)
 
 
-def _id(ending: _Ending) -> str:
-    return ending.markers.transactional_id
+def _id(pending: _PendingMarkers) -> str:
+    return pending.markers.transactional_id
 
 
 def _take(queue: _Batch) -> _Batch:
@@ -293,36 +302,38 @@ def _take(queue: _Batch) -> _Batch:
     batch: _Batch = {}
     producers: set[int] = set()
     size = 0
-    for ending in list(queue):
-        if ending.over:
-            del queue[ending]
+    for pending in list(queue):
+        if pending.is_finished:
+            del queue[pending]
             continue
-        if ending.markers.producer_id in producers or (batch and size + len(queue[ending]) > MOST_PARTITIONS):
+        if pending.markers.producer_id in producers or (
+            batch and size + len(queue[pending]) > MAX_PARTITIONS_PER_REQUEST
+        ):
             continue
-        producers.add(ending.markers.producer_id)
-        batch[ending] = queue.pop(ending)
-        size += len(batch[ending])
+        producers.add(pending.markers.producer_id)
+        batch[pending] = queue.pop(pending)
+        size += len(batch[pending])
     return batch
 
 
 def _request(batch: _Batch) -> WriteTxnMarkersRequest:
     markers = []
-    for ending, partitions in batch.items():
+    for pending, partitions in batch.items():
         topics: dict[str, list[int]] = {}
         for topic, index in partitions:
             topics.setdefault(topic, []).append(index)
-        told = ending.markers
+        transaction = pending.markers
         markers.append(
             WriteTxnMarkersRequest.Marker(
-                producer_id=told.producer_id,
-                producer_epoch=told.producer_epoch,
-                transaction_result=told.committed,
+                producer_id=transaction.producer_id,
+                producer_epoch=transaction.producer_epoch,
+                transaction_result=transaction.committed,
                 topics=[
                     WriteTxnMarkersRequest.Marker.Topic(name=name, partition_indexes=indexes)
                     for name, indexes in topics.items()
                 ],
-                coordinator_epoch=told.coordinator_epoch,
-                transaction_version=told.transaction_version,
+                coordinator_epoch=transaction.coordinator_epoch,
+                transaction_version=transaction.transaction_version,
             )
         )
     return WriteTxnMarkersRequest(markers=markers)

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Hashable, Mapping
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
-from blumfeld.cluster.replica.partition import ALL_IN_SYNC
+from blumfeld.cluster.replica.partition import ACKS_ALL
 from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.protocol.errors import ErrorCode
 
@@ -66,59 +66,61 @@ class MarkerWriter:
 
     def write(self, markers: Markers) -> Errors | Awaitable[Errors]:
         """Write the marker to each partition and return the error codes once replication has finished or failed."""
-        work = _Writing()
+        writes = _MarkerWrites()
         batch = markers.batch(self._clock.time_ms())
-        for place in markers.partitions:
-            partition = self._replicas.find_by_name(*place)
+        for topic_partition in markers.partitions:
+            partition = self._replicas.find_by_name(*topic_partition)
             if partition is None:
-                work.errors[place] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                writes.errors[topic_partition] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             elif partition.topic == OFFSETS_TOPIC:
-                self._end_offsets(place, markers, work)
+                self._end_offsets(topic_partition, markers, writes)
             else:
-                self._append(place, partition, batch, markers.transaction_version, work)
-        if not work.uncommitted and not work.flushes and not work.offsets:
-            return work.errors
-        keys = [partition.committed for partition, _ in work.uncommitted.values()]
+                self._append(topic_partition, partition, batch, markers.transaction_version, writes)
+        if not writes.uncommitted and not writes.flushes and not writes.offsets:
+            return writes.errors
+        keys = [partition.committed for partition, _ in writes.uncommitted.values()]
         # Register the wait now, because the coroutine could start too late and miss a high watermark update.
-        replicated = self._purgatory.wait(keys, self._timeout_ms, work.try_commit) if keys else None
-        return asyncio.ensure_future(_finish(work, replicated))
+        replicated = self._purgatory.wait(keys, self._timeout_ms, writes.try_commit) if keys else None
+        return asyncio.ensure_future(_finish(writes, replicated))
 
-    def _append(self, place: TopicPartition, partition: Partition, batch: bytes, version: int, work: _Writing) -> None:
+    def _append(
+        self, topic_partition: TopicPartition, partition: Partition, batch: bytes, version: int, writes: _MarkerWrites
+    ) -> None:
         clock = self._clock
         result = partition.append_as_leader(
             batch,
-            acks=ALL_IN_SYNC,
+            acks=ACKS_ALL,
             now=clock.monotonic(),
             now_ms=clock.time_ms(),
             origin="coordinator",
             transaction_version=version,
         )
-        work.errors[place] = result.error
+        writes.errors[topic_partition] = result.error
         if result.error is not ErrorCode.NONE:
             return
-        self._replicas.settle(partition)
+        self._replicas.notify_waiters(partition)
         end = result.last_offset + 1
         if result.must_flush:
-            work.flushes[place] = self._replicas.logs.flushed(partition.log, end)
+            writes.flushes[topic_partition] = self._replicas.logs.request_flush(partition.log, end)
         state = partition.commit_state(end)
         if state is None:
-            work.uncommitted[place] = (partition, end)
+            writes.uncommitted[topic_partition] = (partition, end)
         else:
-            work.errors[place] = state
+            writes.errors[topic_partition] = state
 
-    def _end_offsets(self, place: TopicPartition, markers: Markers, work: _Writing) -> None:
-        reply = self._groups.end_transaction(place[1], markers)
+    def _end_offsets(self, topic_partition: TopicPartition, markers: Markers, writes: _MarkerWrites) -> None:
+        reply = self._groups.end_transaction(topic_partition[1], markers)
         if isinstance(reply, ErrorCode):
-            work.errors[place] = _as_leader(reply)
+            writes.errors[topic_partition] = _as_leader(reply)
         else:
-            work.offsets[place] = reply
+            writes.offsets[topic_partition] = reply
 
 
 Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
 """The result of the marker write in each partition."""
 
 
-class _Writing:
+class _MarkerWrites:
     """The progress of one transaction's marker writes."""
 
     __slots__ = ("errors", "flushes", "offsets", "uncommitted")
@@ -131,32 +133,32 @@ class _Writing:
 
     def try_commit(self, key: Hashable) -> bool | None:
         """Return True to the purgatory once every append is committed, has failed or has timed out."""
-        for place, (partition, end) in list(self.uncommitted.items()):
+        for topic_partition, (partition, end) in list(self.uncommitted.items()):
             state = partition.commit_state(end)
             if state is None and key is EXPIRED:
                 state = ErrorCode.REQUEST_TIMED_OUT
             if state is not None:
-                if self.errors[place] is ErrorCode.NONE:
-                    self.errors[place] = state
-                del self.uncommitted[place]
+                if self.errors[topic_partition] is ErrorCode.NONE:
+                    self.errors[topic_partition] = state
+                del self.uncommitted[topic_partition]
         return None if self.uncommitted else True
 
 
-async def _finish(work: _Writing, replicated: asyncio.Future[bool] | None) -> Errors:
+async def _finish(writes: _MarkerWrites, replicated: asyncio.Future[bool] | None) -> Errors:
     try:
-        for place, reply in work.offsets.items():
-            work.errors[place] = _as_leader(await reply)
-        for place, flush in work.flushes.items():
+        for topic_partition, reply in writes.offsets.items():
+            writes.errors[topic_partition] = _as_leader(await reply)
+        for topic_partition, flush in writes.flushes.items():
             try:
                 await asyncio.wrap_future(flush)
             except OSError:  # The log directory is now offline.
-                work.errors[place] = ErrorCode.KAFKA_STORAGE_ERROR
+                writes.errors[topic_partition] = ErrorCode.KAFKA_STORAGE_ERROR
         if replicated is not None:
             await replicated
     finally:
         if replicated is not None:
             replicated.cancel()
-    return work.errors
+    return writes.errors
 
 
 def _as_leader(error: ErrorCode) -> ErrorCode:

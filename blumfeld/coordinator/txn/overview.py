@@ -32,7 +32,7 @@ class Filters(NamedTuple):
 def describe(transactional_id: str, transaction: Transaction | None) -> State:
     """Describe a transactional ID, including the partitions of its open or prepared transaction."""
     if transaction is None:
-        return undescribed(transactional_id, ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
+        return describe_error(transactional_id, ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
     by_topic: dict[str, list[int]] = {}
     for topic, partition in sorted(transaction.partitions):
         by_topic.setdefault(topic, []).append(partition)
@@ -48,7 +48,7 @@ def describe(transactional_id: str, transaction: Transaction | None) -> State:
     )
 
 
-def undescribed(transactional_id: str, error: ErrorCode) -> State:
+def describe_error(transactional_id: str, error: ErrorCode) -> State:
     """Return the DescribeTransactions error result for one transactional ID."""
     return State(
         error_code=error,
@@ -62,7 +62,7 @@ def undescribed(transactional_id: str, error: ErrorCode) -> State:
     )
 
 
-def listed(
+def list_transactions(
     transactions: Mapping[str, Transaction], filters: Filters, now_ms: int
 ) -> Iterator[ListTransactionsResponse.TransactionState]:
     """Yield the transactions that match the filters."""

@@ -17,8 +17,8 @@ from collections.abc import Awaitable, Collection, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
 from blumfeld.concurrency.backoff import Backoff
-from blumfeld.coordinator.broker_pool import OtherBrokers
-from blumfeld.coordinator.runtime.lazy_response import Later
+from blumfeld.coordinator.broker_pool import BrokerPool
+from blumfeld.coordinator.runtime.lazy_response import LazyResponse
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.add_partitions_to_txn import (
     AddPartitionsToTxnRequest,
@@ -39,12 +39,12 @@ _log = logging.getLogger("blumfeld.coordinator.verifying")
 Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
 
 TRANSACTIONS_TOPIC: Final = "__transaction_state"
-NEWEST: Final = 5
+LATEST_VERSION: Final = 5
 """The AddPartitionsToTxn version used for local calls, which allows TRANSACTION_ABORTABLE."""
-FIRST_PAUSE_S: Final = 0.002
-PATIENCE_S: Final = 0.1
+INITIAL_BACKOFF_S: Final = 0.002
+RETRY_TIMEOUT_S: Final = 0.1
 """How long to retry while the producer's previous transaction is completing, which usually takes a few ms."""
-UNSAID: Final = ErrorCode.NETWORK_EXCEPTION
+MISSING_RESULT_ERROR: Final = ErrorCode.NETWORK_EXCEPTION
 
 
 class Coordinator(Protocol):
@@ -68,17 +68,17 @@ class Coordinator(Protocol):
         ...
 
 
-class _Question(NamedTuple):
+class _Verification(NamedTuple):
     transactional_id: str
     producer_id: int
     producer_epoch: int
     partitions: frozenset[TopicPartition]
     add: bool
-    answer: asyncio.Future[Mapping[TopicPartition, ErrorCode]]
+    future: asyncio.Future[Mapping[TopicPartition, ErrorCode]]
 
-    def answer_all(self, error: ErrorCode) -> None:
-        if not self.answer.done():
-            self.answer.set_result(dict.fromkeys(self.partitions, error))
+    def fail(self, error: ErrorCode) -> None:
+        if not self.future.done():
+            self.future.set_result(dict.fromkeys(self.partitions, error))
 
 
 class TransactionVerifier:
@@ -99,13 +99,13 @@ class TransactionVerifier:
         self._timeout_ms = config.int("request.timeout.ms")
         self._replicas = replicas
         self._transactions = transactions
-        self._brokers = OtherBrokers(env, replicas.membership, listener, "txn-verification")
-        self._queues: dict[int, list[_Question]] = {}
+        self._brokers = BrokerPool(env, replicas.membership, listener, "txn-verification")
+        self._queues: dict[int, list[_Verification]] = {}
         """The queued verifications by broker ID. A queue exists exactly while a task is draining it."""
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._is_stopped = False
 
-    def confirm(
+    def verify(
         self,
         transactional_id: str,
         producer_id: int,
@@ -122,23 +122,23 @@ class TransactionVerifier:
         Args:
             add: Add the partitions to the transaction instead of only verifying them.
         """
-        question = transactional_id, producer_id, producer_epoch, frozenset(partitions), add
-        reply = self._ask(*question)
+        verification = transactional_id, producer_id, producer_epoch, frozenset(partitions), add
+        reply = self._submit(*verification)
         if isinstance(reply, Mapping) and ErrorCode.CONCURRENT_TRANSACTIONS not in reply.values():
-            return _for_writers(reply)
-        return Later(lambda: self._confirm_later(question, reply))
+            return _map_producer_errors(reply)
+        return LazyResponse(lambda: self._verify_with_retries(verification, reply))
 
-    async def _confirm_later(
-        self, question: tuple[str, int, int, frozenset[TopicPartition], bool], reply: Errors | Awaitable[Errors]
+    async def _verify_with_retries(
+        self, verification: tuple[str, int, int, frozenset[TopicPartition], bool], reply: Errors | Awaitable[Errors]
     ) -> Errors:
-        ends, backoff = self._clock.monotonic() + PATIENCE_S, Backoff(FIRST_PAUSE_S)
+        deadline, backoff = self._clock.monotonic() + RETRY_TIMEOUT_S, Backoff(INITIAL_BACKOFF_S)
         while True:
             errors = reply if isinstance(reply, Mapping) else await reply
-            is_ending = question[-1] and ErrorCode.CONCURRENT_TRANSACTIONS in errors.values()
-            if not is_ending or self._clock.monotonic() >= ends:
-                return _for_writers(errors)
+            is_ending = verification[-1] and ErrorCode.CONCURRENT_TRANSACTIONS in errors.values()
+            if not is_ending or self._clock.monotonic() >= deadline:
+                return _map_producer_errors(errors)
             await asyncio.sleep(backoff.next_delay_s())
-            reply = self._ask(*question)
+            reply = self._submit(*verification)
 
     def apply(self, delta: MetadataDelta) -> None:
         """Close the connections to brokers that have moved or become unavailable."""
@@ -155,7 +155,7 @@ class TransactionVerifier:
             await asyncio.wait(tasks)
         self._brokers.close()
 
-    def _ask(
+    def _submit(
         self, transactional_id: str, producer_id: int, epoch: int, partitions: frozenset[TopicPartition], add: bool
     ) -> Errors | Awaitable[Errors]:
         index = self._transactions.partition_for(transactional_id)
@@ -164,38 +164,40 @@ class TransactionVerifier:
             return dict.fromkeys(partitions, ErrorCode.COORDINATOR_NOT_AVAILABLE)
         if registration.leader == self._replicas.membership.node_id:
             return self._transactions.add_partitions(
-                transactional_id, producer_id, epoch, partitions, verify_only=not add, version=NEWEST
+                transactional_id, producer_id, epoch, partitions, verify_only=not add, version=LATEST_VERSION
             )
-        answer: asyncio.Future[Mapping[TopicPartition, ErrorCode]] = asyncio.get_running_loop().create_future()
-        question = _Question(transactional_id, producer_id, epoch, partitions, add, answer)
-        self._queue(registration.leader).append(question)
-        return answer
+        future: asyncio.Future[Mapping[TopicPartition, ErrorCode]] = asyncio.get_running_loop().create_future()
+        verification = _Verification(transactional_id, producer_id, epoch, partitions, add, future)
+        self._queue(registration.leader).append(verification)
+        return future
 
-    def _queue(self, broker_id: int) -> list[_Question]:
+    def _queue(self, broker_id: int) -> list[_Verification]:
         queue = self._queues.get(broker_id)
         if queue is None:
             queue = self._queues[broker_id] = []
-            task = asyncio.get_running_loop().create_task(self._serve(broker_id, queue))
+            task = asyncio.get_running_loop().create_task(self._drain_queue(broker_id, queue))
             self._tasks[task] = None
             task.add_done_callback(self._tasks.pop)
         return queue
 
-    async def _serve(self, broker_id: int, queue: list[_Question]) -> None:
+    async def _drain_queue(self, broker_id: int, queue: list[_Verification]) -> None:
         """Send requests to a broker until its queue is empty."""
-        batch: dict[str, _Question] = {}
+        batch: dict[str, _Verification] = {}
         try:
             while queue:
                 batch = {}
-                for question in queue:
-                    batch.setdefault(question.transactional_id, question)
-                queue[:] = [question for question in queue if batch[question.transactional_id] is not question]
-                await self._ask_once(broker_id, batch)
+                for verification in queue:
+                    batch.setdefault(verification.transactional_id, verification)
+                queue[:] = [
+                    verification for verification in queue if batch[verification.transactional_id] is not verification
+                ]
+                await self._send_batch(broker_id, batch)
         finally:
             del self._queues[broker_id]
-            for question in (*batch.values(), *queue):
-                question.answer_all(ErrorCode.NETWORK_EXCEPTION)
+            for verification in (*batch.values(), *queue):
+                verification.fail(ErrorCode.NETWORK_EXCEPTION)
 
-    async def _ask_once(self, broker_id: int, batch: Mapping[str, _Question]) -> None:
+    async def _send_batch(self, broker_id: int, batch: Mapping[str, _Verification]) -> None:
         try:
             response: AddPartitionsToTxnResponse = await self._brokers.ask(broker_id, _request(batch), self._timeout_ms)
             error = ErrorCode(response.error_code)
@@ -205,41 +207,44 @@ class TransactionVerifier:
             )
             error = ErrorCode.NETWORK_EXCEPTION
         if error is not ErrorCode.NONE:
-            refused = error is ErrorCode.CLUSTER_AUTHORIZATION_FAILED  # This error is not the client's fault.
-            for question in batch.values():
-                question.answer_all(ErrorCode.INVALID_TXN_STATE if refused else error)
+            is_unauthorized = error is ErrorCode.CLUSTER_AUTHORIZATION_FAILED  # This error is not the client's fault.
+            for verification in batch.values():
+                verification.fail(ErrorCode.INVALID_TXN_STATE if is_unauthorized else error)
             return
         for result in response.results_by_transaction:
-            asked = batch.get(result.transactional_id)
-            if asked is not None and not asked.answer.done():
-                answers = dict.fromkeys(asked.partitions, UNSAID)
+            pending = batch.get(result.transactional_id)
+            if pending is not None and not pending.future.done():
+                results = dict.fromkeys(pending.partitions, MISSING_RESULT_ERROR)
                 for topic in result.topic_results:
                     for partition in topic.results_by_partition:
-                        answers[topic.name, partition.partition_index] = ErrorCode(partition.partition_error_code)
-                asked.answer.set_result(answers)
-        for question in batch.values():
-            question.answer_all(UNSAID)
+                        results[topic.name, partition.partition_index] = ErrorCode(partition.partition_error_code)
+                pending.future.set_result(results)
+        for verification in batch.values():
+            verification.fail(MISSING_RESULT_ERROR)
 
 
-def _for_writers(errors: Errors) -> Errors:
+def _map_producer_errors(errors: Errors) -> Errors:
     if ErrorCode.PRODUCER_FENCED not in errors.values():
         return errors
     fenced = ErrorCode.PRODUCER_FENCED
-    return {place: ErrorCode.INVALID_PRODUCER_EPOCH if error is fenced else error for place, error in errors.items()}
+    return {
+        topic_partition: ErrorCode.INVALID_PRODUCER_EPOCH if error is fenced else error
+        for topic_partition, error in errors.items()
+    }
 
 
-def _request(batch: Mapping[str, _Question]) -> AddPartitionsToTxnRequest:
+def _request(batch: Mapping[str, _Verification]) -> AddPartitionsToTxnRequest:
     transactions = []
-    for question in batch.values():
+    for verification in batch.values():
         topics: dict[str, list[int]] = {}
-        for topic, index in question.partitions:
+        for topic, index in verification.partitions:
             topics.setdefault(topic, []).append(index)
         transactions.append(
             AddPartitionsToTxnRequest.Transaction(
-                transactional_id=question.transactional_id,
-                producer_id=question.producer_id,
-                producer_epoch=question.producer_epoch,
-                verify_only=not question.add,
+                transactional_id=verification.transactional_id,
+                producer_id=verification.producer_id,
+                producer_epoch=verification.producer_epoch,
+                verify_only=not verification.add,
                 topics=[AddPartitionsToTxnTopic(name=name, partitions=indexes) for name, indexes in topics.items()],
             )
         )

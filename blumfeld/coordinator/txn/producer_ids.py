@@ -21,7 +21,7 @@ class SpareProducerId:
         self._refill: asyncio.Task[None] | None = None
 
     @property
-    def is_there(self) -> bool:
+    def is_available(self) -> bool:
         return self._spare is not None
 
     def take(self) -> int | None:
@@ -49,8 +49,8 @@ class SpareProducerId:
     async def _fetch(self) -> None:
         if self._spare is None:
             try:
-                got = await self._controller.next_producer_id()
+                result = await self._controller.next_producer_id()
             except ControllerUnavailable:
                 return
-            if not isinstance(got, ErrorCode):
-                self._spare = got
+            if not isinstance(result, ErrorCode):
+                self._spare = result

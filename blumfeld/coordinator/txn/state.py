@@ -24,10 +24,10 @@ if TYPE_CHECKING:
 NO_ID = -1
 NO_EPOCH = -1
 NO_TIME = -1
-LAST_EPOCH = 2**15 - 1
-LAST_GIVEN_EPOCH = LAST_EPOCH - 1
+MAX_EPOCH = 2**15 - 1
+MAX_ISSUED_EPOCH = MAX_EPOCH - 1
 
-EPOCH_RAISING_VERSION = 2
+EPOCH_BUMP_VERSION = 2
 """The transaction.version level from which the end of each transaction bumps the producer epoch."""
 
 
@@ -71,7 +71,7 @@ class Transaction(NamedTuple):
     @property
     def is_exhausted(self) -> bool:
         """Whether the producer ID has no further epoch to give to a producer."""
-        return self.producer_epoch >= LAST_GIVEN_EPOCH
+        return self.producer_epoch >= MAX_ISSUED_EPOCH
 
     @property
     def is_prepared(self) -> bool:
@@ -117,7 +117,7 @@ class Transaction(NamedTuple):
         """Return the state after all markers are written."""
         committed = self.state is TransactionState.PREPARE_COMMIT
         state = TransactionState.COMPLETE_COMMIT if committed else TransactionState.COMPLETE_ABORT
-        producer_id, epoch = self.following
+        producer_id, epoch = self.next_identity
         return self._next(
             state,
             now_ms,
@@ -128,9 +128,9 @@ class Transaction(NamedTuple):
         )
 
     @property
-    def following(self) -> tuple[int, int]:
+    def next_identity(self) -> tuple[int, int]:
         """The producer ID and epoch for the transaction that follows this prepared one."""
-        if self.client_version >= EPOCH_RAISING_VERSION and self.next_producer_id != NO_ID:
+        if self.client_version >= EPOCH_BUMP_VERSION and self.next_producer_id != NO_ID:
             return self.next_producer_id, 0
         return self.producer_id, self.producer_epoch
 

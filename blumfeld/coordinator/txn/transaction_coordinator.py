@@ -16,16 +16,16 @@ from blumfeld.config.topics import internal_segment_bytes
 from blumfeld.coordinator.patterns import matcher
 from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replication_of
-from blumfeld.coordinator.runtime.lazy_response import Later
+from blumfeld.coordinator.runtime.lazy_response import LazyResponse
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.coordinator.txn.config import TransactionConfig
 from blumfeld.coordinator.txn.machine import TransactionMachine
 from blumfeld.coordinator.txn.marker_sender import MarkerSender
 from blumfeld.coordinator.txn.marker_writer import MarkerWriter
-from blumfeld.coordinator.txn.overview import STATES, Filters, describe, listed, undescribed
+from blumfeld.coordinator.txn.overview import STATES, Filters, describe, describe_error, list_transactions
 from blumfeld.coordinator.txn.partition_verifier import TransactionVerifier
 from blumfeld.coordinator.txn.producer_ids import SpareProducerId
-from blumfeld.coordinator.txn.state import EPOCH_RAISING_VERSION
+from blumfeld.coordinator.txn.state import EPOCH_BUMP_VERSION
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_transactions import DescribeTransactionsResponse
 from blumfeld.protocol.messages.end_txn import EndTxnResponse
@@ -56,17 +56,17 @@ Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
 
 TRANSACTIONS_TOPIC = "__transaction_state"
 
-FIRST_RAISING_ADDITION = 4
+FIRST_V2_ADD_PARTITIONS_VERSION = 4
 """The first AddPartitionsToTxn version that brokers send on behalf of transaction version 2 clients."""
-FIRST_RAISING_END = 5
+FIRST_V2_END_TXN_VERSION = 5
 """The first EndTxn version that indicates a transaction version 2 client."""
 
-PATIENCE_S = 0.1
+MARKER_WAIT_S = 0.1
 """How long a request waits for the markers of the previous transaction.
 
 Markers take a few milliseconds, while a client that gets CONCURRENT_TRANSACTIONS backs off for 20 to 100 ms.
 """
-BATCH_PATIENCE_S = 0.02
+BATCHED_MARKER_WAIT_S = 0.02
 """The shorter marker wait for requests from brokers, which batch several transactions."""
 
 
@@ -98,7 +98,7 @@ class TransactionCoordinator:
         self.config = transaction_config = TransactionConfig.of(config)
 
         def make_machine(log: ShardLog, timers: Timers) -> TransactionMachine:
-            return TransactionMachine(timers, transaction_config, _Surroundings(self, log))
+            return TransactionMachine(timers, transaction_config, _ShardContext(self, log))
 
         self.runtime: CoordinatorRuntime[TransactionMachine] = CoordinatorRuntime(
             TRANSACTIONS_TOPIC,
@@ -112,7 +112,7 @@ class TransactionCoordinator:
         self.marker_writer = MarkerWriter(replicas, groups, purgatory, env.clock, config)
         self._sender = MarkerSender(env, config, replicas, self.marker_writer, listener, self.partition_for)
         self.verifier = TransactionVerifier(env, config, replicas, self, listener)
-        self._endings: dict[str, asyncio.Future[None]] = {}
+        self._marker_waiters: dict[str, asyncio.Future[None]] = {}
         """A future for each transactional ID that has requests waiting for its markers."""
         self.topic.apply(replicas.image.topics)
         replicas.subscribe(self)
@@ -141,15 +141,17 @@ class TransactionCoordinator:
         """Load a `__transaction_state` partition that this broker leads, or resend its markers in the new epoch."""
         if partition.topic == TRANSACTIONS_TOPIC:
             self.runtime.elected(partition.index, ReplicaLog(self._replicas, partition, self._clock))
-            self.runtime.tell(partition.index, lambda machine, now_ms: machine.lead_on())
+            self.runtime.execute(partition.index, lambda machine, now_ms: machine.resend_markers())
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
         """Unload a `__transaction_state` partition that this broker no longer leads, and drop its pending markers."""
         if topic == TRANSACTIONS_TOPIC:
             self.runtime.resigned(index)
-            self._sender.forget(index)
-            for transactional_id in [known for known in self._endings if self.partition_for(known) == index]:
-                self._endings.pop(transactional_id).set_result(None)
+            self._sender.cancel_partition(index)
+            for transactional_id in [
+                waiting_id for waiting_id in self._marker_waiters if self.partition_for(waiting_id) == index
+            ]:
+                self._marker_waiters.pop(transactional_id).set_result(None)
 
     @property
     def transaction_version(self) -> int:
@@ -165,19 +167,19 @@ class TransactionCoordinator:
     def init_producer_id(self, request: InitProducerIdRequest) -> Reply[InitProducerIdResponse]:
         """Handle InitProducerId for a transactional producer."""
         if not request.transactional_id:
-            return _refused_producer(ErrorCode.INVALID_REQUEST)
+            return _init_error(ErrorCode.INVALID_REQUEST)
         if not 0 < request.transaction_timeout_ms <= self.config.max_timeout_ms:
-            return _refused_producer(ErrorCode.INVALID_TRANSACTION_TIMEOUT)
+            return _init_error(ErrorCode.INVALID_TRANSACTION_TIMEOUT)
         transactional_id = request.transactional_id
 
-        def ask() -> Reply[InitProducerIdResponse]:
-            return self._ask_with_producer_id(
+        def submit() -> Reply[InitProducerIdResponse]:
+            return self._submit_with_producer_id(
                 transactional_id,
                 lambda machine, ticket, now_ms: machine.initialize(request, ticket, now_ms),
-                _refused_producer,
+                _init_error,
             )
 
-        return self._after_ending(transactional_id, PATIENCE_S, ask)
+        return self._after_markers(transactional_id, MARKER_WAIT_S, submit)
 
     def add_partitions(
         self,
@@ -195,34 +197,34 @@ class TransactionCoordinator:
             version: The AddPartitionsToTxn version. AddOffsetsToTxn is handled like version 3.
         """
 
-        def refuse(error: ErrorCode) -> Errors:
+        def make_error(error: ErrorCode) -> Errors:
             return dict.fromkeys(partitions, error)
 
         def decide(machine: TransactionMachine, ticket: RequestTicket[Errors], now_ms: int) -> Decision:
             if verify_only:
                 return machine.verify_partitions(transactional_id, producer_id, producer_epoch, partitions, ticket)
-            client_version = EPOCH_RAISING_VERSION if version >= FIRST_RAISING_ADDITION else 0
+            client_version = EPOCH_BUMP_VERSION if version >= FIRST_V2_ADD_PARTITIONS_VERSION else 0
             return machine.add_partitions(
                 transactional_id, producer_id, producer_epoch, partitions, client_version, ticket, now_ms
             )
 
         if not transactional_id:
-            return refuse(ErrorCode.INVALID_REQUEST)
+            return make_error(ErrorCode.INVALID_REQUEST)
         index = self.partition_for(transactional_id)
         if verify_only:
-            return self.runtime.request(index, decide, refuse)
-        patience_s = PATIENCE_S if version < FIRST_RAISING_ADDITION else BATCH_PATIENCE_S
-        return self._after_ending(transactional_id, patience_s, lambda: self.runtime.request(index, decide, refuse))
+            return self.runtime.request(index, decide, make_error)
+        timeout_s = MARKER_WAIT_S if version < FIRST_V2_ADD_PARTITIONS_VERSION else BATCHED_MARKER_WAIT_S
+        return self._after_markers(transactional_id, timeout_s, lambda: self.runtime.request(index, decide, make_error))
 
     def end(self, request: EndTxnRequest, version: int) -> Reply[EndTxnResponse]:
         """Handle EndTxn. The response is sent once the outcome is committed."""
         if not request.transactional_id:
-            return _refused_end(ErrorCode.INVALID_REQUEST)
-        client_version = EPOCH_RAISING_VERSION if version >= FIRST_RAISING_END else 0
-        return self._ask_with_producer_id(
+            return _end_error(ErrorCode.INVALID_REQUEST)
+        client_version = EPOCH_BUMP_VERSION if version >= FIRST_V2_END_TXN_VERSION else 0
+        return self._submit_with_producer_id(
             request.transactional_id,
             lambda machine, ticket, now_ms: machine.end(request, client_version, ticket, now_ms),
-            _refused_end,
+            _end_error,
         )
 
     # --- Administration ---
@@ -230,11 +232,11 @@ class TransactionCoordinator:
     def describe(self, transactional_id: str) -> DescribeTransactionsResponse.TransactionState:
         """Return the DescribeTransactions result for one transactional ID."""
         if not transactional_id:
-            return undescribed(transactional_id, ErrorCode.INVALID_REQUEST)
-        return self.runtime.look(
+            return describe_error(transactional_id, ErrorCode.INVALID_REQUEST)
+        return self.runtime.read(
             self.partition_for(transactional_id),
             lambda machine: describe(transactional_id, machine.transactions.get(transactional_id)),
-            lambda error: undescribed(transactional_id, error),
+            lambda error: describe_error(transactional_id, error),
         )
 
     def list(self, request: ListTransactionsRequest) -> ListTransactionsResponse:
@@ -247,58 +249,58 @@ class TransactionCoordinator:
         if matches is None:
             response.error_code = ErrorCode.INVALID_REGULAR_EXPRESSION
             return response
-        asked = dict.fromkeys(request.state_filters)
+        state_names = dict.fromkeys(request.state_filters)
         filters = Filters(
-            {STATES[name] for name in asked if name in STATES} if asked else None,
+            {STATES[name] for name in state_names if name in STATES} if state_names else None,
             frozenset(request.producer_id_filters),
             request.duration_filter,
         )
-        response.unknown_state_filters = [name for name in asked if name not in STATES]
+        response.unknown_state_filters = [name for name in state_names if name not in STATES]
         now_ms = self._clock.time_ms()
         response.transaction_states = [
-            found
+            state
             for machine, _ in self.runtime.machines()
-            for found in listed(machine.transactions, filters, now_ms)
-            if matches(found.transactional_id)
+            for state in list_transactions(machine.transactions, filters, now_ms)
+            if matches(state.transactional_id)
         ]
         return response
 
     # --- Access to the runtime ---
 
-    def _ask_with_producer_id(
+    def _submit_with_producer_id(
         self,
         transactional_id: str,
         decide: Callable[[TransactionMachine, RequestTicket[R], int], Decision],
-        refuse: Callable[[ErrorCode], R],
+        make_error: Callable[[ErrorCode], R],
     ) -> R | Awaitable[R]:
         """Run a request that may need a new producer ID, after fetching a spare ID if there is none."""
-        if self.producer_ids.is_there:
-            return self.runtime.request(self.partition_for(transactional_id), decide, refuse)
+        if self.producer_ids.is_available:
+            return self.runtime.request(self.partition_for(transactional_id), decide, make_error)
 
-        async def ask_later() -> R:
+        async def submit_later() -> R:
             await self.producer_ids.fetch()
-            reply = self.runtime.request(self.partition_for(transactional_id), decide, refuse)
+            reply = self.runtime.request(self.partition_for(transactional_id), decide, make_error)
             return await reply if isinstance(reply, asyncio.Future) else reply
 
-        return Later(ask_later)
+        return LazyResponse(submit_later)
 
-    def _after_ending(self, transactional_id: str, patience_s: float, ask: Callable[[], Reply[R]]) -> Reply[R]:
+    def _after_markers(self, transactional_id: str, timeout_s: float, submit: Callable[[], Reply[R]]) -> Reply[R]:
         """Run a request, first waiting up to `timeout_s` if the previous transaction is still completing."""
 
         def is_ending(machine: TransactionMachine) -> bool:
-            found = machine.transactions.get(transactional_id)
-            return found is not None and found.is_prepared
+            current = machine.transactions.get(transactional_id)
+            return current is not None and current.is_prepared
 
-        if not self.runtime.look(self.partition_for(transactional_id), is_ending, lambda _: False):
-            return ask()
+        if not self.runtime.read(self.partition_for(transactional_id), is_ending, lambda _: False):
+            return submit()
 
-        async def ask_later() -> R:
-            ending = self._endings.setdefault(transactional_id, asyncio.get_running_loop().create_future())
-            await asyncio.wait([ending], timeout=patience_s)
-            reply = ask()
+        async def submit_later() -> R:
+            waiter = self._marker_waiters.setdefault(transactional_id, asyncio.get_running_loop().create_future())
+            await asyncio.wait([waiter], timeout=timeout_s)
+            reply = submit()
             return await reply if isinstance(reply, Awaitable) else reply
 
-        return Later(ask_later)
+        return LazyResponse(submit_later)
 
     def send_markers(self, markers: Markers) -> None:
         """Send a transaction's markers, and complete the transaction once they are written."""
@@ -306,15 +308,15 @@ class TransactionCoordinator:
         index = self.partition_for(transactional_id)
 
         def done() -> None:
-            self.runtime.tell(index, lambda machine, now_ms: machine.marked(markers, now_ms))
-            ending = self._endings.pop(transactional_id, None)
-            if ending is not None:
-                ending.set_result(None)
+            self.runtime.execute(index, lambda machine, now_ms: machine.on_markers_written(markers, now_ms))
+            waiter = self._marker_waiters.pop(transactional_id, None)
+            if waiter is not None:
+                waiter.set_result(None)
 
         self._sender.send(markers, done)
 
 
-class _Surroundings:
+class _ShardContext:
     """The broker services for the state machine of one shard."""
 
     def __init__(self, coordinator: TransactionCoordinator, log: ShardLog) -> None:
@@ -348,9 +350,9 @@ def _topic(config: Config, replicas: ReplicaManager, controller: ControllerChann
     )
 
 
-def _refused_producer(error: ErrorCode) -> InitProducerIdResponse:
+def _init_error(error: ErrorCode) -> InitProducerIdResponse:
     return InitProducerIdResponse(error_code=error, producer_epoch=-1)
 
 
-def _refused_end(error: ErrorCode) -> EndTxnResponse:
+def _end_error(error: ErrorCode) -> EndTxnResponse:
     return EndTxnResponse(error_code=error)

@@ -58,12 +58,14 @@ def jaas_sections(path: str, section: str, environment: Mapping[str, str]) -> di
         JaasError: The file has a syntax error.
         ConfigError: A system property is not defined, or is empty.
     """
-    from blumfeld.security.sasl.jaas import parse_jaas_file, written
+    from blumfeld.security.sasl.jaas import format_login_module, parse_jaas_file
 
     defined = {"/": os.sep, "user.home": os.path.expanduser("~"), **system_properties(environment)}
     return {
         name: " ".join(
-            written(module.name, [(key, _expand(key, text, defined, path)) for key, text in module.options.items()])
+            format_login_module(
+                module.name, [(key, _expand(key, text, defined, path)) for key, text in module.options.items()]
+            )
             for module in modules
         )
         for name, modules in parse_jaas_file(read_text_file(path)).items()
@@ -87,7 +89,7 @@ def _expand(option: str, value: str, defined: Mapping[str, str], path: str) -> s
     return re.sub(_REFERENCE, replace, value)
 
 
-def login_file(environment: Mapping[str, str], *, uses_sasl: bool = True) -> Layer | None:
+def jaas_layer(environment: Mapping[str, str], *, uses_sasl: bool = True) -> Layer | None:
     """Return the broker properties that the JAAS file stands for, or None if no file is named or mounted.
 
     A file that cannot be read matters only to SASL listeners that need it. Their error names the file and the cause.
@@ -106,8 +108,8 @@ def login_file(environment: Mapping[str, str], *, uses_sasl: bool = True) -> Lay
     except (OSError, ValueError) as error:
         if uses_sasl and isinstance(error, ConfigError):
             raise
-        why = error.strerror if isinstance(error, OSError) else error
-        return Layer(f"{origin}: {why}", {"sasl.jaas.config": ""})
+        reason = error.strerror if isinstance(error, OSError) else error
+        return Layer(f"{origin}: {reason}", {"sasl.jaas.config": ""})
     properties: dict[str, str | list[str]] = {}
     for name, text in sections.items():
         listener = name.rpartition(".")[0]

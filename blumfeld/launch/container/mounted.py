@@ -72,14 +72,14 @@ def mounted_data(environment: Mapping[str, str]) -> str | None:
 
     The first candidate that already has data is preferred, then the first on a mounted volume, then the last one.
     """
-    places = [place for place in environment.get(MOUNTED_DATA, "").split(os.pathsep) if place]
-    if not places:
+    directories = [directory for directory in environment.get(MOUNTED_DATA, "").split(os.pathsep) if directory]
+    if not directories:
         return None
-    for place in places:
-        if holds_data(place):
-            return place
+    for directory in directories:
+        if holds_data(directory):
+            return directory
     mounts = _mounts()
-    return next((place for place in places if _is_mounted(place, mounts)), places[-1])
+    return next((directory for directory in directories if _is_mounted(directory, mounts)), directories[-1])
 
 
 def _is_mounted(path: str, mounts: set[str]) -> bool:

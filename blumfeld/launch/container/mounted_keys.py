@@ -27,7 +27,7 @@ _CREDENTIALS = {
 }
 _TYPE, _PASSWORD = "KAFKA_TLS_TYPE", "KAFKA_CERTIFICATE_PASSWORD"
 _AUTH, _TRUSTED = "KAFKA_TLS_CLIENT_AUTH", "KAFKA_TLS_TRUSTSTORE_FILE"
-_WAYS = frozenset({*_FILES, *_CREDENTIALS, _TYPE, _PASSWORD, _AUTH, _TRUSTED, "KAFKA_CERTS_DIR"})
+_IMAGE_VARIABLES = frozenset({*_FILES, *_CREDENTIALS, _TYPE, _PASSWORD, _AUTH, _TRUSTED, "KAFKA_CERTS_DIR"})
 
 
 def with_mounted_keys(environment: Mapping[str, str], from_file: Collection[str] = ()) -> Mapping[str, str]:
@@ -43,23 +43,23 @@ def with_mounted_keys(environment: Mapping[str, str], from_file: Collection[str]
     in_file = {variable_of(name) for name in from_file}
     has_own_store = any(name.endswith(("ssl.keystore.location", "ssl.keystore.key")) for name in from_file)
     names_tls = any("SSL" in value.upper() for name, value in environment.items() if "LISTENER" in name)
-    found = dict(_of_bitnami(environment)) if names_tls or not has_own_store else {}
+    found = dict(_bitnami_variables(environment)) if names_tls or not has_own_store else {}
     if not found:
         found = dict(_bitnami_trust_store(environment))
     found = {name: value for name, value in found.items() if name not in in_file}
     if environment.get(_AUTH):
         found["KAFKA_SSL_CLIENT_AUTH"] = environment[_AUTH]
-    found |= _of_apache(environment)
-    return {**found, **{name: value for name, value in environment.items() if name not in _WAYS}}
+    found |= _apache_variables(environment)
+    return {**found, **{name: value for name, value in environment.items() if name not in _IMAGE_VARIABLES}}
 
 
-def _of_apache(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    for name, meant in _FILES.items():
+def _apache_variables(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    for name, variable in _FILES.items():
         if environment.get(name):
-            yield meant, os.path.join(SECRETS, environment[name])
-    for name, meant in _CREDENTIALS.items():
+            yield variable, os.path.join(SECRETS, environment[name])
+    for name, variable in _CREDENTIALS.items():
         if environment.get(name):
-            yield meant, read_text_file(os.path.join(SECRETS, environment[name])).rstrip("\n")
+            yield variable, read_text_file(os.path.join(SECRETS, environment[name])).rstrip("\n")
 
 
 def _bitnami_trust_store(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
@@ -73,14 +73,16 @@ def _bitnami_trust_store(environment: Mapping[str, str]) -> Iterator[tuple[str, 
         yield "KAFKA_SSL_TRUSTSTORE_PASSWORD", environment[_PASSWORD]
 
 
-def _of_bitnami(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+def _bitnami_variables(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     kind = (environment.get(_TYPE) or "JKS").upper()
     suffix = "pem" if kind == "PEM" else "jks"
-    places = (*CERTIFICATES, f"{bitnami_mount(environment)}/certs")
-    place = next((place for place in places if os.path.exists(f"{place}/kafka.keystore.{suffix}")), None)
-    if place is None:
+    directories = (*CERTIFICATES, f"{bitnami_mount(environment)}/certs")
+    directory = next(
+        (directory for directory in directories if os.path.exists(f"{directory}/kafka.keystore.{suffix}")), None
+    )
+    if directory is None:
         return
-    trusted = copied_path(environment.get(_TRUSTED, ""), environment) or f"{place}/kafka.truststore.{suffix}"
+    trusted = copied_path(environment.get(_TRUSTED, ""), environment) or f"{directory}/kafka.truststore.{suffix}"
     yield "KAFKA_SSL_CLIENT_AUTH", "required"
     yield "KAFKA_SSL_KEYSTORE_TYPE", kind
     yield "KAFKA_SSL_TRUSTSTORE_TYPE", kind
@@ -88,11 +90,11 @@ def _of_bitnami(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     if password:
         yield "KAFKA_SSL_KEY_PASSWORD", password
     if kind == "PEM":
-        yield "KAFKA_SSL_KEYSTORE_KEY", read_text_file(f"{place}/kafka.keystore.key")
-        yield "KAFKA_SSL_KEYSTORE_CERTIFICATE_CHAIN", read_text_file(f"{place}/kafka.keystore.pem")
+        yield "KAFKA_SSL_KEYSTORE_KEY", read_text_file(f"{directory}/kafka.keystore.key")
+        yield "KAFKA_SSL_KEYSTORE_CERTIFICATE_CHAIN", read_text_file(f"{directory}/kafka.keystore.pem")
         yield "KAFKA_SSL_TRUSTSTORE_CERTIFICATES", read_text_file(trusted)
         return
-    yield "KAFKA_SSL_KEYSTORE_LOCATION", f"{place}/kafka.keystore.jks"
+    yield "KAFKA_SSL_KEYSTORE_LOCATION", f"{directory}/kafka.keystore.jks"
     yield "KAFKA_SSL_TRUSTSTORE_LOCATION", trusted
     if password:
         yield "KAFKA_SSL_KEYSTORE_PASSWORD", password

@@ -13,7 +13,7 @@ from blumfeld.config.sources import Layer
 from blumfeld.config.values import HIDDEN, ConfigError, split_list
 from blumfeld.config.variables import OLD_USERS, USERS
 from blumfeld.launch.container.mounted import bitnami_file
-from blumfeld.security.sasl.jaas import written
+from blumfeld.security.sasl.jaas import format_login_module
 from blumfeld.security.sasl.plain import MODULE, MODULE_CLASS, USER_PREFIX
 from blumfeld.security.sasl.scram import MODULE_CLASS as SCRAM_CLASS
 
@@ -25,7 +25,7 @@ _DEFAULTS: Final = "default for KAFKA_CFG_ variables"
 _Properties = Mapping[str, str | list[str]]
 
 
-def users_of_bitnami(
+def bitnami_users_layer(
     environment: Mapping[str, str], given: _Properties, listeners: Sequence[str], jaas: Layer | None
 ) -> Layer:
     """Return the properties that the variables stand for.
@@ -51,25 +51,33 @@ def users_of_bitnami(
     is_replaced = bool(jaas and jaas.properties and mounted and jaas.origin.startswith(mounted))
     has_plain = jaas is None or (has_users and not is_replaced) or has_plain_file
     mechanisms = split_list(str(given.get(ENABLED, f"PLAIN,{_SCRAM}" if has_plain else _SCRAM)))
-    of_controllers = split_list(str(given.get("sasl.mechanism.controller.protocol", "")))
+    controller_mechanisms = split_list(str(given.get("sasl.mechanism.controller.protocol", "")))
     properties: dict[str, str | list[str]] = {ENABLED: ",".join(mechanisms)}
-    between = str(given.get("inter.broker.listener.name", "")).upper()
+    inter_broker_listener = str(given.get("inter.broker.listener.name", "")).upper()
     controllers = split_list(str(given.get("controller.listener.names", "CONTROLLER")).upper())
     for listener in listeners:
         prefix = f"listener.name.{listener.lower()}."
-        enabled, own, known = mechanisms, broker if listener == between or not between else {}, clients
+        enabled, own, known = (
+            mechanisms,
+            broker if listener == inter_broker_listener or not inter_broker_listener else {},
+            clients,
+        )
         if listener in controllers:
-            enabled, own, known = of_controllers or mechanisms, controller, {}
-            if of_controllers:
-                properties[prefix + ENABLED] = ",".join(of_controllers)
+            enabled, own, known = controller_mechanisms or mechanisms, controller, {}
+            if controller_mechanisms:
+                properties[prefix + ENABLED] = ",".join(controller_mechanisms)
         for mechanism in () if is_replaced else split_list(str(given.get(prefix + ENABLED, ""))) or enabled:
             if module := _login_module(mechanism, own, known):
                 properties[f"{prefix}{mechanism.lower()}.sasl.jaas.config"] = module
     lines = [
         f"{mechanism}=[name={name},password={password}]"
-        for mechanism in dict.fromkeys((*mechanisms, *of_controllers))
+        for mechanism in dict.fromkeys((*mechanisms, *controller_mechanisms))
         if mechanism.startswith("SCRAM-")
-        for name, password in {**(controller if mechanism in of_controllers else {}), **clients, **broker}.items()
+        for name, password in {
+            **(controller if mechanism in controller_mechanisms else {}),
+            **clients,
+            **broker,
+        }.items()
     ]
     if lines:
         properties["blumfeld.create.users"] = "\n".join(lines)
@@ -115,7 +123,7 @@ def _login_module(mechanism: str, own: Mapping[str, str], others: Mapping[str, s
         options += [(USER_PREFIX + user, password) for user, password in {**others, **own}.items()]
     elif not mechanism.startswith("SCRAM-"):
         return None
-    return written(MODULE_CLASS if mechanism == "PLAIN" else SCRAM_CLASS, options) if options else None
+    return format_login_module(MODULE_CLASS if mechanism == "PLAIN" else SCRAM_CLASS, options) if options else None
 
 
 def _listed(text: str) -> list[str]:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.config.listeners import parse_listeners
-from blumfeld.config.options import OF_AUTHORIZERS, shown
+from blumfeld.config.options import AUTHORIZER_PROPERTIES, redact_value
 from blumfeld.config.properties import parse_properties
 from blumfeld.config.restrictions import POLICIES
 from blumfeld.config.values import ConfigError, split_list
@@ -19,7 +19,7 @@ from blumfeld.launch.text_files import read_text_file
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
-_SECURITY: Final = ("ssl.", "sasl.", "listener.", "security.", "authorizer.", "principal.", *OF_AUTHORIZERS)
+_SECURITY: Final = ("ssl.", "sasl.", "listener.", "security.", "authorizer.", "principal.", *AUTHORIZER_PROPERTIES)
 _SECURED: Final = ("SSL", "SASL_SSL", "SASL_PLAINTEXT")
 _NEED_SECURED_LISTENER: Final = ("sasl.enabled.mechanisms", "ssl.keystore.location")
 UNREAD_FILES: Final = (
@@ -86,7 +86,7 @@ def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Map
     for name, value in environment_properties(environment).items():
         if name in from_file and _security_part(name, from_file[name]) != _security_part(name, str(value)):
             fix = f"removed, or equal to the value in {path}: Bitnami's image ignores variables if that file exists"
-            raise ConfigError(name, shown(name, str(value)), "environment", fix)
+            raise ConfigError(name, redact_value(name, str(value)), "environment", fix)
 
 
 def check_unread_files() -> None:

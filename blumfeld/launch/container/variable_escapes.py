@@ -15,7 +15,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from blumfeld.config.options import LISTENER_PREFIX, is_known, option_behind, shown
+from blumfeld.config.options import LISTENER_PREFIX, find_option, is_known, redact_value
 from blumfeld.config.properties import unescape
 from blumfeld.config.tables.own import PREFIX as OWN_PREFIX
 from blumfeld.config.values import ConfigError
@@ -38,7 +38,7 @@ def with_escapes_applied(environment: Mapping[str, str]) -> dict[str, str]:
                 applied[variable] = _apply(name, value)
             except ValueError:
                 allowed = r"written with four hexadecimal digits after \u, or with \\ for a backslash"
-                raise ConfigError(variable, shown(name, value), "environment", allowed) from None
+                raise ConfigError(variable, redact_value(name, value), "environment", allowed) from None
     return applied
 
 
@@ -50,7 +50,7 @@ def _apply(name: str, value: str) -> str:
         return value if is_jaas(value) else unescape(joined)
     if name.endswith(_PEM):
         return unescape(joined)
-    option = option_behind(name)
+    option = find_option(name)
     if name.startswith(OWN_PREFIX) or (option is not None and option.sensitive):
         return value
     if name.endswith(("password", "secret")) or not (is_known(name) or name.startswith(LISTENER_PREFIX)):

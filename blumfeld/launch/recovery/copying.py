@@ -19,10 +19,10 @@ from blumfeld.launch import kept_settings
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.plan import LOOPBACK, PLAN_FILE
 from blumfeld.launch.ports import free_port
-from blumfeld.launch.recovery.rebuild import make_up_for_losses, require_controller, survey
+from blumfeld.launch.recovery.rebuild import compensate_for_lost_metadata, require_controller, survey
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
-from blumfeld.launch.resolution import Request, resolve
+from blumfeld.launch.resolution import StartOptions, resolve
 from blumfeld.protocol.primitives import uuid_to_text
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ def plan_copy(
     repair.steps += [partial(node.set_cluster_id, cluster_id) for node in found.nodes]
     voters = [node.as_voter(NO_VOTERS) for node in found.nodes]
     if home is None:
-        repair.afterwards.append(
+        repair.next_steps.append(
             f"Start the node on other ports than the original. If CLUSTER_ID is set, change it to {cluster_id}."
             f" Add copies of other nodes with `blumfeld recover rejoin --cluster-id {cluster_id}`."
         )
@@ -79,9 +79,9 @@ def plan_copy(
         ]
         repair.changes.append(f"Use the port(s) {', '.join(str(node.port) for node in plan.nodes)}")
         repair.steps.append(partial(_save, plan, home, environment))
-        repair.afterwards.append(f"Start the copy with `blumfeld up --data {home}`.")
+        repair.next_steps.append(f"Start the copy with `blumfeld up --data {home}`.")
     if not found.is_intact:
-        make_up_for_losses(repair, draft, found.nodes)
+        compensate_for_lost_metadata(repair, draft, found.nodes)
     for resource, configs in draft.configs.items():
         for name in _LISTENERS if resource.type == ConfigResourceType.BROKER else ():
             configs.pop(name, None)
@@ -104,7 +104,7 @@ def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
 
 def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
     """Return the plan with new ports. Configured listeners, read from the first node's `config`, are shifted too."""
-    taken = {each for node in plan.nodes for each in (node.port, node.controller_port)}
+    taken = {used_port for node in plan.nodes for used_port in (node.port, node.controller_port)}
     configured = [name for name in _LISTENERS if config.is_given(name) and config.origin(name) != PLAN]
 
     def take() -> int:
@@ -148,7 +148,7 @@ def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
 
 def _save(plan: Plan, home: str, environment: Mapping[str, str]) -> None:
     overrides = kept_settings.remaining_overrides(plan, kept_settings.Settings(unset=_ADDRESSES))
-    kept_settings.Kept(kept_settings.NOTHING, overrides).save()
+    kept_settings.SavedSettings(kept_settings.NO_SETTINGS, overrides).save()
     path = os.path.join(home, PLAN_FILE)
     plan.save(path)
-    resolve(Request(data=home), environment, dry=True).plan.save(path)  # derives each node's addresses
+    resolve(StartOptions(data=home), environment, dry=True).plan.save(path)  # derives each node's addresses

@@ -93,13 +93,13 @@ class Draft:
         """Perform the planned directory moves of one node."""
         moves = [move for move in self.moves if move.node is node]
         for log_dir in node.log_dirs if moves else ():
-            partition_logs.forget_checkpoints(node.env.disk, log_dir, {move.restored.key for move in moves})
+            partition_logs.remove_from_checkpoints(node.env.disk, log_dir, {move.restored.key for move in moves})
         for move in moves:
             if move.displaced is not None:
-                partition_logs.make_room(node.env, move.displaced)
+                partition_logs.free_log_name(node.env, move.displaced)
             partition_logs.move_back(node.env.disk, move.stray.path, move.restored)
 
-    def forget_foreign_producers(self, logs: LogManager) -> None:
+    def clear_foreign_producers(self, logs: LogManager) -> None:
         """Clear the producer state of foreign logs, so that batches with a reused ID are not deduplicated."""
         for log in filter(None, (logs.get(*key) for key in sorted(self.foreign))):
             if log.log_end_offset and log.last_stable_offset == log.high_watermark == log.log_end_offset:

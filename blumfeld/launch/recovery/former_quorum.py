@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft.history import leader_query
 from blumfeld.cluster.raft.rpc import apis
-from blumfeld.config.listeners import is_every_address, parse_bootstrap, parse_listeners
+from blumfeld.config.listeners import is_wildcard_address, parse_bootstrap, parse_listeners
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.inter_broker_security import access_to_controllers
 from blumfeld.launch.plan import LOOPBACK
@@ -63,4 +63,4 @@ def _addresses(nodes: Sequence[StoppedNode]) -> set[tuple[str, int]]:
         # A sole voter without a controller listener has a placeholder address that is never bound.
         listens = bool(parse_listeners(node.config).controller)
         found.update((e.host, e.port) for v in voters if listens or v.id != node.id for e in v.endpoints[:1])
-    return {(LOOPBACK if is_every_address(host) else host, port) for host, port in found if port}
+    return {(LOOPBACK if is_wildcard_address(host) else host, port) for host, port in found if port}

@@ -10,10 +10,10 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
-from blumfeld.config.listeners import controllers_listener, is_every_address, parse_listeners, parse_voters
+from blumfeld.config.listeners import controllers_listener, is_wildcard_address, parse_listeners, parse_voters
 from blumfeld.env.disk import DiskBusy
 from blumfeld.launch.errors import StartError
-from blumfeld.launch.formatting import former_id, metadata_directory, separate_metadata_root
+from blumfeld.launch.formatting import former_directory_id, metadata_directory, separate_metadata_root
 from blumfeld.launch.plan import LOOPBACK
 from blumfeld.launch.recovery.partition_logs import PartitionLog, live_logs, stray_logs
 from blumfeld.protocol.primitives import uuid_from_text
@@ -117,8 +117,8 @@ class StoppedNode:
         ends = [Endpoint(end.name, end.host, end.port) for end in parse_listeners(self.config).controller_advertised]
         former = known.get(self.id)
         addresses = {} if former is None else {(end.name, end.port): end for end in former.endpoints}
-        ends = [addresses.get((end.name, end.port), end) if is_every_address(end.host) else end for end in ends]
-        directory_id = former_id(self.env.disk, self.log_dirs[0]) or self.directory_ids[self.log_dirs[0]]
+        ends = [addresses.get((end.name, end.port), end) if is_wildcard_address(end.host) else end for end in ends]
+        directory_id = former_directory_id(self.env.disk, self.log_dirs[0]) or self.directory_ids[self.log_dirs[0]]
         unreachable = Endpoint(controllers_listener(self.config)[0], LOOPBACK, 0)
         return Voter(ReplicaKey(self.id, directory_id), tuple(ends) or (unreachable,))
 

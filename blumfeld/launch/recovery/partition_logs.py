@@ -93,7 +93,7 @@ def _inspect(disk: Disk, path: str, topic: str, partition: int) -> PartitionLog:
     return PartitionLog(path, topic, partition, strays.read_topic_id(disk, path), size_bytes, last_epoch, end_offset)
 
 
-def forget_checkpoints(disk: Disk, log_dir: str, keys: Collection[tuple[str, int]]) -> None:
+def remove_from_checkpoints(disk: Disk, log_dir: str, keys: Collection[tuple[str, int]]) -> None:
     """Remove partitions from a directory's checkpoints, so that the next open scans their logs from the start."""
     if disk.exists(f"{log_dir}/{checkpoint.CLEAN_SHUTDOWN}"):
         disk.remove(f"{log_dir}/{checkpoint.CLEAN_SHUTDOWN}")
@@ -105,7 +105,7 @@ def forget_checkpoints(disk: Disk, log_dir: str, keys: Collection[tuple[str, int
     disk.sync_directory(log_dir)
 
 
-def make_room(env: Env, log: PartitionLog) -> None:
+def free_log_name(env: Env, log: PartitionLog) -> None:
     """Free a live log's directory name: delete the log if it is empty, and otherwise rename it to a stray."""
     if log.is_empty:
         env.disk.remove_tree(log.path)

@@ -83,7 +83,7 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
     if source is not None:
         _restore_known_strays(repair, found.draft, found.nodes)
     if not found.is_intact:
-        make_up_for_losses(repair, found.draft, found.nodes)
+        compensate_for_lost_metadata(repair, found.draft, found.nodes)
     voters = VoterSet([survivor.as_voter(found.voters)])
     lost = {*found.voters.ids, *(node.id for node in nodes)}
     add_rewrite(repair, found.draft, found.nodes, voters=voters, position=found.position, lost=lost)
@@ -96,7 +96,7 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
             " missing one with `blumfeld quorum --add`. Do not start them with their old metadata: while node"
             f" {survivor.id} is unreachable, they could form the former quorum again."
         )
-    repair.afterwards[:0] = instructions
+    repair.next_steps[:0] = instructions
     return repair
 
 
@@ -121,7 +121,7 @@ def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedN
                     repair.changes.append(f"Restore {stray.path} ({stray.size_bytes} bytes){kept}")
 
 
-def make_up_for_losses(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
+def compensate_for_lost_metadata(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
     """Recreate topics that have logs but no metadata, and disable retention in case a retention config was lost."""
     holders: dict[tuple[str, int], list[StoppedNode]] = {}
     for node in nodes:
@@ -136,7 +136,7 @@ def make_up_for_losses(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode
     for name in draft.topic_ids:
         draft.keep_records(name)
     repair.changes.append("Set retention.ms=-1 on topics that have no retention.ms, in case it was lost")
-    repair.afterwards.append(
+    repair.next_steps.append(
         "Some metadata was lost. Check topic configs, ACLs, users and quotas before clients return."
     )
 
@@ -163,5 +163,5 @@ def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> 
         if cluster_id is not None:
             repair.changes.append(f"Change the cluster id of node {node.id} from {node.cluster_id} to {cluster_id}")
             repair.steps.append(partial(node.set_cluster_id, cluster_id))
-        repair.afterwards.append(f"Start node {node.id} while the quorum is running.")
+        repair.next_steps.append(f"Start node {node.id} while the quorum is running.")
     return repair

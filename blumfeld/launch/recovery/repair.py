@@ -14,7 +14,7 @@ class Repair:
     """The state of the nodes, and warnings."""
     changes: list[str] = field(default_factory=list)
     """A description of the steps."""
-    afterwards: list[str] = field(default_factory=list)
+    next_steps: list[str] = field(default_factory=list)
     """Instructions for the operator."""
     steps: list[Callable[[], object]] = field(default_factory=list)
     backups: list[str] = field(default_factory=list)

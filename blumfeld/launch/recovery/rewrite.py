@@ -59,7 +59,7 @@ def add_rewrite(
             for log in logs.logs():
                 if (log.topic, log.partition) in chosen and node.id in draft.partitions[log.topic][log.partition].isr:
                     log.update_high_watermark(log.log_end_offset)  # it cannot advance below min.insync.replicas
-            draft.forget_foreign_producers(logs)
+            draft.clear_foreign_producers(logs)
 
     repair.steps += [partial(write_metadata, node, position, image, voters) for node in nodes if node.id in voters.ids]
     repair.steps += [partial(recover_logs, node) for node in brokers.values()]
@@ -75,7 +75,7 @@ def add_rewrite(
         repair.findings.append(
             f"{len(offline)} partition(s) have no in-sync replica here and may stay offline: {names}"
         )
-        repair.afterwards.append(
+        repair.next_steps.append(
             "If partitions stay offline once every surviving node runs, `blumfeld elect-leaders --unclean --all` elects"
             " the best remaining replica. Its log may lack the latest records."
         )

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.cluster.controller.activation import feature_records
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
 from blumfeld.cluster.metadata.delta import MetadataDelta, UnknownMetadataRecordError
-from blumfeld.cluster.metadata.features import METADATA_VERSION, UnsupportedFeature, first_levels, refuse_unsupported
+from blumfeld.cluster.metadata.features import METADATA_VERSION, UnsupportedFeature, check_supported, default_levels
 from blumfeld.cluster.metadata.versions import encode_record
 from blumfeld.cluster.raft import quorum_state
 from blumfeld.cluster.raft.core.options import RaftOptions
@@ -71,7 +71,7 @@ def replay(stored: StoredMetadata) -> MetadataImage:
     try:
         for record in _committed(_records(stored.found)):
             if isinstance(record, metadata_log.FeatureLevelRecord):
-                refuse_unsupported(record, SUPPORTED_FEATURES)
+                check_supported(record, SUPPORTED_FEATURES)
             try:
                 delta.replay(record)
             except UnknownMetadataRecordError:
@@ -85,7 +85,7 @@ def replay(stored: StoredMetadata) -> MetadataImage:
         ) from error
     image = delta.apply(stored.found.end.offset - 1, stored.found.end.epoch)
     if METADATA_VERSION not in image.features.levels:
-        image = MetadataDelta(image).replay_all(feature_records(first_levels())).apply(image.offset, image.epoch)
+        image = MetadataDelta(image).replay_all(feature_records(default_levels())).apply(image.offset, image.epoch)
     return image
 
 
@@ -128,7 +128,7 @@ def write_metadata(node: StoppedNode, position: OffsetAndEpoch, image: MetadataI
     """Replace a node's metadata log with a snapshot of `image`."""
     disk, directory, now_ms = node.env.disk, node.metadata_directory, node.env.clock.time_ms()
     version = image.features.metadata_version
-    contents = checkpoint.Contents(voters, 1, now_ms, (encode_record(r, version) for r in image.to_records()))
+    contents = checkpoint.SnapshotContents(voters, 1, now_ms, (encode_record(r, version) for r in image.to_records()))
     name = checkpoint.file_name(position) + checkpoint.FETCHED
     checkpoint.write(disk, directory, position, contents, now_ms=now_ms, name=name)
     for other in disk.list(directory):

@@ -69,7 +69,7 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
         add_rewrite(repair, draft, found.nodes, voters=voters, position=found.position, lost=())
     else:
         repair.steps += [partial(_swap_logs, draft, node) for node in found.nodes]
-    repair.afterwards.insert(0, "Start the cluster." if can_rewrite else "Start the node.")
+    repair.next_steps.insert(0, "Start the cluster." if can_rewrite else "Start the node.")
     return repair
 
 
@@ -144,4 +144,4 @@ def _swap_logs(draft: Draft, node: StoppedNode) -> None:
     with node.opened_logs(broker_epoch) as logs:
         for log in filter(None, (logs.get(*move.restored.key) for move in restored)):
             log.update_high_watermark(log.log_end_offset)
-        draft.forget_foreign_producers(logs)
+        draft.clear_foreign_producers(logs)

@@ -15,14 +15,14 @@ import click
 
 from blumfeld.security.acls import (
     CLUSTER_NAME,
-    SUPPORTED,
+    SUPPORTED_OPERATIONS,
     WILDCARD,
-    Filter,
+    AclBinding,
+    AclFilter,
     Operation,
     PatternType,
     Permission,
     ResourceType,
-    Rule,
 )
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -52,9 +52,9 @@ class _Operation(click.ParamType):  # type: ignore[type-arg]  # generic only to 
     name = "operation"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Operation:
-        wanted = str(value).lower().replace("-", "").replace("_", "")
+        normalized = str(value).lower().replace("-", "").replace("_", "")
         for operation in Operation:
-            if operation.name.lower().replace("_", "") == wanted and operation > Operation.ANY:
+            if operation.name.lower().replace("_", "") == normalized and operation > Operation.ANY:
                 return operation
         known = ", ".join(o.name.lower() for o in Operation if o > Operation.ANY)
         return self.fail(f"{value!r} is not a valid operation. Choose from {known}", param, ctx)
@@ -64,28 +64,28 @@ def _principal(text: str) -> str:
     return text if ":" in text else f"User:{text}"
 
 
-def _several(*names: str, metavar: str, text: str) -> Callable[[F], F]:
+def _repeatable(*names: str, metavar: str, text: str) -> Callable[[F], F]:
     return click.option(*names, multiple=True, metavar=metavar, help=text)
 
 
 _OPTIONS: Final = (
     click.argument("principals", nargs=-1, metavar="[PRINCIPAL]…"),
-    _several(
+    _repeatable(
         "--allow-principal",
         "--principal",
         metavar="User:NAME",
         text="Principal to allow, the same as the PRINCIPAL argument; repeatable.",
     ),
-    _several(
+    _repeatable(
         "--deny-principal", metavar="User:NAME", text="Principal to deny; repeatable. Deny takes precedence over allow."
     ),
-    _several(
+    _repeatable(
         "--allow-host",
         "--host",
         metavar="ADDRESS",
         text="Client address from which access is allowed; repeatable.  [default: all hosts]",
     ),
-    _several(
+    _repeatable(
         "--deny-host",
         metavar="ADDRESS",
         text="Client address from which --deny-principal is denied; repeatable.  [default: all hosts]",
@@ -111,11 +111,11 @@ _OPTIONS: Final = (
         is_flag=True,
         help="With --producer, add IdempotentWrite on the cluster, which Kafka before 2.8 requires.",
     ),
-    _several("--topic", "-t", metavar="NAME", text="Topic name, or * for all topics; repeatable."),
-    _several("--group", "-g", metavar="NAME", text="Group ID, or * for all groups; repeatable."),
-    _several("--transactional-id", metavar="ID", text="Transactional ID, or * for all of them; repeatable."),
-    _several("--delegation-token", metavar="ID", text="Delegation token ID; repeatable."),
-    _several(
+    _repeatable("--topic", "-t", metavar="NAME", text="Topic name, or * for all topics; repeatable."),
+    _repeatable("--group", "-g", metavar="NAME", text="Group ID, or * for all groups; repeatable."),
+    _repeatable("--transactional-id", metavar="ID", text="Transactional ID, or * for all of them; repeatable."),
+    _repeatable("--delegation-token", metavar="ID", text="Delegation token ID; repeatable."),
+    _repeatable(
         "--user-principal",
         metavar="User:NAME",
         text="User resource, which controls access to that user's delegation tokens; repeatable.",
@@ -137,13 +137,13 @@ _OPTIONS: Final = (
 
 
 def acl_options(function: F) -> F:
-    """Add the ACL options to a command. `Wanted.of` parses their values."""
+    """Add the ACL options to a command. `AclSelection.of` parses their values."""
     for option in reversed(_OPTIONS):
         function = option(function)
     return function
 
 
-class Wanted(NamedTuple):
+class AclSelection(NamedTuple):
     """The principals, hosts, operations and resources selected by the ACL options."""
 
     allowed: tuple[str, ...]
@@ -155,7 +155,7 @@ class Wanted(NamedTuple):
     pattern: str | None
 
     @classmethod
-    def of(cls, values: dict[str, Any]) -> Wanted:
+    def of(cls, values: dict[str, Any]) -> AclSelection:
         """Pop the ACL options from a command's values and parse them. Raises UsageError if they conflict."""
         take = values.pop
         allowed = (*take("principals"), *take("allow_principal"))
@@ -164,7 +164,7 @@ class Wanted(NamedTuple):
         operations, idempotent = take("operations"), take("idempotent")
         roles = [role for name, role in (("producer", PRODUCER), ("consumer", CONSUMER)) if take(name)]
         named = {name: take(name) for name in _NAMED}
-        resources = [(_NAMED[name], each) for name, names in named.items() for each in names]
+        resources = [(_NAMED[name], resource_name) for name, names in named.items() for resource_name in names]
         if take("on_cluster"):
             resources.append((_R.CLUSTER, CLUSTER_NAME))
         if roles and (operations or denied):
@@ -188,7 +188,7 @@ class Wanted(NamedTuple):
             take("pattern"),
         )
 
-    def rules(self) -> list[Rule]:
+    def rules(self) -> list[AclBinding]:
         """Return the ACLs to create. Raises UsageError if a principal or a resource is missing."""
         if self.pattern in ("match", "any"):
             raise click.UsageError(
@@ -199,14 +199,14 @@ class Wanted(NamedTuple):
         if not self.resources:
             raise click.UsageError("Missing resource: give --topic, --group, --cluster or --transactional-id")
         pattern = PatternType.PREFIXED if self.pattern == "prefixed" else PatternType.LITERAL
-        rules: dict[Rule, None] = {}
-        for (kind, name), (permission, principal, host) in product(self.resources, self._whom()):
-            kept = PatternType.LITERAL if kind is _R.CLUSTER else pattern
+        rules: dict[AclBinding, None] = {}
+        for (kind, name), (permission, principal, host) in product(self.resources, self._entries()):
+            pattern_type = PatternType.LITERAL if kind is _R.CLUSTER else pattern
             for operation in self._operations_on(kind):
-                rules[Rule(kind, name, kept, principal, host, operation, permission)] = None
+                rules[AclBinding(kind, name, pattern_type, principal, host, operation, permission)] = None
         return list(rules)
 
-    def _whom(self) -> Iterator[tuple[Permission, str, str]]:
+    def _entries(self) -> Iterator[tuple[Permission, str, str]]:
         for permission, principals in ((Permission.ALLOW, self.allowed), (Permission.DENY, self.denied)):
             for principal, host in product(principals, self.hosts[permission] or (WILDCARD,)):
                 yield permission, principal, host
@@ -216,19 +216,19 @@ class Wanted(NamedTuple):
             return dict.fromkeys(operation for role in self.roles for operation in role.get(kind, ()))
         operations = self.operations or (_O.ALL,)
         for operation in operations:
-            if operation is not _O.ALL and not SUPPORTED[kind] >> operation & 1:
-                can_be = ", ".join(o.name.lower() for o in Operation if SUPPORTED[kind] >> o & 1)
-                what = kind.name.lower().replace("_", " ")
+            if operation is not _O.ALL and not SUPPORTED_OPERATIONS[kind] >> operation & 1:
+                valid = ", ".join(o.name.lower() for o in Operation if SUPPORTED_OPERATIONS[kind] >> o & 1)
+                resource_label = kind.name.lower().replace("_", " ")
                 raise click.UsageError(
-                    f"{operation.name.lower()} is not a valid operation on a {what}. Choose from {can_be}"
+                    f"{operation.name.lower()} is not a valid operation on a {resource_label}. Choose from {valid}"
                 )
         return operations
 
-    def filters(self) -> list[Filter]:
+    def filters(self) -> list[AclFilter]:
         """Return the filters that match the selected ACLs. An option that was not given matches any value."""
         if self.roles:
             return [
-                Filter(
+                AclFilter(
                     r.resource_type,
                     r.resource_name,
                     r.pattern_type,
@@ -240,47 +240,52 @@ class Wanted(NamedTuple):
                 for r in self.rules()
             ]
         pattern = PatternType[(self.pattern or "any").upper()]
-        whom: list[tuple[int, str | None, str | None]] = [
+        entries: list[tuple[int, str | None, str | None]] = [
             (permission, principal, host)
             for permission, principals in ((Permission.ALLOW, self.allowed), (Permission.DENY, self.denied))
             if principals or self.hosts[permission]
             for principal, host in product(principals or (None,), self.hosts[permission] or (None,))
         ]
         if not self.denied and not self.hosts[Permission.ALLOW]:
-            whom = [(Permission.ANY, principal, None) for principal in self.allowed]
+            entries = [(Permission.ANY, principal, None) for principal in self.allowed]
         resources: tuple[tuple[int, str | None], ...] = self.resources or ((_R.ANY, None),)
         return [
-            Filter(kind, name, pattern, principal, host, operation, permission)
+            AclFilter(kind, name, pattern, principal, host, operation, permission)
             for (kind, name), (permission, principal, host), operation in product(
-                resources, whom or [(Permission.ANY, None, None)], self.operations or (_O.ANY,)
+                resources, entries or [(Permission.ANY, None, None)], self.operations or (_O.ANY,)
             )
         ]
 
 
 @click.command(add_help_option=False)
 @acl_options
-def _words(**_: Any) -> None:
+def _rule_parser(**_: Any) -> None:
     """Declare the options that one ACL rule string can contain. The command is used only as a parser."""
 
 
-def rules_of(text: str) -> list[Rule]:
+def parse_rules(text: str) -> list[AclBinding]:
     """Parse a rule in the syntax of `blumfeld acls add`, such as `alice --producer --topic orders`, into ACLs."""
     try:
-        context = _words.make_context("--acl", shlex.split(text))
-        return Wanted.of(context.params).rules()
+        context = _rule_parser.make_context("--acl", shlex.split(text))
+        return AclSelection.of(context.params).rules()
     except (click.UsageError, ValueError) as error:
         message = error.format_message() if isinstance(error, click.UsageError) else str(error)
         raise click.BadParameter(f"{text!r}: {message}") from error
 
 
-def text_of(rule: Rule) -> str:
+def format_rule(rule: AclBinding) -> str:
     """Format one ACL in the syntax of `blumfeld acls add`."""
-    who = Permission(rule.permission_type).name.lower()
-    words = [f"--{who}-principal", rule.principal, "--operation", Operation(rule.operation).name.lower()]
+    permission_name = Permission(rule.permission_type).name.lower()
+    arguments = [
+        f"--{permission_name}-principal",
+        rule.principal,
+        "--operation",
+        Operation(rule.operation).name.lower(),
+    ]
     if rule.host != WILDCARD:
-        words += [f"--{who}-host", rule.host]
+        arguments += [f"--{permission_name}-host", rule.host]
     if rule.resource_type == _R.CLUSTER:
-        return shlex.join([*words, "--cluster"])
+        return shlex.join([*arguments, "--cluster"])
     option = next(option for option, kind in _NAMED.items() if kind == rule.resource_type)
-    words += [f"--{option.replace('_', '-')}", rule.resource_name]
-    return shlex.join([*words, "--prefixed"] if rule.pattern_type == PatternType.PREFIXED else words)
+    arguments += [f"--{option.replace('_', '-')}", rule.resource_name]
+    return shlex.join([*arguments, "--prefixed"] if rule.pattern_type == PatternType.PREFIXED else arguments)

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 NAME = "Blumfeld's own CA"
 VALID = timedelta(days=3650)
-_BEGUN = timedelta(days=1)
+_BACKDATE = timedelta(days=1)
 """The time by which certificates are backdated, to tolerate clock skew."""
 
 
@@ -94,7 +94,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(min(now, ends) - _BEGUN)
+        .not_valid_before(min(now, ends) - _BACKDATE)
         .not_valid_after(ends)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
     )

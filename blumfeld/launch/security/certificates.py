@@ -16,7 +16,7 @@ from blumfeld.launch.errors import StartError
 from blumfeld.security.tls.stores import INSTALL
 
 if TYPE_CHECKING:
-    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
 
 Fault: TypeAlias = Literal["expired", "wrong host"]
 """A deliberate defect in the server certificate, for testing how clients react."""
@@ -24,27 +24,29 @@ Fault: TypeAlias = Literal["expired", "wrong host"]
 CA: Final = "ca.pem"
 CA_KEY: Final = "ca-key.pem"
 SERVER: Final = "server.pem"
-_HERE: Final = ("localhost", "127.0.0.1", "::1")
-_ELSEWHERE: Final = ("wrong.host.invalid",)
+_LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
+_WRONG_HOSTS: Final = ("wrong.host.invalid",)
 
 
-def encrypt(guard: Guard, advertised: Iterable[str] = (), fault: Fault | None = None) -> None:
+def enable_tls(security: ClusterSecurity, advertised: Iterable[str] = (), fault: Fault | None = None) -> None:
     """Enable TLS for clients, with a certificate that also covers the `advertised` hosts. Raises StartError."""
     try:
         from blumfeld.launch.security.certificate_authority import VALID, Authority
     except ImportError as error:
         raise StartError(f"--tls needs the package cryptography: {INSTALL}") from error
-    key, certificate = guard.kept(CA_KEY), guard.kept(CA)
+    key, certificate = security.read_saved(CA_KEY), security.read_saved(CA)
     authority = Authority.kept(key, certificate) if key and certificate else Authority()
-    hosts = [host for host in dict.fromkeys((*_HERE, *_names(), *map(_host, advertised))) if host and host.isascii()]
+    hosts = [
+        host for host in dict.fromkeys((*_LOCAL_HOSTS, *_names(), *map(_host, advertised))) if host and host.isascii()
+    ]
     valid = -timedelta(days=1) if fault == "expired" else VALID
-    issued = authority.issue("localhost", _ELSEWHERE if fault == "wrong host" else hosts, valid=valid)
-    guard.is_encrypted = True
-    guard.files |= {CA: authority.certificate, CA_KEY: authority.key, SERVER: issued.key + issued.chain}
-    guard.nodes |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": guard.path(SERVER)}
-    guard.java |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": guard.path(CA).replace("\\", "\\\\")}
-    guard.librdkafka["ssl.ca.location"] = guard.path(CA)
-    guard.python["ssl_cafile"] = repr(guard.path(CA))
+    issued = authority.issue("localhost", _WRONG_HOSTS if fault == "wrong host" else hosts, valid=valid)
+    security.is_encrypted = True
+    security.files |= {CA: authority.certificate, CA_KEY: authority.key, SERVER: issued.key + issued.chain}
+    security.nodes |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": security.path(SERVER)}
+    security.java |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": security.path(CA).replace("\\", "\\\\")}
+    security.librdkafka["ssl.ca.location"] = security.path(CA)
+    security.python["ssl_cafile"] = repr(security.path(CA))
 
 
 def _names() -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """The security configuration of a local cluster: broker properties and matching client configuration files.
 
 The files are in a directory that only its owner can read: `guard/` in the data directory, or a temporary directory. The
-users, TLS, OAuth and ACL modules each add their settings to a `Guard` before the node properties are resolved. It is
+users, TLS, OAuth and ACL modules each add their settings to a `ClusterSecurity` before the node properties are resolved. It is
 then saved, and every process that starts a node of the plan reads it.
 
 The client listener of a secured cluster is named CLIENTS. Nodes connect to each other on a loopback listener named
@@ -21,14 +21,14 @@ from secrets import token_urlsafe
 from typing import Final
 
 from blumfeld.launch.private_files import write_privately
-from blumfeld.security.sasl.jaas import written
+from blumfeld.security.sasl.jaas import format_login_module
 from blumfeld.security.sasl.plain import MODULE_CLASS
 
 NODE_FILE: Final = "nodes.json"
 NODES: Final = "nodes"
 """The user name with which nodes authenticate to each other."""
 NODES_SECRET: Final = "nodes-secret"  # noqa: S105  a file name, not a secret
-GUARDED: Final = frozenset({"CLIENTS", "INTERNAL"})
+SECURED_LISTENERS: Final = frozenset({"CLIENTS", "INTERNAL"})
 """The broker listener names of a secured cluster."""
 JAVA, LIBRDKAFKA, PYTHON = "java.properties", "librdkafka.properties", "kafka_python.py"
 _PROTOCOLS: Final = {
@@ -41,7 +41,7 @@ _LOOPBACK: Final = "127.0.0.1"
 
 
 @dataclass(slots=True)
-class Guard:
+class ClusterSecurity:
     """The accumulated security settings of a cluster.
 
     Attributes:
@@ -66,16 +66,16 @@ class Guard:
     python_code: str = ""
 
     def __post_init__(self) -> None:
-        self.files[NODES_SECRET] = (self.kept(NODES_SECRET) or token_urlsafe(24)).strip()
+        self.files[NODES_SECRET] = (self.read_saved(NODES_SECRET) or token_urlsafe(24)).strip()
 
     @classmethod
-    def beside(cls, data: str | None) -> Guard:
+    def for_data(cls, data: str | None) -> ClusterSecurity:
         """Create the settings for the cluster in `data`, or in a temporary directory if `data` is None."""
         if data is None:
             return cls(tempfile.mkdtemp(prefix="blumfeld-"), is_temporary=True)
         return cls(os.path.join(os.path.abspath(data), "guard"))
 
-    def __enter__(self) -> Guard:
+    def __enter__(self) -> ClusterSecurity:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -86,7 +86,7 @@ class Guard:
         """Return the path of a file in the security directory."""
         return os.path.join(self.directory, name)
 
-    def kept(self, name: str) -> str | None:
+    def read_saved(self, name: str) -> str | None:
         """Return the content of a file saved by an earlier start, or None if it does not exist."""
         try:
             return Path(self.path(name)).read_text()
@@ -103,17 +103,28 @@ class Guard:
         """The security properties for every node."""
         protocols = f"CLIENTS:{self.protocol},INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
         mechanisms = {"sasl.enabled.mechanisms": ",".join(self.mechanisms)} if self.mechanisms else {}
-        return {"listener.security.protocol.map": protocols, **mechanisms, **self._between_nodes(), **self.nodes}
+        return {
+            "listener.security.protocol.map": protocols,
+            **mechanisms,
+            **self._inter_node_properties(),
+            **self.nodes,
+        }
 
-    def _between_nodes(self) -> dict[str, str]:
+    def _inter_node_properties(self) -> dict[str, str]:
         """Return the SASL/PLAIN properties with which nodes authenticate to each other using the shared secret."""
         secret = self.files[NODES_SECRET]
-        module = written(MODULE_CLASS, [("username", NODES), ("password", secret), (f"user_{NODES}", secret)])
+        module = format_login_module(
+            MODULE_CLASS, [("username", NODES), ("password", secret), (f"user_{NODES}", secret)]
+        )
         own = {"sasl.enabled.mechanisms": "PLAIN", "plain.sasl.jaas.config": module}
         return {
             "sasl.mechanism.inter.broker.protocol": "PLAIN",
             "sasl.mechanism.controller.protocol": "PLAIN",
-            **{f"listener.name.{at}.{name}": text for at in ("internal", "controller") for name, text in own.items()},
+            **{
+                f"listener.name.{listener}.{name}": text
+                for listener in ("internal", "controller")
+                for name, text in own.items()
+            },
         }
 
     @property
@@ -136,8 +147,10 @@ class Guard:
         write_privately(self.path(LIBRDKAFKA), _lines({**common, **self.librdkafka}))
         python = {name.replace(".", "_"): repr(value) for name, value in common.items()} | self.python
         settings = "".join(f"    {name!r}: {expression},\n" for name, expression in python.items())
-        how = '"""Security settings for kafka-python: KafkaConsumer("topic", bootstrap_servers="…", **SETTINGS)."""\n'
-        write_privately(self.path(PYTHON), f"{how}{self.python_code}\nSETTINGS = {{\n{settings}}}\n")
+        header = (
+            '"""Security settings for kafka-python: KafkaConsumer("topic", bootstrap_servers="…", **SETTINGS)."""\n'
+        )
+        write_privately(self.path(PYTHON), f"{header}{self.python_code}\nSETTINGS = {{\n{settings}}}\n")
 
 
 def _lines(properties: Mapping[str, str]) -> str:
@@ -150,7 +163,7 @@ def read_node_properties(directory: str) -> dict[str, str]:
     return found
 
 
-def guarded_listeners(host: str, port: int, controller: str, *, alone: bool) -> dict[str, str]:
+def secured_listeners(host: str, port: int, controller: str, *, alone: bool) -> dict[str, str]:
     """Return the listener properties of a secured node. `controller` is `,NAME://host:port` or empty."""
     internal = "" if alone else f",INTERNAL://{_LOOPBACK}:0"
     return {
@@ -162,26 +175,26 @@ def guarded_listeners(host: str, port: int, controller: str, *, alone: bool) -> 
 # Lookup of a running cluster's security directory by broker port.
 
 
-def _places() -> Path:
+def _runtime_directory() -> Path:
     """Return the current user's private runtime directory, creating it if needed. Raises OSError."""
     base = os.environ.get("XDG_RUNTIME_DIR")
     user = getattr(os, "getuid", lambda: 0)()
-    place = Path(base if base and os.path.isdir(base) else tempfile.gettempdir(), f"blumfeld-{user}")
-    place.mkdir(mode=0o700, exist_ok=True)
-    found = place.lstat()
-    if place.is_symlink() or (os.name == "posix" and (found.st_uid != user or found.st_mode & 0o077)):
-        raise PermissionError(13, "The directory is owned by or accessible to another user", str(place))
-    return place
+    path = Path(base if base and os.path.isdir(base) else tempfile.gettempdir(), f"blumfeld-{user}")
+    path.mkdir(mode=0o700, exist_ok=True)
+    found = path.lstat()
+    if path.is_symlink() or (os.name == "posix" and (found.st_uid != user or found.st_mode & 0o077)):
+        raise PermissionError(13, "The directory is owned by or accessible to another user", str(path))
+    return path
 
 
-class Signposts:
+class PortRegistration:
     """A context manager that publishes a running cluster's security directory by port, for `blumfeld token`."""
 
     def __init__(self, directory: str, ports: list[int]) -> None:
         self._directory = directory
-        self._paths = [_places() / str(port) for port in ports]
+        self._paths = [_runtime_directory() / str(port) for port in ports]
 
-    def __enter__(self) -> Signposts:
+    def __enter__(self) -> PortRegistration:
         for path in self._paths:
             path.write_text(self._directory)
         return self
@@ -191,9 +204,9 @@ class Signposts:
             path.unlink(missing_ok=True)
 
 
-def guard_at(port: int) -> str | None:
+def security_directory_for_port(port: int) -> str | None:
     """Return the security directory of the local cluster that has a broker on `port`, or None. Raises OSError."""
     try:
-        return (_places() / str(port)).read_text()
+        return (_runtime_directory() / str(port)).read_text()
     except FileNotFoundError:
         return None

@@ -14,26 +14,26 @@ from blumfeld.launch.security.cluster_security import NODES
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from blumfeld.launch.security.cluster_security import Guard
-    from blumfeld.security.acls import Rule
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
+    from blumfeld.security.acls import AclBinding
 
 FILE: Final = "acls.tsv"
 
 
-def permit(guard: Guard, rules: Iterable[Rule], *, is_new: bool) -> None:
+def enable_acls(security: ClusterSecurity, rules: Iterable[AclBinding], *, is_new: bool) -> None:
     """Enable the authorizer with `rules` as the initial ACLs. `is_new` is true if the cluster has no metadata yet.
 
     Raises StartError if the cluster already exists and was created with different rules.
     """
-    lines = "".join("\t".join(rule.words) + "\n" for rule in rules)
-    kept = guard.kept(FILE)
-    if lines and not is_new and lines != kept:
+    lines = "".join("\t".join(rule.display_fields) + "\n" for rule in rules)
+    saved = security.read_saved(FILE)
+    if lines and not is_new and lines != saved:
         raise StartError(
             "--acl applies only to a new cluster, and this cluster already exists."
-            + (" Use `blumfeld acls` to change its ACLs" if kept else " Choose another --data")
+            + (" Use `blumfeld acls` to change its ACLs" if saved else " Choose another --data")
         )
-    guard.files[FILE] = lines = lines or kept or ""
-    guard.nodes |= {
+    security.files[FILE] = lines = lines or saved or ""
+    security.nodes |= {
         "authorizer.class.name": STANDARD,
         "super.users": f"User:{NODES}",
         "blumfeld.create.acls": lines,

@@ -12,13 +12,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from blumfeld.launch.security.certificates import Fault
-    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
     from blumfeld.launch.security.token_issuer import Issuer
     from blumfeld.launch.seed.seed_file import Seed
 
 
-def put_up(
-    guard: Guard,
+def set_up_security(
+    guard: ClusterSecurity,
     data: str | None,
     *,
     users: Mapping[str, str],
@@ -54,21 +54,23 @@ def put_up(
 
     is_new = data is None or not holds_data(data)
     issuer = None
-    if users or (seed and seed.users) or guard.kept("users.json"):
-        from blumfeld.launch.security.users import admit
+    if users or (seed and seed.users) or guard.read_saved("users.json"):
+        from blumfeld.launch.security.users import enable_users
 
         named = dict(users) if seed is None else seed.users_with(guard, dict(users), is_new=is_new)
-        admit(guard, named, mechanism, is_new=is_new)
-    if oauth or guard.kept("issuer-key.pem"):
+        enable_users(guard, named, mechanism, is_new=is_new)
+    if oauth or guard.read_saved("issuer-key.pem"):
         from blumfeld.launch.security.token_issuer import Issuer
 
         issuer = Issuer(guard, client)
-    if tls or guard.kept("ca-key.pem"):
-        from blumfeld.launch.security.certificates import encrypt
+    if tls or guard.read_saved("ca-key.pem"):
+        from blumfeld.launch.security.certificates import enable_tls
 
-        encrypt(guard, advertised(), fault)
-    if guard.mechanisms and (acls or guard.kept(initial_acls.FILE) is not None):
-        from blumfeld.launch.security.acl_options import rules_of
+        enable_tls(guard, advertised(), fault)
+    if guard.mechanisms and (acls or guard.read_saved(initial_acls.FILE) is not None):
+        from blumfeld.launch.security.acl_options import parse_rules
 
-        initial_acls.permit(guard, dict.fromkeys(rule for text in acls for rule in rules_of(text)), is_new=is_new)
+        initial_acls.enable_acls(
+            guard, dict.fromkeys(rule for text in acls for rule in parse_rules(text)), is_new=is_new
+        )
     return issuer

@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs
 
 from blumfeld.launch.errors import StartError
-from blumfeld.security.sasl.jaas import written
+from blumfeld.security.sasl.jaas import format_login_module
 
 if TYPE_CHECKING:
-    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
 
 ISSUER: Final = "blumfeld"
 AUDIENCE: Final = "kafka"
@@ -33,9 +33,9 @@ ALGORITHM: Final = "ES256"
 KEY_FILE, SECRET_FILE, PUBLIC_FILE = "issuer-key.pem", "issuer-secret", "keys.json"
 PORT_FILE: Final = "issuer-port"
 LIFETIME_S: Final = 3_600
-LARGEST_FORM: Final = 64 << 10
-SILENCE_S: Final = 5.0
-NEVER_S: Final = 3_600.0
+MAX_FORM_BYTES: Final = 64 << 10
+SOCKET_TIMEOUT_S: Final = 5.0
+SHUTDOWN_POLL_S: Final = 3_600.0
 """The HTTP server's shutdown poll interval. It is long because shutdown wakes the server with a connection."""
 _HOSTS: Final = ("127.0.0.1", "localhost")
 _CLASS: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin"
@@ -85,67 +85,69 @@ class Issuer:
     OSError if no port can be bound.
     """
 
-    def __init__(self, guard: Guard, client: str = "alice") -> None:
+    def __init__(self, security: ClusterSecurity, client: str = "alice") -> None:
         try:
-            key, public = _keys(guard.kept(KEY_FILE))
+            key, public = _keys(security.read_saved(KEY_FILE))
         except ImportError as error:
             raise StartError("--oauth requires PyJWT. Install it with: pip install 'pyjwt[crypto]>=2.12'") from error
-        secret = (guard.kept(SECRET_FILE) or secrets.token_urlsafe(24)).strip()
+        secret = (security.read_saved(SECRET_FILE) or secrets.token_urlsafe(24)).strip()
         self._open = partial(_Server, key, secret, public)
-        self._server = self._open(int(guard.kept(PORT_FILE) or 0))
+        self._server = self._open(int(security.read_saved(PORT_FILE) or 0))
         self._is_closed = False
         self.url = f"http://127.0.0.1:{self._server.server_port}/token"
-        guard.files |= {
+        security.files |= {
             KEY_FILE: key,
             SECRET_FILE: secret,
             PUBLIC_FILE: public,
             PORT_FILE: str(self._server.server_port),
         }
-        guard.mechanisms.append("OAUTHBEARER")
-        guard.nodes |= {
-            "sasl.oauthbearer.jwks.endpoint.url": f"file://{guard.path(PUBLIC_FILE)}",
+        security.mechanisms.append("OAUTHBEARER")
+        security.nodes |= {
+            "sasl.oauthbearer.jwks.endpoint.url": f"file://{security.path(PUBLIC_FILE)}",
             "sasl.oauthbearer.expected.audience": AUDIENCE,
             "sasl.oauthbearer.expected.issuer": ISSUER,
         }
-        if guard.mechanisms[0] == "OAUTHBEARER":
-            self._tell_clients(guard, client, secret)
+        if security.mechanisms[0] == "OAUTHBEARER":
+            self._configure_clients(security, client, secret)
 
-    def _tell_clients(self, guard: Guard, client: str, secret: str) -> None:
+    def _configure_clients(self, security: ClusterSecurity, client: str, secret: str) -> None:
         endpoint = {"sasl.oauthbearer.token.endpoint.url": self.url}
-        module = written(f"{_CLASS}Module", [("clientId", client), ("clientSecret", secret)])
-        guard.java |= {
+        module = format_login_module(f"{_CLASS}Module", [("clientId", client), ("clientSecret", secret)])
+        security.java |= {
             "# any clientId will do; Java needs -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls": self.url,
             **endpoint,
             f"sasl.login.{_HANDLER}": f"{_CLASS}CallbackHandler",
             "sasl.jaas.config": module,
         }
-        guard.librdkafka |= {
+        security.librdkafka |= {
             "sasl.oauthbearer.method": "oidc",
             **endpoint,
             "sasl.oauthbearer.client.id": client,
             "sasl.oauthbearer.client.secret": secret,
         }
-        guard.python["sasl_oauth_token_provider"] = "Tokens()"  # noqa: S105
-        guard.python_code += _PYTHON.replace("CLIENT", repr(client)).replace("SECRET", secret).replace("URL", self.url)
+        security.python["sasl_oauth_token_provider"] = "Tokens()"  # noqa: S105
+        security.python_code += (
+            _PYTHON.replace("CLIENT", repr(client)).replace("SECRET", secret).replace("URL", self.url)
+        )
 
     def __enter__(self) -> Issuer:
         if self._is_closed:
             self._server, self._is_closed = self._open(self._server.server_port), False
-        Thread(target=self._server.serve_forever, args=(NEVER_S,), name="issuer", daemon=True).start()
+        Thread(target=self._server.serve_forever, args=(SHUTDOWN_POLL_S,), name="issuer", daemon=True).start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        ending = Thread(target=self._server.shutdown, daemon=True)
-        ending.start()
-        while ending.is_alive():
+        shutdown_thread = Thread(target=self._server.shutdown, daemon=True)
+        shutdown_thread.start()
+        while shutdown_thread.is_alive():
             with suppress(OSError):  # a connection wakes the server so that it notices the shutdown
-                create_connection((_HOSTS[0], self._server.server_port), SILENCE_S).close()
-            ending.join(0.02)
+                create_connection((_HOSTS[0], self._server.server_port), SOCKET_TIMEOUT_S).close()
+            shutdown_thread.join(0.02)
         self._server.server_close()
         self._is_closed = True
 
 
-def _keys(kept: str | None) -> tuple[str, str]:
+def _keys(saved_key: str | None) -> tuple[str, str]:
     """Load or generate the signing key. Return it in PEM format, and its public key as a JWKS document."""
     import jwt
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -156,7 +158,7 @@ def _keys(kept: str | None) -> tuple[str, str]:
         load_pem_private_key,
     )
 
-    key = load_pem_private_key(kept.encode(), None) if kept else ec.generate_private_key(ec.SECP256R1())
+    key = load_pem_private_key(saved_key.encode(), None) if saved_key else ec.generate_private_key(ec.SECP256R1())
     assert isinstance(key, ec.EllipticCurvePrivateKey)
     text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     public = jwt.get_algorithm_by_name(ALGORITHM).to_jwk(key.public_key(), as_dict=True)
@@ -169,55 +171,55 @@ class _Server(ThreadingHTTPServer):
     def __init__(self, key: str, secret: str, public: str, port: int) -> None:
         self.key, self.secret, self.public = key, secret, public
         try:
-            super().__init__((_HOSTS[0], port), _Answers)
+            super().__init__((_HOSTS[0], port), _Handler)
         except OSError:  # the saved port is in use
-            super().__init__((_HOSTS[0], 0), _Answers)
+            super().__init__((_HOSTS[0], 0), _Handler)
 
 
-class _Refused(Exception):
-    def __init__(self, status: int, error: str, why: str) -> None:
-        super().__init__(why)
+class _OAuthError(Exception):
+    def __init__(self, status: int, error: str, description: str) -> None:
+        super().__init__(description)
         self.status = status
         self.error = error
 
 
-class _Answers(BaseHTTPRequestHandler):
-    timeout = SILENCE_S
+class _Handler(BaseHTTPRequestHandler):
+    timeout = SOCKET_TIMEOUT_S
     server: _Server
 
     def do_GET(self) -> None:
         """Serve the public key set (JWKS) at `/keys`."""
-        if self.path != "/keys" or not self._is_for_us():
-            self._say(404, {"error": "not_found"})
+        if self.path != "/keys" or not self._is_local_request():
+            self._send_json(404, {"error": "not_found"})
         else:
-            self._say(200, json.loads(self.server.public))
+            self._send_json(200, json.loads(self.server.public))
 
     def do_POST(self) -> None:
         """Issue a token for a client credentials request."""
         try:
-            if not self._is_for_us():
-                raise _Refused(403, "access_denied", "Browser requests and non-local Host headers are not allowed")
+            if not self._is_local_request():
+                raise _OAuthError(403, "access_denied", "Browser requests and non-local Host headers are not allowed")
             form = self._form()
-            name = self._name(form)
+            name = self._authenticate(form)
             if form.get("grant_type") != "client_credentials":
-                raise _Refused(400, "unsupported_grant_type", "Only the client_credentials grant type is supported")
-        except _Refused as refused:
-            self._say(refused.status, {"error": refused.error, "error_description": str(refused)})
+                raise _OAuthError(400, "unsupported_grant_type", "Only the client_credentials grant type is supported")
+        except _OAuthError as oauth_error:
+            self._send_json(oauth_error.status, {"error": oauth_error.error, "error_description": str(oauth_error)})
             return
         token = sign(self.server.key, name, scopes=form.get("scope", "").split())
-        self._say(200, {"access_token": token, "token_type": "Bearer", "expires_in": LIFETIME_S})
+        self._send_json(200, {"access_token": token, "token_type": "Bearer", "expires_in": LIFETIME_S})
 
-    def _is_for_us(self) -> bool:
+    def _is_local_request(self) -> bool:
         host = self.headers.get("Host", "").rpartition(":")[0]
         return host in _HOSTS and not any(name in self.headers for name in ("Origin", "Sec-Fetch-Site"))
 
     def _form(self) -> dict[str, str]:
         size = self.headers.get("Content-Length", "")
-        if not size.isdecimal() or int(size) > LARGEST_FORM:
-            raise _Refused(400, "invalid_request", "The request body is missing or too large")
+        if not size.isdecimal() or int(size) > MAX_FORM_BYTES:
+            raise _OAuthError(400, "invalid_request", "The request body is missing or too large")
         return {name: values[-1] for name, values in parse_qs(self.rfile.read(int(size)).decode("latin-1")).items()}
 
-    def _name(self, form: dict[str, str]) -> str:
+    def _authenticate(self, form: dict[str, str]) -> str:
         """Authenticate the request and return its client ID. Any ID is accepted with the correct secret."""
         name, secret = form.get("client_id", ""), form.get("client_secret", "")
         scheme, _, given = self.headers.get("Authorization", "").partition(" ")
@@ -225,11 +227,11 @@ class _Answers(BaseHTTPRequestHandler):
             with suppress(ValueError):
                 name, _, secret = b64decode(given).decode().partition(":")
         if not name or not compare_digest(secret.encode(), self.server.secret.encode()):
-            raise _Refused(401, "invalid_client", "The client ID is missing or the client secret is wrong")
+            raise _OAuthError(401, "invalid_client", "The client ID is missing or the client secret is wrong")
         return name
 
-    def _say(self, status: int, said: dict[str, Any]) -> None:
-        body = json.dumps(said).encode()
+    def _send_json(self, status: int, payload: dict[str, Any]) -> None:
+        body = json.dumps(payload).encode()
         self.send_response(status)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))

@@ -13,36 +13,36 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.text_files import read_text_file
-from blumfeld.security.sasl.jaas import written
+from blumfeld.security.sasl.jaas import format_login_module
 from blumfeld.security.sasl.plain import MODULE_CLASS, USER_PREFIX
-from blumfeld.security.sasl.scram import FEWEST_ITERATIONS, KINDS
+from blumfeld.security.sasl.scram import MIN_ITERATIONS, SCRAM_MECHANISMS
 from blumfeld.security.sasl.scram import MODULE_CLASS as SCRAM_CLASS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
 
 FILE: Final = "users.json"
-USUAL: Final = "SCRAM-SHA-512"
+DEFAULT_MECHANISM: Final = "SCRAM-SHA-512"
 PLAIN: Final = "PLAIN"
-MECHANISMS: Final = (*KINDS, PLAIN)
+MECHANISMS: Final = (*SCRAM_MECHANISMS, PLAIN)
 SALT_BYTES: Final = 18
-_CHANGED_BY: Final = "use `blumfeld users` or kafka-configs --entity-type users to change them"
+_CHANGE_HINT: Final = "use `blumfeld users` or kafka-configs --entity-type users to change them"
 
 
-def read_users(given: Iterable[str], ask: Callable[[str], str]) -> dict[str, str]:
+def read_users(given: Iterable[str], get_password: Callable[[str], str]) -> dict[str, str]:
     """Parse `--user` values into passwords by user name. Raises StartError and OSError.
 
     A value is `NAME:PASSWORD`, `NAME` (`get_password` supplies the password), or `@FILE` with one such value per line.
     """
     users = {}
     for text in given:
-        for place, line in _lines_of(text[1:]) if text.startswith("@") else [("", text)]:
+        for location, line in _lines_of(text[1:]) if text.startswith("@") else [("", text)]:
             name, colon, password = line.partition(":")
-            users[name] = password if colon else ask(name)
+            users[name] = password if colon else get_password(name)
             if not name or not users[name]:
-                raise StartError(f"--user must be NAME:PASSWORD, and neither part may be empty{place}")
+                raise StartError(f"--user must be NAME:PASSWORD, and neither part may be empty{location}")
     return users
 
 
@@ -62,38 +62,40 @@ def _lines_of(path: str) -> list[tuple[str, str]]:
             f"--user @{path}: the file contains no users. Add a NAME:PASSWORD line, or omit --user to start"
             " without authentication"
         )
-    for place, line in lines:
+    for location, line in lines:
         if not line.partition(":")[0].isprintable():
-            raise StartError(f"--user: a user name contains control characters{place}. Save the file as UTF-8 text")
+            raise StartError(f"--user: a user name contains control characters{location}. Save the file as UTF-8 text")
     return lines
 
 
-def admit(guard: Guard, users: Mapping[str, str], mechanism: str | None = None, *, is_new: bool = True) -> None:
+def enable_users(
+    security: ClusterSecurity, users: Mapping[str, str], mechanism: str | None = None, *, is_new: bool = True
+) -> None:
     """Enable SASL for `users` and the users of earlier starts. `is_new` is true if the cluster has no metadata yet.
 
     Raises StartError if that would change the SCRAM users of an existing cluster.
     """
-    text = guard.kept(FILE)
-    kept = json.loads(text) if text else {"mechanism": None, "users": {}}
-    mechanism = mechanism or kept["mechanism"] or USUAL
-    known: dict[str, str] = {**kept["users"], **users}
-    if mechanism in KINDS:
-        is_known = (mechanism, known) == (kept["mechanism"], kept["users"])
+    text = security.read_saved(FILE)
+    saved = json.loads(text) if text else {"mechanism": None, "users": {}}
+    mechanism = mechanism or saved["mechanism"] or DEFAULT_MECHANISM
+    known: dict[str, str] = {**saved["users"], **users}
+    if mechanism in SCRAM_MECHANISMS:
+        is_known = (mechanism, known) == (saved["mechanism"], saved["users"])
         if not is_new and not is_known:
-            there = f" (with the users {', '.join(kept['users'])})" if kept["users"] else ""
+            existing = f" (with the users {', '.join(saved['users'])})" if saved["users"] else ""
             raise StartError(
-                f"--user creates SCRAM users only in a new cluster, and this cluster already exists{there}: "
-                f"{_CHANGED_BY}, choose another --data, or use --sasl plain"
+                f"--user creates SCRAM users only in a new cluster, and this cluster already exists{existing}: "
+                f"{_CHANGE_HINT}, choose another --data, or use --sasl plain"
             )
-        guard.nodes["blumfeld.create.users"] = "\n".join(
+        security.nodes["blumfeld.create.users"] = "\n".join(
             _scram_user(mechanism, name, password, token_bytes(SALT_BYTES)) for name, password in known.items()
         )
     else:
         options = [(USER_PREFIX + name, password) for name, password in known.items()]
-        guard.nodes["listener.name.clients.plain.sasl.jaas.config"] = written(MODULE_CLASS, options)
-    guard.files[FILE] = json.dumps({"mechanism": mechanism, "users": known})
-    guard.mechanisms.append(mechanism)
-    _tell_clients(guard, mechanism, *next(iter((users or known).items())))
+        security.nodes["listener.name.clients.plain.sasl.jaas.config"] = format_login_module(MODULE_CLASS, options)
+    security.files[FILE] = json.dumps({"mechanism": mechanism, "users": known})
+    security.mechanisms.append(mechanism)
+    _configure_clients(security, mechanism, *next(iter((users or known).items())))
 
 
 def _scram_user(mechanism: str, name: str, password: str, salt: bytes) -> str:
@@ -103,23 +105,25 @@ def _scram_user(mechanism: str, name: str, password: str, salt: bytes) -> str:
             f'--user {name}: SCRAM user names must be ASCII and must not contain `,`, `]` or `"`. Use '
             "--sasl plain for other names"
         )
-    salted = KINDS[mechanism].salted(password, salt, FEWEST_ITERATIONS)
+    salted = SCRAM_MECHANISMS[mechanism].salted(password, salt, MIN_ITERATIONS)
     secret = f"salt={b64encode(salt).decode()},saltedpassword={b64encode(salted).decode()}"
-    return f"{mechanism}=[name={name},{secret},iterations={FEWEST_ITERATIONS}]"
+    return f"{mechanism}=[name={name},{secret},iterations={MIN_ITERATIONS}]"
 
 
-def login_of(mechanism: str, name: str, password: str) -> str:
+def jaas_config(mechanism: str, name: str, password: str) -> str:
     """Return the `sasl.jaas.config` value for a client with these credentials."""
-    return written(MODULE_CLASS if mechanism == PLAIN else SCRAM_CLASS, [("username", name), ("password", password)])
+    return format_login_module(
+        MODULE_CLASS if mechanism == PLAIN else SCRAM_CLASS, [("username", name), ("password", password)]
+    )
 
 
-def _tell_clients(guard: Guard, mechanism: str, name: str, password: str) -> None:
-    guard.java["sasl.jaas.config"] = _in_java(login_of(mechanism, name, password))
-    guard.librdkafka |= {"sasl.username": name, "sasl.password": password}
-    guard.python |= {"sasl_plain_username": repr(name), "sasl_plain_password": repr(password)}
+def _configure_clients(security: ClusterSecurity, mechanism: str, name: str, password: str) -> None:
+    security.java["sasl.jaas.config"] = _escape_property(jaas_config(mechanism, name, password))
+    security.librdkafka |= {"sasl.username": name, "sasl.password": password}
+    security.python |= {"sasl_plain_username": repr(name), "sasl_plain_password": repr(password)}
 
 
-def _in_java(text: str) -> str:
+def _escape_property(text: str) -> str:
     """Escape a value for a Java properties file, with Unicode escapes for non-ASCII characters."""
     escaped = text.replace("\\", "\\\\").encode("utf-16-be", "surrogatepass")
     units = (int.from_bytes(escaped[at : at + 2], "big") for at in range(0, len(escaped), 2))

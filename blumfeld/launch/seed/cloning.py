@@ -15,17 +15,17 @@ from blumfeld.client.record_json import to_fields
 from blumfeld.launch.seed.seed_file import Seed, SeedTopic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
-from blumfeld.security.acls import Filter, Operation, PatternType, Permission, ResourceType
+from blumfeld.security.acls import AclFilter, Operation, PatternType, Permission, ResourceType
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     from blumfeld.client.cluster import ClusterClient
 
-TOPICS_AT_ONCE: Final = 200
-SET_FOR_TOPIC: Final = 1
+TOPICS_PER_REQUEST: Final = 200
+DYNAMIC_TOPIC_CONFIG: Final = 1
 """The DescribeConfigs source code DYNAMIC_TOPIC_CONFIG."""
-OF_THE_CLUSTER: Final = (
+CLUSTER_SPECIFIC_CONFIGS: Final = (
     "min.insync.replicas",
     "leader.replication.",
     "follower.replication.",
@@ -35,33 +35,33 @@ OF_THE_CLUSTER: Final = (
 """Names or prefixes of topic configs that depend on the source cluster's brokers and are not copied."""
 
 
-async def seed_of(cluster: ClusterClient, wanted: Collection[str], records: int) -> tuple[Seed, str | None]:
+async def export_seed(cluster: ClusterClient, topics: Collection[str], records: int) -> tuple[Seed, str | None]:
     """Return a seed of the given topics, or of all topics, with up to `records` latest records per partition.
 
     The second result is the error message if the ACLs could not be read. Raises ClientError and LinkError.
     """
-    metadata = await cluster.metadata(wanted or None)
+    metadata = await cluster.metadata(topics or None)
     for topic in metadata.topics:
         missing = topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         check(topic.error_code, f"topic {topic.name}", "no such topic" if missing else None)
-    counts = {topic.name or "": len(topic.partitions) for topic in metadata.topics if wanted or not topic.is_internal}
+    counts = {topic.name or "": len(topic.partitions) for topic in metadata.topics if topics or not topic.is_internal}
     names = sorted(counts)
     seed = Seed()
-    for at in range(0, len(names), TOPICS_AT_ONCE):
-        for name, config in (await _configs(cluster, names[at : at + TOPICS_AT_ONCE])).items():
+    for start in range(0, len(names), TOPICS_PER_REQUEST):
+        for name, config in (await _configs(cluster, names[start : start + TOPICS_PER_REQUEST])).items():
             seed.topics.append(SeedTopic(name, counts[name], config=config))
     if records:
         consumer = Consumer(cluster, read_committed=True)
         for found in seed.topics:
-            found.records = await _last(consumer, found.name, records)
-    everything = Filter(ResourceType.ANY, None, PatternType.ANY, None, None, Operation.ANY, Permission.ANY)
+            found.records = await _latest_records(consumer, found.name, records)
+    everything = AclFilter(ResourceType.ANY, None, PatternType.ANY, None, None, Operation.ANY, Permission.ANY)
     try:
         rules = await list_acls(cluster, everything)
     except RequestFailed as error:
         return seed, None if error.code == ErrorCode.SECURITY_DISABLED else str(error)
-    from blumfeld.launch.security.acl_options import text_of
+    from blumfeld.launch.security.acl_options import format_rule
 
-    seed.acls = [text_of(rule) for rule in sorted(rules)]
+    seed.acls = [format_rule(rule) for rule in sorted(rules)]
     return seed, None
 
 
@@ -79,14 +79,14 @@ async def _configs(cluster: ClusterClient, names: Iterable[str]) -> dict[str, di
         found[result.resource_name] = {
             config.name: config.value
             for config in result.configs
-            if config.config_source == SET_FOR_TOPIC
+            if config.config_source == DYNAMIC_TOPIC_CONFIG
             and config.value is not None
-            and not config.name.startswith(OF_THE_CLUSTER)
+            and not config.name.startswith(CLUSTER_SPECIFIC_CONFIGS)
         }
     return found
 
 
-async def _last(consumer: Consumer, topic: str, count: int) -> list[Message]:
+async def _latest_records(consumer: Consumer, topic: str, count: int) -> list[Message]:
     starts, ends = await consumer.offsets(topic, None, EARLIEST), await consumer.offsets(topic, None, LATEST)
     positions = {partition: max(start, ends[partition] - count) for partition, start in starts.items()}
     return [

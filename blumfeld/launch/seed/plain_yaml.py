@@ -6,10 +6,10 @@ from typing import Any, ClassVar
 
 import yaml
 
-_KEPT = {"tag:yaml.org,2002:null", "tag:yaml.org,2002:merge"}
+_IMPLICIT_TAGS = {"tag:yaml.org,2002:null", "tag:yaml.org,2002:merge"}
 
 
-class NotYaml(ValueError):
+class InvalidYamlError(ValueError):
     """A document is not valid YAML. The message gives the line and the cause."""
 
 
@@ -17,7 +17,7 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type anno
     """A safe loader that rejects duplicate keys instead of silently using the last value."""
 
     yaml_implicit_resolvers: ClassVar[dict[str, Any]] = {
-        first: [rule for rule in rules if rule[0] in _KEPT]
+        first: [rule for rule in rules if rule[0] in _IMPLICIT_TAGS]
         for first, rules in yaml.SafeLoader.yaml_implicit_resolvers.items()
     }
 
@@ -25,18 +25,20 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type anno
         seen = set()
         for key in (key for key, _ in node.value if isinstance(key, yaml.ScalarNode)):
             if key.value in seen:
-                raise NotYaml(f"line {key.start_mark.line + 1}: duplicate key {key.value!r}: remove one of the two")
+                raise InvalidYamlError(
+                    f"line {key.start_mark.line + 1}: duplicate key {key.value!r}: remove one of the two"
+                )
             seen.add(key.value)
         return super().construct_mapping(node, deep=deep)
 
 
 def parse(text: str) -> Any:
-    """Parse a YAML document. Raises `NotYaml`."""
+    """Parse a YAML document. Raises `InvalidYamlError`."""
     try:
         return yaml.load(text, _Loader)  # noqa: S506  _Loader is a SafeLoader
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         hint = ": indent with spaces, not tabs" if "\\t" in str(error.problem) else ""
-        raise NotYaml(f"line {mark.line + 1 if mark else 1}: invalid YAML: {error.problem}{hint}") from None
+        raise InvalidYamlError(f"line {mark.line + 1 if mark else 1}: invalid YAML: {error.problem}{hint}") from None
     except (yaml.YAMLError, RecursionError) as error:
-        raise NotYaml(f"invalid YAML: {error}") from None
+        raise InvalidYamlError(f"invalid YAML: {error}") from None

@@ -22,13 +22,13 @@ from blumfeld.launch.errors import StartError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.cluster_security import ClusterSecurity
 
 TIMEOUT_S: Final = 30.0
-LARGEST_BYTES: Final = 256 << 20
+MAX_FILE_BYTES: Final = 256 << 20
 MAX_NAME_PARTS: Final = 8
 _TOPIC_KEYS: Final = ("partitions", "replication_factor", "config", "records")
-Given: TypeAlias = str | os.PathLike[str] | Mapping[str, Any]
+SeedSource: TypeAlias = str | os.PathLike[str] | Mapping[str, Any]
 """The path of a seed file, or a mapping with the same structure."""
 
 
@@ -55,21 +55,21 @@ class Seed:
     users: dict[str, str] = field(default_factory=dict)
     acls: list[str] = field(default_factory=list)
 
-    def users_with(self, guard: Guard, users: dict[str, str], *, is_new: bool) -> dict[str, str]:
+    def users_with(self, security: ClusterSecurity, users: dict[str, str], *, is_new: bool) -> dict[str, str]:
         """Return `users` plus the seed's users and, for a new cluster, the superuser that loads the seed."""
         from blumfeld.launch.security.cluster_security import NODES, NODES_SECRET
 
-        return {**users, **self.users, **({NODES: guard.files[NODES_SECRET]} if is_new else {})}
+        return {**users, **self.users, **({NODES: security.files[NODES_SECRET]} if is_new else {})}
 
 
-def read_seed(given: Given) -> Seed:
+def read_seed(given: SeedSource) -> Seed:
     """Read a seed from a file or a mapping. Raises SeedError and OSError."""
     if isinstance(given, Mapping):
         return _seed(given, "seed")
     path = os.fspath(given)
-    if os.path.getsize(path) > LARGEST_BYTES:
+    if os.path.getsize(path) > MAX_FILE_BYTES:
         raise SeedError(
-            f"{path}: the file is larger than {LARGEST_BYTES >> 20} MB. Use `blumfeld produce --json` to load "
+            f"{path}: the file is larger than {MAX_FILE_BYTES >> 20} MB. Use `blumfeld produce --json` to load "
             "more records"
         )
     return _seed(_parsed(path), path)
@@ -93,78 +93,78 @@ def _parsed(path: str) -> Any:
             raise SeedError(f"{path}: nested too deeply") from None
     if text.lstrip()[:1] == "{":
         try:
-            return json.loads(text, object_pairs_hook=partial(_without_duplicates, where=path))
+            return json.loads(text, object_pairs_hook=partial(_without_duplicates, location=path))
         except json.JSONDecodeError as error:
             if path.lower().endswith(".json"):
                 raise SeedError(f"{path}, line {error.lineno}: invalid JSON: {error.msg}") from None
         except RecursionError:
             raise SeedError(f"{path}: nested too deeply") from None
-    from blumfeld.launch.seed.plain_yaml import NotYaml, parse
+    from blumfeld.launch.seed.plain_yaml import InvalidYamlError, parse
 
     try:
         return parse(text)
-    except NotYaml as error:
+    except InvalidYamlError as error:
         raise SeedError(f"{path}, {error}") from None
 
 
-def _without_duplicates(pairs: Iterable[tuple[str, Any]], where: str) -> dict[str, Any]:
+def _without_duplicates(pairs: Iterable[tuple[str, Any]], location: str) -> dict[str, Any]:
     """Return the pairs as a dict. Raises SeedError for a repeated key, whose first value would be lost."""
     found: dict[str, Any] = {}
     for key, value in pairs:
         if key in found:
-            raise SeedError(f"{where}: duplicate key {key!r}: remove one of the two")
+            raise SeedError(f"{location}: duplicate key {key!r}: remove one of the two")
         found[key] = value
     return found
 
 
-def _dotted(given: Mapping[str, Any], where: str, prefix: str = "") -> Iterator[tuple[str, Any]]:
+def _dotted(given: Mapping[str, Any], location: str, prefix: str = "") -> Iterator[tuple[str, Any]]:
     """Yield the values of nested mappings under dotted names: TOML reads `retention.ms = 1` as nested tables."""
     for key, value in given.items():
         if isinstance(value, Mapping) and value and prefix.count(".") < MAX_NAME_PARTS:
-            yield from _dotted(_mapping(value, where), where, f"{prefix}{key}.")
+            yield from _dotted(_mapping(value, location), location, f"{prefix}{key}.")
         else:
             yield prefix + key, value
 
 
-def _flattened(given: Any, where: str) -> dict[str, Any]:
-    return _without_duplicates(_dotted(_mapping(given, where), where), where)
+def _flattened(given: Any, location: str) -> dict[str, Any]:
+    return _without_duplicates(_dotted(_mapping(given, location), location), location)
 
 
 # Validation of the parsed values.
 
 
-def _seed(given: Any, where: str) -> Seed:
-    found = _mapping(given, where, ("topics", "users", "acls"))
+def _seed(given: Any, location: str) -> Seed:
+    found = _mapping(given, location, ("topics", "users", "acls"))
     seed = Seed()
     topics = found.get("topics") or {}
     if isinstance(topics, list):
-        named = [each if isinstance(each, Mapping) else {"name": each} for each in topics]
-        pairs = [(each.get("name"), {k: v for k, v in each.items() if k != "name"}) for each in named]
+        named = [entry if isinstance(entry, Mapping) else {"name": entry} for entry in topics]
+        pairs = [(entry.get("name"), {k: v for k, v in entry.items() if k != "name"}) for entry in named]
     else:
-        pairs = list(_mapping(topics, f"{where}: topics").items())
-        pairs = list(_dotted_topics(pairs)) if where.lower().endswith(".toml") else pairs
+        pairs = list(_mapping(topics, f"{location}: topics").items())
+        pairs = list(_dotted_topics(pairs)) if location.lower().endswith(".toml") else pairs
     for name, settings in pairs:
         if not isinstance(name, str) or not name:
             raise SeedError(
-                f"{where}: topics: a topic has no name; write `- name: orders`, or `orders: {{partitions: 3}}`"
+                f"{location}: topics: a topic has no name; write `- name: orders`, or `orders: {{partitions: 3}}`"
             )
         if name in (topic.name for topic in seed.topics):
-            raise SeedError(f"{where}: topics: duplicate topic {name}: remove one of the two")
-        seed.topics.append(_topic(name, settings or {}, f"{where}: topics.{name}"))
+            raise SeedError(f"{location}: topics: duplicate topic {name}: remove one of the two")
+        seed.topics.append(_topic(name, settings or {}, f"{location}: topics.{name}"))
     users = found.get("users") or {}
     if isinstance(users, list):
-        listed = (_text(user, f"{where}: users").partition(":")[::2] for user in users)
-        users = _without_duplicates(listed, f"{where}: users")
-    for name, password in _flattened(users, f"{where}: users").items():
+        listed = (_text(user, f"{location}: users").partition(":")[::2] for user in users)
+        users = _without_duplicates(listed, f"{location}: users")
+    for name, password in _flattened(users, f"{location}: users").items():
         if not password or ":" in name:
             raise SeedError(
-                f"{where}: users.{name}: a user needs a password and a name without a colon; write `alice: secret`"
+                f"{location}: users.{name}: a user needs a password and a name without a colon; write `alice: secret`"
             )
-        seed.users[name] = _text(password, f"{where}: users.{name}")
+        seed.users[name] = _text(password, f"{location}: users.{name}")
     acls = found.get("acls") or []
     if not isinstance(acls, list):
-        raise SeedError(f"{where}: acls: expected a list of rules such as `alice --producer --topic orders`")
-    seed.acls = [_text(rule, f"{where}: acls") for rule in acls]
+        raise SeedError(f"{location}: acls: expected a list of rules such as `alice --producer --topic orders`")
+    seed.acls = [_text(rule, f"{location}: acls") for rule in acls]
     return seed
 
 
@@ -189,136 +189,136 @@ def _is_topic(table: Any, depth: int = 0) -> bool:
     return all(key in _TOPIC_KEYS or _is_topic(value, depth + 1) for key, value in table.items())
 
 
-def _topic(name: str, given: Any, where: str) -> SeedTopic:
-    found = _mapping(given, where, _TOPIC_KEYS)
+def _topic(name: str, given: Any, location: str) -> SeedTopic:
+    found = _mapping(given, location, _TOPIC_KEYS)
     records = found.get("records") or []
     if not isinstance(records, list):
         raise SeedError(
-            f"{where}.records: expected a list, with items such as `- two coffees` or `- "
+            f"{location}.records: expected a list, with items such as `- two coffees` or `- "
             f"{{key: table 4, value: a tea}}`"
         )
-    config = _flattened(found.get("config") or {}, f"{where}.config")
+    config = _flattened(found.get("config") or {}, f"{location}.config")
     return SeedTopic(
         name,
-        _number(found.get("partitions", -1), f"{where}.partitions"),
-        _number(found.get("replication_factor", -1), f"{where}.replication_factor"),
-        {key: _config(value, f"{where}.config.{key}") for key, value in config.items()},
-        [_record(record, f"{where}.records[{number}]") for number, record in enumerate(records)],
+        _number(found.get("partitions", -1), f"{location}.partitions"),
+        _number(found.get("replication_factor", -1), f"{location}.replication_factor"),
+        {key: _config(value, f"{location}.config.{key}") for key, value in config.items()},
+        [_record(record, f"{location}.records[{number}]") for number, record in enumerate(records)],
     )
 
 
-def _record(given: Any, where: str) -> Message:
-    from blumfeld.client.record_json import NotARecord, from_fields
+def _record(given: Any, location: str) -> Message:
+    from blumfeld.client.record_json import InvalidRecordJson, from_fields
 
     if not isinstance(given, Mapping):
-        return Message(None if given is None else _text(given, where).encode("utf-8", "surrogateescape"))
+        return Message(None if given is None else _text(given, location).encode("utf-8", "surrogateescape"))
     fields = dict(given)
-    if ".toml: " in where.lower() and isinstance(fields.get("headers"), Mapping):
-        fields["headers"] = _flattened(fields["headers"], f"{where}.headers")
+    if ".toml: " in location.lower() and isinstance(fields.get("headers"), Mapping):
+        fields["headers"] = _flattened(fields["headers"], f"{location}.headers")
     for name in ("partition", "timestamp"):
         if fields.get(name) is not None:
-            fields[name] = _number(fields[name], f"{where}.{name}")
+            fields[name] = _number(fields[name], f"{location}.{name}")
     try:
         return from_fields(fields)
-    except NotARecord as error:
-        raise SeedError(f"{where}: {error}") from None
+    except InvalidRecordJson as error:
+        raise SeedError(f"{location}: {error}") from None
 
 
-def _mapping(given: Any, where: str, known: tuple[str, ...] | None = None) -> Mapping[str, Any]:
+def _mapping(given: Any, location: str, known: tuple[str, ...] | None = None) -> Mapping[str, Any]:
     if not isinstance(given, Mapping):
         names = f" with the keys {', '.join(known)}" if known else ""
-        raise SeedError(f"{where}: expected a mapping{names}, not {_shown(given)}")
+        raise SeedError(f"{location}: expected a mapping{names}, not {_describe(given)}")
     for key in given:
         if not isinstance(key, str):
-            raise SeedError(f"{where}: the key {key!r} is not a string: put it in quotes")
+            raise SeedError(f"{location}: the key {key!r} is not a string: put it in quotes")
         if known is not None and key not in known:
-            meant = get_close_matches(key, known, n=1)
+            close_matches = get_close_matches(key, known, n=1)
             raise SeedError(
-                f"{where}: unknown key {key!r}: "
-                + (f"did you mean {meant[0]}?" if meant else f"expected one of {', '.join(known)}")
+                f"{location}: unknown key {key!r}: "
+                + (f"did you mean {close_matches[0]}?" if close_matches else f"expected one of {', '.join(known)}")
             )
     return given
 
 
-def _text(given: Any, where: str) -> str:
+def _text(given: Any, location: str) -> str:
     if isinstance(given, bool):
         return str(given).lower()
     if isinstance(given, str | int | float):
         return str(given)
-    raise SeedError(f"{where}: expected a string, not {_shown(given)}")
+    raise SeedError(f"{location}: expected a string, not {_describe(given)}")
 
 
-def _config(given: Any, where: str) -> str:
-    return ",".join(_text(each, where) for each in given) if isinstance(given, list) else _text(given, where)
+def _config(given: Any, location: str) -> str:
+    return ",".join(_text(entry, location) for entry in given) if isinstance(given, list) else _text(given, location)
 
 
-def _number(given: Any, where: str) -> int:
-    text = _text(given, where)
+def _number(given: Any, location: str) -> int:
+    text = _text(given, location)
     if not text.removeprefix("-").isdecimal() or len(text) > 19:
-        raise SeedError(f"{where}: expected an integer, not {_shown(given)}")
+        raise SeedError(f"{location}: expected an integer, not {_describe(given)}")
     return int(text)
 
 
-def _shown(given: Any) -> str:
+def _describe(given: Any) -> str:
     return "nothing" if given is None else f"{given!r:.60}"
 
 
 # Loading a seed into a cluster.
 
 
-def properties_of_planter(guard: Guard | None, lifetime_s: float = 600) -> dict[str, str]:
+def superuser_properties(security: ClusterSecurity | None, lifetime_s: float = 600) -> dict[str, str]:
     """Return client properties with superuser access to a secured cluster. `lifetime_s` applies to an OAuth token."""
-    if guard is None:
+    if security is None:
         return {}
     from blumfeld.config.properties import parse_properties
     from blumfeld.launch.security import users
     from blumfeld.launch.security.cluster_security import NODES, NODES_SECRET
 
-    path = guard.client_files["java"]
+    path = security.client_files["java"]
     properties = parse_properties(Path(path).read_bytes(), path)
     mechanism = properties.get("sasl.mechanism")
     if mechanism == "OAUTHBEARER":
         from blumfeld.launch.security.token_issuer import KEY_FILE, sign
 
-        properties["blumfeld.oauth.token"] = sign(guard.kept(KEY_FILE) or "", NODES, lifetime_s=lifetime_s)
-    elif mechanism is not None and NODES in json.loads(guard.kept(users.FILE) or "{}").get("users", ()):
-        properties["sasl.jaas.config"] = users.login_of(mechanism, NODES, guard.files[NODES_SECRET])
+        properties["blumfeld.oauth.token"] = sign(security.read_saved(KEY_FILE) or "", NODES, lifetime_s=lifetime_s)
+    elif mechanism is not None and NODES in json.loads(security.read_saved(users.FILE) or "{}").get("users", ()):
+        properties["sasl.jaas.config"] = users.jaas_config(mechanism, NODES, security.files[NODES_SECRET])
     return properties
 
 
-async def plant_at(bootstrap_servers: str, seed: Seed, properties: dict[str, str]) -> None:
+async def apply_seed_at(bootstrap_servers: str, seed: Seed, properties: dict[str, str]) -> None:
     """Connect to a cluster and load a seed into it. Raises StartError."""
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.client.errors import ClientError
     from blumfeld.env.environment import Env
     from blumfeld.rpc.node_client import LinkError
-    from blumfeld.security.access import OPEN, client_access
+    from blumfeld.security.access import PLAINTEXT_SECURITY, client_security_from_properties
 
     env = Env.real()
-    access = client_access(properties, "seed", env) if properties else OPEN
+    access = client_security_from_properties(properties, "seed", env) if properties else PLAINTEXT_SECURITY
     cluster = ClusterClient(env, bootstrap_servers, client_id="blumfeld-seed", timeout_s=TIMEOUT_S, access=access)
     try:
-        await plant(cluster, seed)
+        await apply_seed(cluster, seed)
     except (ClientError, LinkError, ValueError) as error:
         raise StartError(f"Cannot load the seed: {error}") from error
     finally:
         await cluster.close()
 
 
-async def plant(cluster: ClusterClient, seed: Seed) -> list[str]:
+async def apply_seed(cluster: ClusterClient, seed: Seed) -> list[str]:
     """Create the seed's missing topics with their records, and return their names. Raises ClientError and LinkError."""
     from blumfeld.client.producing import IdempotentProducer
 
-    there = {topic.name for topic in (await cluster.metadata()).topics}
-    missing = [topic for topic in seed.topics if topic.name not in there]
+    existing = {topic.name for topic in (await cluster.metadata()).topics}
+    missing = [topic for topic in seed.topics if topic.name not in existing]
     producer = IdempotentProducer(cluster)
     try:
         for topic in missing:
             await cluster.create_topic(topic.name, topic.partitions, topic.replication_factor, topic.config)
-            fates = [await producer.post(topic.name, record) for record in topic.records]
+            deliveries = [await producer.post(topic.name, record) for record in topic.records]
             await producer.flush()
-            for fate in fates:
-                (await fate).placed()
+            for delivery in deliveries:
+                (await delivery).partition_and_offset()
     finally:
         await producer.close()
     return [topic.name for topic in missing]

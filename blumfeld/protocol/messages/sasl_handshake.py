@@ -8,7 +8,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import Array, Int16, String
 from blumfeld.protocol.schema import Request, Response
 
-WHICH_ONES: Final = "WHICH-ONES"
+PROBE_MECHANISM: Final = "WHICH-ONES"
 """A nonexistent mechanism that `blumfeld doctor` requests, because the error response lists the enabled mechanisms."""
 
 

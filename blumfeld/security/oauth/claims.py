@@ -11,30 +11,30 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
-SHOWN = 100
+MAX_LOGGED_CHARS = 100
 """The maximum number of characters of a claim to include in a log message."""
 
 
-class Bearer(NamedTuple):
+class ValidatedToken(NamedTuple):
     """The principal name of a valid token and its expiry time in epoch milliseconds."""
 
     name: str
-    ends_at_ms: int
+    expires_at_ms: int
 
 
-class TokenRefused(Exception):
+class InvalidTokenError(Exception):
     """A bearer token was rejected. The message is for the broker log and never contains the token.
 
     `status` and `scope` are sent to the client (RFC 7628).
     """
 
-    def __init__(self, why: str, status: str = "invalid_token", scope: str | None = None) -> None:
-        super().__init__(why)
+    def __init__(self, reason: str, status: str = "invalid_token", scope: str | None = None) -> None:
+        super().__init__(reason)
         self.status = status
         self.scope = scope
 
 
-class Rules(NamedTuple):
+class ClaimRules(NamedTuple):
     """The requirements for a token's claims."""
 
     audiences: Sequence[str] = ()
@@ -44,7 +44,7 @@ class Rules(NamedTuple):
     skew_s: int = 30
 
     @classmethod
-    def from_config(cls, config: Config) -> Rules:
+    def from_config(cls, config: Config) -> ClaimRules:
         return cls(
             config.list("sasl.oauthbearer.expected.audience"),
             config.optional_str("sasl.oauthbearer.expected.issuer"),
@@ -54,62 +54,62 @@ class Rules(NamedTuple):
         )
 
 
-def bearer(claims: Mapping[str, Any], rules: Rules, now_ms: int) -> Bearer:
+def validate_claims(claims: Mapping[str, Any], rules: ClaimRules, now_ms: int) -> ValidatedToken:
     """Validate a token's claims and return its principal and expiry. Raise InvalidTokenError if they are invalid."""
-    ends_at, issued_at = _time(claims, "exp"), _time(claims, "iat")
-    begins_at = _time(claims, "nbf") if claims.get("nbf") is not None else issued_at
+    expires_at, issued_at = _time(claims, "exp"), _time(claims, "iat")
+    not_before = _time(claims, "nbf") if claims.get("nbf") is not None else issued_at
     now = now_ms / 1000
-    if now - rules.skew_s >= ends_at:
-        raise TokenRefused(
-            f"the token expired {now - ends_at:.0f} s ago; the client needs a new token, or a clock is wrong"
+    if now - rules.skew_s >= expires_at:
+        raise InvalidTokenError(
+            f"the token expired {now - expires_at:.0f} s ago; the client needs a new token, or a clock is wrong"
         )
-    if claims.get("nbf") is not None and now + rules.skew_s < begins_at:
-        raise TokenRefused(
-            f"the token is not valid for another {begins_at - now:.0f} s; check the clocks of the issuer and broker"
+    if claims.get("nbf") is not None and now + rules.skew_s < not_before:
+        raise InvalidTokenError(
+            f"the token is not valid for another {not_before - now:.0f} s; check the clocks of the issuer and broker"
         )
-    if ends_at < max(issued_at, begins_at):
-        raise TokenRefused("the token expires before it becomes valid")
+    if expires_at < max(issued_at, not_before):
+        raise InvalidTokenError("the token expires before it becomes valid")
     _check_audience(claims, rules.audiences)
     issuer = claims.get("iss")
     if rules.issuer is not None and issuer != rules.issuer:
-        raise TokenRefused(
-            f"the token's issuer is {_shown(issuer)}, but sasl.oauthbearer.expected.issuer is {rules.issuer!r}"
+        raise InvalidTokenError(
+            f"the token's issuer is {_format_claim(issuer)}, but sasl.oauthbearer.expected.issuer is {rules.issuer!r}"
         )
     _check_scopes(claims.get(rules.scope_claim), rules.scope_claim)
     name = claims.get(rules.name_claim)
     if not isinstance(name, str) or not name.strip():
-        raise TokenRefused(
+        raise InvalidTokenError(
             f"the token has no string claim {rules.name_claim!r} for the principal (sasl.oauthbearer.sub.claim.name)"
         )
-    return Bearer(name.strip(), int(ends_at * 1000))
+    return ValidatedToken(name.strip(), int(expires_at * 1000))
 
 
 def _time(claims: Mapping[str, Any], name: str) -> float:
     value = claims.get(name)
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < 1 << 53:
-        raise TokenRefused(f"the token's {name!r} claim is missing or is not a timestamp")
+        raise InvalidTokenError(f"the token's {name!r} claim is missing or is not a timestamp")
     return value
 
 
 def _check_audience(claims: Mapping[str, Any], expected: Sequence[str]) -> None:
     option = "sasl.oauthbearer.expected.audience"
-    given = claims.get("aud")
-    if given is None:
+    value = claims.get("aud")
+    if value is None:
         if expected:
-            raise TokenRefused(f"the token has no audience, but {option} is {','.join(expected)}")
+            raise InvalidTokenError(f"the token has no audience, but {option} is {','.join(expected)}")
         return
-    audiences = given if isinstance(given, list) else [given]
+    audiences = value if isinstance(value, list) else [value]
     if not any(audience in expected for audience in audiences if isinstance(audience, str)):
-        wanted = ",".join(expected) or "not set; set it to accept tokens with an audience"
-        raise TokenRefused(f"the token's audience is {_shown(given)}, but {option} is {wanted}")
+        expected_text = ",".join(expected) or "not set; set it to accept tokens with an audience"
+        raise InvalidTokenError(f"the token's audience is {_format_claim(value)}, but {option} is {expected_text}")
 
 
-def _check_scopes(given: Any, claim: str) -> None:
-    scopes = given if isinstance(given, list) else [given] if isinstance(given, str) else []
+def _check_scopes(value: Any, claim: str) -> None:
+    scopes = value if isinstance(value, list) else [value] if isinstance(value, str) else []
     texts = [scope.strip() for scope in scopes if isinstance(scope, str)]
     if len(texts) < len(scopes) or "" in texts or len(set(texts)) < len(texts):
-        raise TokenRefused(f"the token's {claim!r} claim contains an empty or duplicate scope")
+        raise InvalidTokenError(f"the token's {claim!r} claim contains an empty or duplicate scope")
 
 
-def _shown(claim: Any) -> str:
-    return "missing" if claim is None else repr(claim)[:SHOWN]
+def _format_claim(claim: Any) -> str:
+    return "missing" if claim is None else repr(claim)[:MAX_LOGGED_CHARS]

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.env import key_files, web
-from blumfeld.security.oauth.claims import SHOWN, TokenRefused
+from blumfeld.security.oauth.claims import MAX_LOGGED_CHARS, InvalidTokenError
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -38,16 +38,16 @@ KEY_TYPES: Final[Mapping[str, str]] = {
 }
 """The accepted signature algorithms and their key types."""
 
-ASK_TIMEOUT_S: Final = 10.0
-NOT_ASKED_AGAIN_S: Final = 60.0
-MOST_MISSING: Final = 16
-LONGEST_KEY_ID: Final = 1_000
-LARGEST_TOKEN: Final = 64 << 10
+FETCH_TIMEOUT_S: Final = 10.0
+MISSING_KEY_BACKOFF_S: Final = 60.0
+MAX_MISSING_KEYS: Final = 16
+MAX_KEY_ID_LENGTH: Final = 1_000
+MAX_TOKEN_LENGTH: Final = 64 << 10
 """The token size limit, which keeps verification fast enough to run on the event loop."""
 OK: Final = 200
 
 
-class Wanted(NamedTuple):
+class KeySelector(NamedTuple):
     """The algorithm and key ID from a token's header."""
 
     algorithm: str
@@ -57,7 +57,7 @@ class Wanted(NamedTuple):
 class KeySet(Protocol):
     """A source of public keys for verifying token signatures."""
 
-    async def find(self, wanted: Wanted) -> PyJWK:
+    async def find(self, selector: KeySelector) -> PyJWK:
         """Return the key for a signature. Raise InvalidTokenError if there is none."""
         ...
 
@@ -83,44 +83,44 @@ def parse_keys(document: bytes) -> list[PyJWK]:
         raise ValueError(f"the key set has no usable signing key ({type(error).__name__})") from error
 
 
-def _select(keys: Sequence[PyJWK], wanted: Wanted) -> PyJWK | None:
-    kind = KEY_TYPES[wanted.algorithm]
+def _select(keys: Sequence[PyJWK], selector: KeySelector) -> PyJWK | None:
+    kind = KEY_TYPES[selector.algorithm]
     for key in keys:
         if key.key_type != kind or key.public_key_use not in (None, "sig"):
             continue
-        if wanted.key_id in (None, key.key_id):
+        if selector.key_id in (None, key.key_id):
             return key
     return None
 
 
-def _unknown(wanted: Wanted, source: str) -> TokenRefused:
-    named = "no key ID" if wanted.key_id is None else repr(wanted.key_id[:SHOWN])
-    return TokenRefused(f"the token is signed with a key ({named}, {wanted.algorithm}) that is not in {source}")
+def _unknown_key_error(selector: KeySelector, source: str) -> InvalidTokenError:
+    named = "no key ID" if selector.key_id is None else repr(selector.key_id[:MAX_LOGGED_CHARS])
+    return InvalidTokenError(f"the token is signed with a key ({named}, {selector.algorithm}) that is not in {source}")
 
 
-class FileKeys:
+class FileKeySet:
     """A key set loaded from a file. The constructor raises OSError or ValueError if the file cannot be loaded."""
 
     def __init__(self, path: str) -> None:
         self._path = path
-        self._stamp = key_files.stamp_of(path)
+        self._fingerprint = key_files.file_fingerprint(path)
         self._keys = parse_keys(key_files.read_key_file(path))
 
-    async def find(self, wanted: Wanted) -> PyJWK:
-        stamp = key_files.stamp_of(self._path)
-        if stamp != self._stamp:
-            self._stamp = stamp
+    async def find(self, selector: KeySelector) -> PyJWK:
+        fingerprint = key_files.file_fingerprint(self._path)
+        if fingerprint != self._fingerprint:
+            self._fingerprint = fingerprint
             try:
                 self._keys = parse_keys(key_files.read_key_file(self._path))
             except (OSError, ValueError) as error:
                 _log.warning("Failed to reload the key set from %s; keeping the previous keys: %s", self._path, error)
-        key = _select(self._keys, wanted)
+        key = _select(self._keys, selector)
         if key is None:
-            raise _unknown(wanted, self._path)
+            raise _unknown_key_error(selector, self._path)
         return key
 
 
-class WebKeys:
+class HttpKeySet:
     """A key set fetched from a URL. The first fetch starts on construction."""
 
     def __init__(self, url: str, clock: Clock, config: Config, tls: SSLContext | None = None) -> None:
@@ -128,98 +128,98 @@ class WebKeys:
         self._tls = tls
         self._clock = clock
         self._refresh_s = config.int("sasl.oauthbearer.jwks.endpoint.refresh.ms") / 1000
-        self._first_pause_s = config.int("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms") / 1000
+        self._initial_backoff_s = config.int("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms") / 1000
         max_backoff_s = config.int("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms") / 1000
-        self._backoff = Backoff(self._first_pause_s, max_backoff_s)
+        self._backoff = Backoff(self._initial_backoff_s, max_backoff_s)
         self._keys: list[PyJWK] = []
-        self._old_at = self._next_at = clock.monotonic()
+        self._refresh_at = self._next_fetch_at = clock.monotonic()
         self._missing: dict[str, float] = {}  # unknown key ID -> earliest time of the next fetch for it
-        self._asking: asyncio.Task[None] | None = None
-        self._trouble = "the key set has not been fetched yet"
-        self._ask()
+        self._fetch_task: asyncio.Task[None] | None = None
+        self._last_error = "the key set has not been fetched yet"
+        self._start_fetch()
 
-    async def find(self, wanted: Wanted) -> PyJWK:
-        key = _select(self._keys, wanted)
-        if key is None or self._clock.monotonic() >= self._old_at:
-            if self._asking is None and self._may_ask(wanted, is_known=key is not None):
-                self._ask()
-            if self._asking is not None:
-                await asyncio.shield(self._asking)
-            key = _select(self._keys, wanted)
+    async def find(self, selector: KeySelector) -> PyJWK:
+        key = _select(self._keys, selector)
+        if key is None or self._clock.monotonic() >= self._refresh_at:
+            if self._fetch_task is None and self._may_fetch(selector, is_known=key is not None):
+                self._start_fetch()
+            if self._fetch_task is not None:
+                await asyncio.shield(self._fetch_task)
+            key = _select(self._keys, selector)
         if key is None:
-            if self._trouble and not self._keys:
-                raise TokenRefused(f"no keys are available to verify the token: {self._url}: {self._trouble}")
-            raise _unknown(wanted, self._url)
+            if self._last_error and not self._keys:
+                raise InvalidTokenError(f"no keys are available to verify the token: {self._url}: {self._last_error}")
+            raise _unknown_key_error(selector, self._url)
         return key
 
-    def _may_ask(self, wanted: Wanted, *, is_known: bool) -> bool:
+    def _may_fetch(self, selector: KeySelector, *, is_known: bool) -> bool:
         now = self._clock.monotonic()
-        if now < self._next_at:
+        if now < self._next_fetch_at:
             return False
-        if is_known or now >= self._old_at:
+        if is_known or now >= self._refresh_at:
             return True
-        key_id = wanted.key_id or ""
-        if len(key_id) > LONGEST_KEY_ID or now < self._missing.get(key_id, now):
+        key_id = selector.key_id or ""
+        if len(key_id) > MAX_KEY_ID_LENGTH or now < self._missing.get(key_id, now):
             return False
         self._missing.pop(key_id, None)
-        while len(self._missing) >= MOST_MISSING:
+        while len(self._missing) >= MAX_MISSING_KEYS:
             del self._missing[next(iter(self._missing))]
-        self._missing[key_id] = now + NOT_ASKED_AGAIN_S
+        self._missing[key_id] = now + MISSING_KEY_BACKOFF_S
         return True
 
-    def _ask(self) -> None:
-        self._asking = asyncio.ensure_future(self._read())
+    def _start_fetch(self) -> None:
+        self._fetch_task = asyncio.ensure_future(self._fetch())
 
-    async def _read(self) -> None:
+    async def _fetch(self) -> None:
         try:
-            status, body = await web.ask(self._url, timeout_s=ASK_TIMEOUT_S, tls=self._tls)
+            status, body = await web.http_request(self._url, timeout_s=FETCH_TIMEOUT_S, tls=self._tls)
             if status != OK:
                 raise ValueError(f"the server returned HTTP status {status}")
             self._keys = parse_keys(body)
         except (OSError, ValueError) as error:
-            if not self._trouble or not self._keys:
+            if not self._last_error or not self._keys:
                 _log.warning(
                     "Failed to fetch the key set from sasl.oauthbearer.jwks.endpoint.url=%s: %s", self._url, error
                 )
-            self._trouble = str(error)
-            self._next_at = self._clock.monotonic() + self._backoff.next_delay_s()
+            self._last_error = str(error)
+            self._next_fetch_at = self._clock.monotonic() + self._backoff.next_delay_s()
         else:
-            self._trouble = ""
+            self._last_error = ""
             self._backoff.reset()
             now = self._clock.monotonic()
-            self._old_at, self._next_at = now + self._refresh_s, now + self._first_pause_s
+            self._refresh_at, self._next_fetch_at = now + self._refresh_s, now + self._initial_backoff_s
             for key in self._keys:
                 self._missing.pop(key.key_id or "", None)
         finally:
-            self._asking = None
+            self._fetch_task = None
 
 
-async def verified(token: str, keys: KeySet) -> Mapping[str, Any]:
+async def verify_token(token: str, keys: KeySet) -> Mapping[str, Any]:
     """Verify a token's signature and return its claims. Raise InvalidTokenError if verification fails."""
     import jwt
 
-    if len(token) > LARGEST_TOKEN:
-        raise TokenRefused(f"the token has {len(token)} characters, but the limit is {LARGEST_TOKEN}")
+    if len(token) > MAX_TOKEN_LENGTH:
+        raise InvalidTokenError(f"the token has {len(token)} characters, but the limit is {MAX_TOKEN_LENGTH}")
     try:
         header = jwt.get_unverified_header(token)
     except jwt.PyJWTError as error:
-        raise TokenRefused("the token is not a JSON Web Token") from error
+        raise InvalidTokenError("the token is not a JSON Web Token") from error
     algorithm, key_id = header.get("alg"), header.get("kid")
     if not isinstance(algorithm, str) or algorithm not in KEY_TYPES:
-        raise TokenRefused(
-            f"the token's signature algorithm {str(algorithm)[:SHOWN]!r} is not supported; use one of "
+        raise InvalidTokenError(
+            f"the token's signature algorithm {str(algorithm)[:MAX_LOGGED_CHARS]!r} is not supported; use one of "
             f"{', '.join(KEY_TYPES)}"
         )
-    key = await keys.find(Wanted(algorithm, key_id))
+    key = await keys.find(KeySelector(algorithm, key_id))
     try:
         payload = jwt.PyJWS().decode_complete(token, key.key, [algorithm])["payload"]
         claims = json.loads(payload)
     except jwt.PyJWTError as error:
-        raise TokenRefused(
+        raise InvalidTokenError(
             f"the token's signature does not match key {key.key_id!r} ({type(error).__name__})"
         ) from error
     except (ValueError, RecursionError) as error:
-        raise TokenRefused("the token's payload is not a JSON object") from error
+        raise InvalidTokenError("the token's payload is not a JSON object") from error
     if not isinstance(claims, dict):
-        raise TokenRefused("the token's payload is not a JSON object")
+        raise InvalidTokenError("the token's payload is not a JSON object")
     return claims

@@ -14,67 +14,67 @@ from typing import TYPE_CHECKING, Any, Final
 from blumfeld.config.properties import decode
 from blumfeld.config.values import ConfigError
 from blumfeld.env import key_files, web
-from blumfeld.security.oauth.trust import context_by
-from blumfeld.security.sasl.exchange import LoginRefused
+from blumfeld.security.oauth.trust import issuer_tls_context
+from blumfeld.security.sasl.exchange import AuthenticationError
 
 if TYPE_CHECKING:
-    from blumfeld.security.sasl.exchange import ClientGround
+    from blumfeld.security.sasl.exchange import SaslClientContext
 
 TokenSource = Callable[[], Awaitable[str]]
 """A function that returns a token for one authentication, or raises AuthenticationError."""
 
-GIVEN: Final = "blumfeld.oauth.token"
+STATIC_TOKEN: Final = "blumfeld.oauth.token"
 URL: Final = "sasl.oauthbearer.token.endpoint.url"
 CLIENT_ID: Final = "sasl.oauthbearer.client.credentials.client.id"
 CLIENT_SECRET: Final = "sasl.oauthbearer.client.credentials.client.secret"  # noqa: S105  a property name, not a secret
-USED_PART: Final = 0.8
+REUSE_FRACTION: Final = 0.8
 """The fraction of a token's lifetime during which it is reused."""
 READ_TIMEOUT_MS: Final = 10_000
 OK: Final = (200, 201)
 _UNSECURED: Final = "unsecuredLogin"
 
 
-def token_source(ground: ClientGround, options: Mapping[str, str]) -> TokenSource:
+def token_source(context: SaslClientContext, options: Mapping[str, str]) -> TokenSource:
     """Return the token source selected by the client's properties and login module `options`, or raise ConfigError."""
-    config = ground.config
-    given, url = config.optional_str(GIVEN), (config.optional_str(URL) or "").strip()
+    config = context.config
+    given, url = config.optional_str(STATIC_TOKEN), (config.optional_str(URL) or "").strip()
     if given:
-        return _always(given.strip())
-    path = key_files.path_of(url)
+        return _static_source(given.strip())
+    path = key_files.file_url_path(url)
     if path is not None:
-        return _of_file(path)
+        return _file_source(path)
     if url.lower().startswith(("http://", "https://")):
-        return Issued(ground, url, options).token
+        return ClientCredentialsSource(context, url, options).token
     if not url and any(name.startswith(_UNSECURED) for name in options):
-        return _unsecured(ground, options)
+        return _unsecured(context, options)
     allowed = "the URL of a token endpoint (https://…), or file:///path/to/a/token"
     raise ConfigError(URL, url or None, config.origin(URL), allowed)
 
 
-def _always(token: str) -> TokenSource:
+def _static_source(token: str) -> TokenSource:
     async def get() -> str:
         return token
 
     return get
 
 
-def _of_file(path: str) -> TokenSource:
+def _file_source(path: str) -> TokenSource:
     async def get() -> str:
         try:
             return decode(key_files.read_key_file(path)).strip()
         except (OSError, ValueError) as error:
-            raise LoginRefused(f"cannot read the token file ({URL}): {error}") from error
+            raise AuthenticationError(f"cannot read the token file ({URL}): {error}") from error
 
     return get
 
 
-class Issued:
+class ClientCredentialsSource:
     """A token source that uses the OAuth client credentials grant (RFC 6749)."""
 
-    def __init__(self, ground: ClientGround, url: str, options: Mapping[str, str]) -> None:
-        config = ground.config
+    def __init__(self, context: SaslClientContext, url: str, options: Mapping[str, str]) -> None:
+        config = context.config
         self._url = url
-        self._clock = ground.env.clock
+        self._clock = context.env.clock
         client = config.optional_str(CLIENT_ID) or options.get("clientId")
         secret = config.optional_str(CLIENT_SECRET) or options.get("clientSecret")
         if not client or not secret:
@@ -84,33 +84,33 @@ class Issued:
         scope = config.optional_str("sasl.oauthbearer.scope") or options.get("scope")
         self._form = {"grant_type": "client_credentials", **({"scope": scope} if scope else {})}
         self._headers = {"Authorization": "Basic " + b64encode(f"{client}:{secret}".encode()).decode()}
-        self._tls = context_by(options)
+        self._tls = issuer_tls_context(options)
         self._timeout_s = (config.optional_int("sasl.login.read.timeout.ms") or READ_TIMEOUT_MS) / 1000
         self._token = ""
-        self._good_until = 0.0
+        self._refresh_at = 0.0
 
     async def token(self) -> str:
-        if self._clock.monotonic() >= self._good_until:
-            self._token, lifetime_s = await self._ask()
-            self._good_until = self._clock.monotonic() + USED_PART * lifetime_s
+        if self._clock.monotonic() >= self._refresh_at:
+            self._token, lifetime_s = await self._request_token()
+            self._refresh_at = self._clock.monotonic() + REUSE_FRACTION * lifetime_s
         return self._token
 
-    async def _ask(self) -> tuple[str, float]:
+    async def _request_token(self) -> tuple[str, float]:
         try:
-            status, body = await web.ask(
+            status, body = await web.http_request(
                 self._url, form=self._form, headers=self._headers, timeout_s=self._timeout_s, tls=self._tls
             )
-            said: dict[str, Any] = json.loads(body)
-            token = said.get("access_token") or said.get("id_token")
+            payload: dict[str, Any] = json.loads(body)
+            token = payload.get("access_token") or payload.get("id_token")
             if status not in OK or not isinstance(token, str):
-                why = f"{said.get('error', 'no token')} {said.get('error_description', '')}".strip()
-                raise LoginRefused(f"failed to get a token from {self._url}: HTTP {status}, {why}")
-            return token, float(said.get("expires_in") or 0)
+                reason = f"{payload.get('error', 'no token')} {payload.get('error_description', '')}".strip()
+                raise AuthenticationError(f"failed to get a token from {self._url}: HTTP {status}, {reason}")
+            return token, float(payload.get("expires_in") or 0)
         except (OSError, ValueError, TypeError, AttributeError) as error:
-            raise LoginRefused(f"failed to get a token from {self._url}: {error}") from error
+            raise AuthenticationError(f"failed to get a token from {self._url}: {error}") from error
 
 
-def _unsecured(ground: ClientGround, options: Mapping[str, str]) -> TokenSource:
+def _unsecured(context: SaslClientContext, options: Mapping[str, str]) -> TokenSource:
     """Return a source of unsigned tokens whose claims come from the login module's options."""
     given = {name.removeprefix(_UNSECURED): value for name, value in options.items()}
     claims: dict[str, Any] = {}
@@ -125,9 +125,11 @@ def _unsecured(ground: ClientGround, options: Mapping[str, str]) -> TokenSource:
     lifetime_s = float(given.get("LifetimeSeconds") or 3600)
 
     async def get() -> str:
-        now = ground.env.clock.time_ms() / 1000
-        said = {"iat": now, "exp": now + lifetime_s, **claims}
-        parts = (urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in ({"alg": "none"}, said))
+        now = context.env.clock.time_ms() / 1000
+        payload = {"iat": now, "exp": now + lifetime_s, **claims}
+        parts = (
+            urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in ({"alg": "none"}, payload)
+        )
         return ".".join((*parts, ""))
 
     return get

@@ -9,12 +9,12 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
 
-def context_by(options: Mapping[str, str]) -> SSLContext | None:
+def issuer_tls_context(options: Mapping[str, str]) -> SSLContext | None:
     """Return the TLS context for HTTPS requests, or None to use the system defaults. May raise ConfigError."""
-    given = {name: value for name, value in options.items() if name.startswith("ssl.")}
-    if not given:
+    ssl_options = {name: value for name, value in options.items() if name.startswith("ssl.")}
+    if not ssl_options:
         return None
     from blumfeld.config.sources import Config, Layer
     from blumfeld.security.tls.contexts import client_context
 
-    return client_context(Config([Layer("sasl.jaas.config", given)]))
+    return client_context(Config([Layer("sasl.jaas.config", ssl_options)]))

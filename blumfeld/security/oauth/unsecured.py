@@ -10,7 +10,7 @@ from base64 import urlsafe_b64decode
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, TypeGuard
 
-from blumfeld.security.oauth.claims import Bearer, TokenRefused
+from blumfeld.security.oauth.claims import InvalidTokenError, ValidatedToken
 
 _VALIDATOR = "unsecuredValidator"
 
@@ -38,25 +38,27 @@ class UnsecuredRules(NamedTuple):
         )
 
 
-def unsecured_bearer(token: str, rules: UnsecuredRules, now_ms: int) -> Bearer:
+def validate_unsecured_token(token: str, rules: UnsecuredRules, now_ms: int) -> ValidatedToken:
     """Validate an unsecured token and return its principal and expiry. Raise InvalidTokenError if it is invalid."""
     claims = _claims(token)
     name = claims.get(rules.name_claim)
     if not isinstance(name, str) or not name.strip():
-        raise TokenRefused(f"the token has no string claim {rules.name_claim!r}")
-    issued_at, ends_at = claims.get("iat"), claims.get("exp")
+        raise InvalidTokenError(f"the token has no string claim {rules.name_claim!r}")
+    issued_at, expires_at = claims.get("iat"), claims.get("exp")
     if issued_at is not None and (not _is_number(issued_at) or issued_at * 1000 > now_ms + rules.skew_ms):
-        raise TokenRefused("the token's 'iat' claim is not a timestamp in the past")
-    if not _is_number(ends_at) or now_ms - rules.skew_ms >= ends_at * 1000:
-        raise TokenRefused("the token's 'exp' claim is not a timestamp in the future; the client needs a new token")
-    if issued_at is not None and ends_at <= issued_at:
-        raise TokenRefused("the token expires before it becomes valid")
+        raise InvalidTokenError("the token's 'iat' claim is not a timestamp in the past")
+    if not _is_number(expires_at) or now_ms - rules.skew_ms >= expires_at * 1000:
+        raise InvalidTokenError(
+            "the token's 'exp' claim is not a timestamp in the future; the client needs a new token"
+        )
+    if issued_at is not None and expires_at <= issued_at:
+        raise InvalidTokenError("the token expires before it becomes valid")
     scope = claims.get(rules.scope_claim) or []
     scopes = scope.split() if isinstance(scope, str) else scope
-    if not isinstance(scopes, list) or not all(wanted in scopes for wanted in rules.scopes):
-        wanted = ", ".join(rules.scopes)
-        raise TokenRefused(f"the token lacks the required scope {wanted}", "insufficient_scope", f"[{wanted}]")
-    return Bearer(name, int(ends_at * 1000))
+    if not isinstance(scopes, list) or not all(required in scopes for required in rules.scopes):
+        required = ", ".join(rules.scopes)
+        raise InvalidTokenError(f"the token lacks the required scope {required}", "insufficient_scope", f"[{required}]")
+    return ValidatedToken(name, int(expires_at * 1000))
 
 
 def _claims(token: str) -> Mapping[str, Any]:
@@ -64,11 +66,11 @@ def _claims(token: str) -> Mapping[str, Any]:
     try:
         header, claims = (json.loads(urlsafe_b64decode(part + "=" * (-len(part) % 4))) for part in parts[:2])
     except (ValueError, RecursionError) as error:
-        raise TokenRefused("the token is not a JSON Web Token") from error
+        raise InvalidTokenError("the token is not a JSON Web Token") from error
     if not isinstance(header, dict) or not isinstance(claims, dict):
-        raise TokenRefused("the token is not a JSON Web Token")
+        raise InvalidTokenError("the token is not a JSON Web Token")
     if header.get("alg") != "none" or parts[2:] != [""]:
-        raise TokenRefused("the token is signed, but this listener accepts only unsecured tokens")
+        raise InvalidTokenError("the token is signed, but this listener accepts only unsecured tokens")
     return claims
 
 

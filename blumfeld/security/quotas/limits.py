@@ -15,14 +15,14 @@ IP: Final = "ip"
 
 Entity = frozenset[tuple[str, str | None]]
 """A quota entity: a set of (type, name) pairs, in which the name None means the default."""
-Share = tuple[str, str]
+QuotaKey = tuple[str, str]
 """The (user, client ID) pair whose clients share one allowance. An empty string matches any value."""
 
 
 class Limit(NamedTuple):
     """A quota's rate and the key of the clients that share it."""
 
-    share: Share
+    quota_key: QuotaKey
     rate: float
 
 
@@ -37,16 +37,16 @@ class Limits:
     def __bool__(self) -> bool:
         return bool(self._rates)
 
-    def of(self, user: str, client_id: str) -> Limit | None:
+    def find(self, user: str, client_id: str) -> Limit | None:
         """Return the quota for a user and client ID, or None. Only user quotas apply if the client ID is empty."""
-        for entity, share in _levels(user, client_id):
+        for entity, quota_key in _levels(user, client_id):
             rate = self._rates.get(entity)
             if rate is not None:
-                return Limit(share, rate)
+                return Limit(quota_key, rate)
         return None
 
 
-def _levels(user: str, client_id: str) -> Iterable[tuple[Entity, Share]]:
+def _levels(user: str, client_id: str) -> Iterable[tuple[Entity, QuotaKey]]:
     own_user, any_user = (USER, user), (USER, None)
     own_id, any_id = (CLIENT_ID, client_id), (CLIENT_ID, None)
     if client_id:

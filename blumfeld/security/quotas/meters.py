@@ -10,14 +10,14 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final, Generic, Protocol, TypeVar
 
-LOOKED_AT: Final = 2
+EVICTION_CHECKS: Final = 2
 """The number of meters checked for eviction per new meter. It exceeds 1 so that idle meters drain."""
 
 
 class Meter(Protocol):
     """A `Rate` or a `TokenBucket`."""
 
-    def is_as_new(self, now_ms: int) -> bool:
+    def is_idle(self, now_ms: int) -> bool:
         """Return whether the meter is equivalent to a new one and can be evicted."""
         ...
 
@@ -29,27 +29,27 @@ K = TypeVar("K")
 class Meters(Generic[K, M]):
     """A map from keys to meters that creates missing meters with `factory`."""
 
-    __slots__ = ("_make", "_meters")
+    __slots__ = ("_factory", "_meters")
 
-    def __init__(self, make: Callable[[], M]) -> None:
-        self._make = make
+    def __init__(self, factory: Callable[[], M]) -> None:
+        self._factory = factory
         self._meters: OrderedDict[K, M] = OrderedDict()  # least recently used first
 
     def __len__(self) -> int:
         return len(self._meters)
 
-    def of(self, key: K, now_ms: int) -> M:
+    def get_or_create(self, key: K, now_ms: int) -> M:
         """Return the meter for `key`, creating it if necessary."""
         meter = self._meters.get(key)
         if meter is None:
-            self._forget(now_ms)
-            meter = self._meters[key] = self._make()
+            self._evict_idle(now_ms)
+            meter = self._meters[key] = self._factory()
         else:
             self._meters.move_to_end(key)
         return meter
 
-    def _forget(self, now_ms: int) -> None:
-        for _ in range(min(LOOKED_AT, len(self._meters))):
+    def _evict_idle(self, now_ms: int) -> None:
+        for _ in range(min(EVICTION_CHECKS, len(self._meters))):
             key, meter = self._meters.popitem(last=False)
-            if not meter.is_as_new(now_ms):
+            if not meter.is_idle(now_ms):
                 self._meters[key] = meter  # not idle yet, so check it again after the others

@@ -63,10 +63,10 @@ class Rate:
                 sample[2] = 0.0
             total += sample[2]
             begin = min(begin, int(sample[0]))
-        elapsed = self._counted_ms(now_ms - begin)
+        elapsed = self._effective_window_ms(now_ms - begin)
         return total * MS / elapsed, elapsed
 
-    def _counted_ms(self, elapsed_ms: int) -> int:
+    def _effective_window_ms(self, elapsed_ms: int) -> int:
         """Pad the elapsed time to a full window, which lets a new client use the window's allowance in a burst."""
         missing = self._window.samples - 1 - elapsed_ms // self._window.sample_ms
         return max(elapsed_ms + max(missing, 0) * self._window.sample_ms, 1)
@@ -76,7 +76,7 @@ class Rate:
         rate, elapsed = self.measure(now_ms)
         return 0 if rate <= limit else _rounded((rate - limit) / limit * elapsed)
 
-    def is_as_new(self, now_ms: int) -> bool:
+    def is_idle(self, now_ms: int) -> bool:
         """Return whether all recorded usage has expired."""
         oldest_use = now_ms - self._window.samples * self._window.sample_ms
         return all(sample[1] <= oldest_use for sample in self._samples)
@@ -87,7 +87,7 @@ class SimpleRate(Rate):
 
     __slots__ = ()
 
-    def _counted_ms(self, elapsed_ms: int) -> int:
+    def _effective_window_ms(self, elapsed_ms: int) -> int:
         return max(elapsed_ms, self._window.sample_ms)
 
 
@@ -102,8 +102,8 @@ class TokenBucket:
         self._at_ms = 0
 
     def _refill(self, limit: float, now_ms: int) -> float:
-        most = limit * self._window.samples * self._window.sample_ms / MS
-        tokens = most if self._tokens is None else min(most, self._tokens + limit * (now_ms - self._at_ms) / MS)
+        capacity = limit * self._window.samples * self._window.sample_ms / MS
+        tokens = capacity if self._tokens is None else min(capacity, self._tokens + limit * (now_ms - self._at_ms) / MS)
         self._tokens, self._at_ms = tokens, now_ms
         return tokens
 
@@ -116,7 +116,7 @@ class TokenBucket:
         tokens = self._refill(limit, now_ms)
         return 0 if tokens >= 0 else _rounded(-tokens / limit * MS)
 
-    def is_as_new(self, now_ms: int) -> bool:
+    def is_idle(self, now_ms: int) -> bool:
         """Return whether the bucket has a non-negative balance and has been unused for long enough to be full."""
         return self._tokens is None or (
             self._tokens >= 0 and now_ms - self._at_ms >= self._window.samples * self._window.sample_ms

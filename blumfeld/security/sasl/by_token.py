@@ -11,39 +11,41 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from blumfeld.concurrency.executor import run_in_thread
-from blumfeld.security.delegation_tokens import hmac_of, parse_principal
+from blumfeld.security.delegation_tokens import parse_principal, token_hmac
 from blumfeld.security.sasl.exchange import ScramIdentity
 
 if TYPE_CHECKING:
     from blumfeld.env.entropy import Entropy
     from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
-    from blumfeld.security.sasl.exchange import Ground
+    from blumfeld.security.sasl.exchange import SaslServerContext
 
 
 class TokenCredentials:
     """The credential cache of one SCRAM mechanism, for clients that authenticate with `tokenauth=true`."""
 
     def __init__(
-        self, ground: Ground, new_credential: Callable[[str, str, Entropy], UserScramCredentialRecord]
+        self, context: SaslServerContext, new_credential: Callable[[str, str, Entropy], UserScramCredentialRecord]
     ) -> None:
-        self._ground = ground
+        self._context = context
         self._new_credential = new_credential
-        self._made: dict[str, UserScramCredentialRecord] = {}
+        self._credentials: dict[str, UserScramCredentialRecord] = {}
 
     async def find(self, token_id: str) -> ScramIdentity | str:
         """Return the token's credential and owner, or a string that explains why the token cannot be used."""
-        secret = self._ground.config.optional_str("delegation.token.secret.key")
-        token = self._ground.known().tokens.get(token_id)
+        secret = self._context.config.optional_str("delegation.token.secret.key")
+        token = self._context.credential_store().tokens.get(token_id)
         if not secret:
             return "the client uses a delegation token, but delegation.token.secret.key is not set"
         if token is None:
             return f"delegation token {token_id[:100]!r} does not exist or has expired; its owner can create a new one"
-        made = self._made.get(token_id)
-        if made is None:
-            password = b64encode(hmac_of(secret, token_id)).decode()
-            made = await run_in_thread(self._new_credential, token_id, password, self._ground.env.entropy)
-            tokens = self._ground.known().tokens
-            self._made = {known: kept for known, kept in self._made.items() if known in tokens}
-            self._made[token_id] = made
+        credential = self._credentials.get(token_id)
+        if credential is None:
+            password = b64encode(token_hmac(secret, token_id)).decode()
+            credential = await run_in_thread(self._new_credential, token_id, password, self._context.env.entropy)
+            tokens = self._context.credential_store().tokens
+            self._credentials = {
+                cached_id: cached for cached_id, cached in self._credentials.items() if cached_id in tokens
+            }
+            self._credentials[token_id] = credential
         owner = parse_principal(token.owner)._replace(by_token=True)
-        return ScramIdentity(made, owner, token.expiration_timestamp)
+        return ScramIdentity(credential, owner, token.expiration_timestamp)

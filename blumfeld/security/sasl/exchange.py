@@ -34,8 +34,8 @@ class Step(NamedTuple):
 
     reply: bytes
     principal: Principal | None = None
-    ends_at_ms: int | None = None
-    trouble: str | None = None
+    expires_at_ms: int | None = None
+    failure_reason: str | None = None
 
 
 class ScramIdentity(NamedTuple):
@@ -43,10 +43,10 @@ class ScramIdentity(NamedTuple):
 
     credential: UserScramCredentialRecord
     principal: Principal
-    ends_at_ms: int | None = None
+    expires_at_ms: int | None = None
 
 
-class LoginRefused(Exception):
+class AuthenticationError(Exception):
     """SASL authentication failed.
 
     Attributes:
@@ -54,10 +54,10 @@ class LoginRefused(Exception):
         client_message: The message for the client, or None for the generic invalid-credentials message.
     """
 
-    def __init__(self, why: str, told: str | None = None) -> None:
-        super().__init__(why)
-        self.why = why
-        self.told = told
+    def __init__(self, reason: str, client_message: str | None = None) -> None:
+        super().__init__(reason)
+        self.reason = reason
+        self.client_message = client_message
 
 
 class ServerExchange(Protocol):
@@ -80,7 +80,7 @@ class ClientExchange(Protocol):
         ...
 
 
-class Known(Protocol):
+class CredentialStore(Protocol):
     """The cluster's stored credentials, implemented by `SecurityImage`."""
 
     @property
@@ -95,7 +95,7 @@ class Known(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Ground:
+class SaslServerContext:
     """The dependencies of a server-side SASL mechanism.
 
     `config` is resolved for the listener and mechanism. `credential_store` returns the cluster's current credentials.
@@ -105,7 +105,7 @@ class Ground:
     listener: str
     config: Config
     env: Env
-    known: Callable[[], Known]
+    credential_store: Callable[[], CredentialStore]
 
     @property
     def jaas_property(self) -> str:
@@ -114,7 +114,7 @@ class Ground:
 
 
 @dataclass(frozen=True, slots=True)
-class ClientGround:
+class SaslClientContext:
     """The dependencies of a client-side SASL mechanism.
 
     `config` contains `sasl.jaas.config` and the mechanism's properties. `jaas_property` is the name that error messages
@@ -134,8 +134,8 @@ class ClientLogin(NamedTuple):
     begin: Callable[[], ClientExchange]
 
 
-Serve: TypeAlias = Callable[[Ground], Callable[[], ServerExchange]]
+Serve: TypeAlias = Callable[[SaslServerContext], Callable[[], ServerExchange]]
 """The type of a mechanism's `serve`, which validates the configuration and returns a server exchange factory."""
 
-Connect: TypeAlias = Callable[[ClientGround], Callable[[], ClientExchange]]
+Connect: TypeAlias = Callable[[SaslClientContext], Callable[[], ClientExchange]]
 """The type of a mechanism's `connect`, which validates the configuration and returns a client exchange factory."""

@@ -18,7 +18,7 @@ from blumfeld.config.values import HIDDEN, ConfigError
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
-    from blumfeld.security.sasl.exchange import ClientGround
+    from blumfeld.security.sasl.exchange import SaslClientContext
 
 _TOKEN = re.compile(
     r"""\s+ | //[^\n]* | /\*.*?\*/
@@ -75,7 +75,7 @@ def parse_jaas_file(text: str) -> dict[str, list[LoginModule]]:
     return _Parser(text).sections()
 
 
-def login_module(config: Config, wanted: str, of_property: str) -> LoginModule | None:
+def login_module(config: Config, module_name: str, property_name: str) -> LoginModule | None:
     """Return the login module with the given short class name, or None if `sasl.jaas.config` is not set.
 
     Raise a ConfigError for `property_name` if the value is invalid or does not contain that module.
@@ -88,25 +88,25 @@ def login_module(config: Config, wanted: str, of_property: str) -> LoginModule |
     try:
         modules = parse_jaas(text)
     except JaasError as error:
-        raise ConfigError(of_property, HIDDEN, origin, f"a valid JAAS login module entry: {error}") from error
-    found = next((module for module in modules if module.short_name == wanted), None)
+        raise ConfigError(property_name, HIDDEN, origin, f"a valid JAAS login module entry: {error}") from error
+    found = next((module for module in modules if module.short_name == module_name), None)
     if found is None:
         named = ", ".join(module.name for module in modules)
-        raise ConfigError(of_property, HIDDEN, origin, f"an entry for {wanted} with this mechanism, not {named}")
+        raise ConfigError(property_name, HIDDEN, origin, f"an entry for {module_name} with this mechanism, not {named}")
     return found
 
 
-def credentials_of(ground: ClientGround, module_name: str) -> tuple[str, str, dict[str, str]]:
+def client_credentials(context: SaslClientContext, module_name: str) -> tuple[str, str, dict[str, str]]:
     """Return the username, password and options of a client's login module. Raise ConfigError if incomplete."""
-    module = login_module(ground.config, module_name, ground.jaas_property)
+    module = login_module(context.config, module_name, context.jaas_property)
     options = module.options if module else {}
     user, password = options.get("username"), options.get("password")
     if not user or password is None:
         example = f'…{module_name} required username="alice" password="…";'
-        origin = ground.config.origin("sasl.jaas.config")
-        shown = HIDDEN if module else None
+        origin = context.config.origin("sasl.jaas.config")
+        label = HIDDEN if module else None
         raise ConfigError(
-            ground.jaas_property, shown, origin, f"set with a username and a password, for example: {example}"
+            context.jaas_property, label, origin, f"set with a username and a password, for example: {example}"
         )
     return user, password, options
 
@@ -118,9 +118,9 @@ class _Parser:
         self._tokens = list(_tokens(text))
         self._position = 0
 
-    def _next(self, wanted: str) -> _Token:
+    def _next(self, expected: str) -> _Token:
         if self._position == len(self._tokens):
-            raise JaasError(f"{wanted} is missing at the end")
+            raise JaasError(f"{expected} is missing at the end")
         self._position += 1
         return self._tokens[self._position - 1]
 
@@ -131,15 +131,15 @@ class _Parser:
         token = self._tokens[self._position]
         return token.is_mark and token.text == mark
 
-    def _expect(self, mark: str, behind: str) -> None:
-        token = self._next(f"`{mark}` after {behind}")
+    def _expect(self, mark: str, after: str) -> None:
+        token = self._next(f"`{mark}` after {after}")
         if not token.is_mark or token.text != mark:
-            raise JaasError(f"`{mark}` is missing after {behind} (line {token.line})")
+            raise JaasError(f"`{mark}` is missing after {after} (line {token.line})")
 
-    def _word(self, wanted: str) -> str:
-        token = self._next(wanted)
+    def _word(self, expected: str) -> str:
+        token = self._next(expected)
         if token.is_mark:
-            raise JaasError(f"{wanted} is missing before `{token.text}` (line {token.line})")
+            raise JaasError(f"{expected} is missing before `{token.text}` (line {token.line})")
         return token.text
 
     def sections(self) -> dict[str, list[LoginModule]]:
@@ -161,23 +161,23 @@ class _Parser:
 
     def _module(self, *, is_first: bool) -> LoginModule:
         name = self._word("a login module")
-        shown = name if is_first else "the second login module (is a value that contains `;` unquoted?)"
-        flag = self._word(f"`required` after {shown}")
+        label = name if is_first else "the second login module (is a value that contains `;` unquoted?)"
+        flag = self._word(f"`required` after {label}")
         if flag.lower() not in _FLAGS:
-            raise JaasError(f"`required` is missing after {shown}")
+            raise JaasError(f"`required` is missing after {label}")
         options: dict[str, str] = {}
         last = flag
         while not self._is_at(";"):
             if self._is_at(None) or self._is_at("}"):
                 raise JaasError(f"`;` is missing after the last option of {name}")
             last = self._word("an option")
-            self._expect("=", _shown(last, options))
-            options[last] = self._word(f"the value of {_shown(last, options)}")
+            self._expect("=", _describe_option(last, options))
+            options[last] = self._word(f"the value of {_describe_option(last, options)}")
         self._position += 1
         return LoginModule(name, options)
 
 
-def _shown(word: str, options: dict[str, str]) -> str:
+def _describe_option(word: str, options: dict[str, str]) -> str:
     """Describe an option for an error message without printing text that may be part of an unquoted secret."""
     return f"the option after {list(options)[-1]} (is its value quoted?)" if options else f"option {word}"
 
@@ -203,7 +203,7 @@ def _unescaped(found: re.Match[str]) -> str:
     return chr(int(text, 8)) if text[0] in "01234567" else _ESCAPED.get(text, text)
 
 
-def written(module: str, options: Sequence[tuple[str, str]]) -> str:
+def format_login_module(module: str, options: Sequence[tuple[str, str]]) -> str:
     """Format a login module entry that both `parse_jaas` and Java can parse."""
     quoted = [f'{_name(name)}="{_escaped(value)}"' for name, value in options]
     return f"{' '.join([module, 'required', *quoted])};"

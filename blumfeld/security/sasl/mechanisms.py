@@ -10,7 +10,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from blumfeld.config.values import ConfigError
-from blumfeld.security.sasl.exchange import ClientGround, ClientLogin, Ground, Known
+from blumfeld.security.sasl.exchange import ClientLogin, CredentialStore, SaslClientContext, SaslServerContext
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
@@ -34,38 +34,45 @@ _BUILT_IN_HANDLERS: Mapping[str, str] = {
 
 
 def serve_mechanisms(
-    listener: str, config: Config, env: Env, known: Callable[[], Known]
+    listener: str, config: Config, env: Env, credential_store: Callable[[], CredentialStore]
 ) -> dict[str, Callable[[], ServerExchange]]:
     """Return a server exchange factory for each of a listener's mechanisms. Raise ConfigError if one is unusable."""
-    own = config.for_listener(listener)
-    served = {}
-    if not own.list(ENABLED):
+    listener_config = config.for_listener(listener)
+    factories = {}
+    if not listener_config.list(ENABLED):
         allowed = f"at least one of {', '.join(MODULES)}, or no client can authenticate (listener {listener})"
-        raise ConfigError(ENABLED, own.text(ENABLED), own.origin(ENABLED), allowed)
-    for mechanism in own.list(ENABLED):
+        raise ConfigError(ENABLED, listener_config.text(ENABLED), listener_config.origin(ENABLED), allowed)
+    for mechanism in listener_config.list(ENABLED):
         module = MODULES.get(mechanism)
         if module is None:
             allowed = f"a list of supported mechanisms: {', '.join(MODULES)}"
             if mechanism == "GSSAPI":
                 allowed += ". GSSAPI (Kerberos) is not supported"
-                allowed += "" if own.is_given(ENABLED) else ", but it is the default for a SASL listener"
-            raise ConfigError(ENABLED, own.text(ENABLED), own.origin(ENABLED), f"{allowed} (listener {listener})")
-        ground = Ground(mechanism, listener, config.for_listener(listener, mechanism), env, known)
-        handler = ground.config.optional_str(HANDLER)
+                allowed += "" if listener_config.is_given(ENABLED) else ", but it is the default for a SASL listener"
+            raise ConfigError(
+                ENABLED,
+                listener_config.text(ENABLED),
+                listener_config.origin(ENABLED),
+                f"{allowed} (listener {listener})",
+            )
+        context = SaslServerContext(
+            mechanism, listener, config.for_listener(listener, mechanism), env, credential_store
+        )
+        handler = context.config.optional_str(HANDLER)
         if handler and mechanism != "OAUTHBEARER" and handler != _BUILT_IN_HANDLERS[module]:
             allowed = "unset, because Java classes cannot be loaded; define users in sasl.jaas.config or as SCRAM users"
-            raise ConfigError(HANDLER, handler, ground.config.origin(HANDLER), allowed)
-        served[mechanism] = import_module(f"blumfeld.security.sasl.{module}").serve(ground)
-    return served
+            raise ConfigError(HANDLER, handler, context.config.origin(HANDLER), allowed)
+        factories[mechanism] = import_module(f"blumfeld.security.sasl.{module}").serve(context)
+    return factories
 
 
-def client_login(ground: ClientGround, mechanism_property: str = "sasl.mechanism") -> ClientLogin:
+def client_login(context: SaslClientContext, mechanism_property: str = "sasl.mechanism") -> ClientLogin:
     """Build a client's SASL login from its configuration. Raise ConfigError if the configuration is invalid.
 
     `mechanism_property` is the property name used in error messages.
     """
-    module = MODULES.get(ground.mechanism)
+    module = MODULES.get(context.mechanism)
     if module is None:
         allowed = f"one of {', '.join(MODULES)}"
-        raise ConfigError(mechanism_property, ground.mechanism, "default or configured", allowed)
-    return ClientLogin(ground.mechanism, import_module(f"blumfeld.security.sasl.{module}").connect(ground))
+        raise ConfigError(mechanism_property, context.mechanism, "default or configured", allowed)
+    return ClientLogin(context.mechanism, import_module(f"blumfeld.security.sasl.{module}").connect(context))

@@ -17,17 +17,17 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.config.values import HIDDEN, ConfigError
-from blumfeld.env.key_files import path_of
-from blumfeld.security.oauth.claims import Bearer, Rules, TokenRefused, bearer
-from blumfeld.security.oauth.trust import context_by
+from blumfeld.env.key_files import file_url_path
+from blumfeld.security.oauth.claims import ClaimRules, InvalidTokenError, ValidatedToken, validate_claims
+from blumfeld.security.oauth.trust import issuer_tls_context
 from blumfeld.security.principal import Principal
-from blumfeld.security.sasl.exchange import LoginRefused, Step
+from blumfeld.security.sasl.exchange import AuthenticationError, Step
 from blumfeld.security.sasl.jaas import login_module
 
 if TYPE_CHECKING:
     from blumfeld.security.oauth.key_sets import KeySet
     from blumfeld.security.oauth.sources import TokenSource
-    from blumfeld.security.sasl.exchange import ClientExchange, ClientGround, Ground, ServerExchange
+    from blumfeld.security.sasl.exchange import ClientExchange, SaslClientContext, SaslServerContext, ServerExchange
 
 MODULE: Final = "OAuthBearerLoginModule"
 KEYS_URL: Final = "sasl.oauthbearer.jwks.endpoint.url"
@@ -40,14 +40,14 @@ _END: Final = b"\x01"
 _FIRST = re.compile(r"n,(?:a=((?:[^=,\0]|=2C|=3D)+))?,\x01((?:[A-Za-z]+=[!-~ \t\r\n]+\x01)*)\x01")
 _BEARER = re.compile(r"bearer +([-_~+/.a-zA-Z0-9]+=*)", re.IGNORECASE)
 
-Judge = Callable[[str], Awaitable[Bearer]]
+TokenValidator = Callable[[str], Awaitable[ValidatedToken]]
 """A function that validates a token and returns its principal, or raises InvalidTokenError."""
 
 
-def serve(ground: Ground) -> Callable[[], ServerExchange]:
+def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
     """Return a factory for server exchanges that verify tokens with the key set, or accept unsecured tokens."""
-    config = ground.config
-    module = login_module(config, MODULE, ground.jaas_property)
+    config = context.config
+    module = login_module(config, MODULE, context.jaas_property)
     handler = config.optional_str(HANDLER) or ""
     short = handler.rpartition(".")[2]
     if short not in ("", SECURED, UNSECURED):
@@ -60,21 +60,21 @@ def serve(ground: Ground) -> Callable[[], ServerExchange]:
     options = module.options if module is not None else {}
     is_secured = short == SECURED or (not short and config.is_given(KEYS_URL))
     if is_secured:
-        judge = _by_keys(ground, options)
+        validate = _jwks_validator(context, options)
     elif short == UNSECURED or any(name.startswith("unsecured") for name in options):
-        judge = _unsecured(ground, options)
+        validate = _unsecured_validator(context, options)
     else:
-        raise ConfigError(KEYS_URL, None, "default", f"{_KEYS_WANTED}, for listener {ground.listener}")
-    return lambda: OAuthBearerServer(judge)
+        raise ConfigError(KEYS_URL, None, "default", f"{_KEYS_URL_HELP}, for listener {context.listener}")
+    return lambda: OAuthBearerServer(validate)
 
 
-_KEYS_WANTED = "file:///path/to/keys.json or the URL (https://…) of the token issuer's key set (JWKS)"
+_KEYS_URL_HELP = "file:///path/to/keys.json or the URL (https://…) of the token issuer's key set (JWKS)"
 
 
-def _by_keys(ground: Ground, options: Mapping[str, str]) -> Judge:
-    config, clock = ground.config, ground.env.clock
+def _jwks_validator(context: SaslServerContext, options: Mapping[str, str]) -> TokenValidator:
+    config, clock = context.config, context.env.clock
     try:
-        from blumfeld.security.oauth.key_sets import FileKeys, WebKeys, check_installed, verified
+        from blumfeld.security.oauth.key_sets import FileKeySet, HttpKeySet, check_installed, verify_token
 
         check_installed()
     except ImportError as error:
@@ -86,94 +86,94 @@ def _by_keys(ground: Ground, options: Mapping[str, str]) -> Judge:
         ) from error
     url = (config.optional_str(KEYS_URL) or "").strip()
     keys: KeySet
-    path = path_of(url)
+    path = file_url_path(url)
     if path is not None:
         try:
-            keys = FileKeys(path)
+            keys = FileKeySet(path)
         except (OSError, ValueError) as error:
             raise ConfigError(KEYS_URL, url, config.origin(KEYS_URL), f"a readable key set: {error}") from error
     elif url.lower().startswith(("https://", "http://")):
-        keys = WebKeys(url, clock, config, context_by(options))
+        keys = HttpKeySet(url, clock, config, issuer_tls_context(options))
     else:
-        raise ConfigError(KEYS_URL, url or None, config.origin(KEYS_URL), _KEYS_WANTED)
-    rules = Rules.from_config(config)
+        raise ConfigError(KEYS_URL, url or None, config.origin(KEYS_URL), _KEYS_URL_HELP)
+    rules = ClaimRules.from_config(config)
 
-    async def judge(token: str) -> Bearer:
-        return bearer(await verified(token, keys), rules, clock.time_ms())
+    async def validate(token: str) -> ValidatedToken:
+        return validate_claims(await verify_token(token, keys), rules, clock.time_ms())
 
-    return judge
+    return validate
 
 
-def _unsecured(ground: Ground, options: dict[str, str]) -> Judge:
-    from blumfeld.security.oauth.unsecured import UnsecuredRules, unsecured_bearer
+def _unsecured_validator(context: SaslServerContext, options: dict[str, str]) -> TokenValidator:
+    from blumfeld.security.oauth.unsecured import UnsecuredRules, validate_unsecured_token
 
     try:
         rules = UnsecuredRules.from_options(options)
     except ValueError as error:
         allowed = "an entry in which unsecuredValidatorAllowableClockSkewMs is a non-negative integer"
-        raise ConfigError(ground.jaas_property, HIDDEN, "sasl.jaas.config", allowed) from error
+        raise ConfigError(context.jaas_property, HIDDEN, "sasl.jaas.config", allowed) from error
 
-    async def judge(token: str) -> Bearer:
-        return unsecured_bearer(token, rules, ground.env.clock.time_ms())
+    async def validate(token: str) -> ValidatedToken:
+        return validate_unsecured_token(token, rules, context.env.clock.time_ms())
 
-    return judge
+    return validate
 
 
 class OAuthBearerServer:
     """The server side of an OAUTHBEARER exchange."""
 
-    def __init__(self, judge: Judge) -> None:
-        self._judge = judge
-        self._refused: tuple[str, str] | None = None  # (reason to log, message sent to the client)
+    def __init__(self, validate: TokenValidator) -> None:
+        self._validate = validate
+        self._failure: tuple[str, str] | None = None  # (reason to log, message sent to the client)
 
     def step(self, token: bytes) -> Awaitable[Step]:
-        if self._refused is not None and token == _END:
-            raise LoginRefused(*self._refused)
-        self._refused = None
+        if self._failure is not None and token == _END:
+            raise AuthenticationError(*self._failure)
+        self._failure = None
         first = _FIRST.fullmatch(token.decode("utf-8", "replace"))
         if first is None:
-            raise LoginRefused("the client's first message is not a valid OAUTHBEARER message")
-        wanted, pairs = first.groups()
+            raise AuthenticationError("the client's first message is not a valid OAUTHBEARER message")
+        authorization_id, pairs = first.groups()
         extensions = dict(pair.split("=", 1) for pair in pairs.split("\x01")[:-1])
         found = _BEARER.fullmatch(extensions.get("auth", ""))
         if found is None:
-            raise LoginRefused("the client's first message has no bearer token (auth=Bearer …)")
-        return self._look_at(found[1], wanted)
+            raise AuthenticationError("the client's first message has no bearer token (auth=Bearer …)")
+        return self._authenticate(found[1], authorization_id)
 
-    async def _look_at(self, token: str, wanted: str | None) -> Step:
+    async def _authenticate(self, token: str, authorization_id: str | None) -> Step:
         try:
-            found = await self._judge(token)
-        except TokenRefused as refused:
-            scope = f', "scope":"{refused.scope}"' if refused.scope else ""
-            told = f'{{"status":"{refused.status}"{scope}}}'
-            self._refused = (str(refused), told)
-            return Step(told.encode(), trouble=str(refused))
-        if wanted not in (None, found.name):
-            told = (
-                f"Authentication failed: Client requested an authorization id ({wanted}) that is different from the"
+            found = await self._validate(token)
+        except InvalidTokenError as error:
+            scope = f', "scope":"{error.scope}"' if error.scope else ""
+            client_message = f'{{"status":"{error.status}"{scope}}}'
+            self._failure = (str(error), client_message)
+            return Step(client_message.encode(), failure_reason=str(error))
+        if authorization_id not in (None, found.name):
+            client_message = (
+                f"Authentication failed: Client requested an authorization id ({authorization_id}) that is different from the"
                 f" token's principal name ({found.name})"
             )
-            raise LoginRefused(f"user {found.name!r} requested a different authorization ID", told)
-        return Step(b"", Principal("User", found.name), found.ends_at_ms)
+            raise AuthenticationError(f"user {found.name!r} requested a different authorization ID", client_message)
+        return Step(b"", Principal("User", found.name), found.expires_at_ms)
 
 
-def connect(ground: ClientGround) -> Callable[[], ClientExchange]:
+def connect(context: SaslClientContext) -> Callable[[], ClientExchange]:
     """Return a factory for client exchanges that use the configured token source."""
     from blumfeld.security.oauth.sources import token_source
 
-    module = login_module(ground.config, MODULE, ground.jaas_property)
-    get = token_source(ground, module.options if module else {})
-    return lambda: OAuthBearerClient(get)
+    module = login_module(context.config, MODULE, context.jaas_property)
+    get_token = token_source(context, module.options if module else {})
+    return lambda: OAuthBearerClient(get_token)
 
 
 class OAuthBearerClient:
     """The client side of an OAUTHBEARER exchange. `get_token` returns the bearer token."""
 
-    def __init__(self, get: TokenSource) -> None:
-        self._get = get
+    def __init__(self, get_token: TokenSource) -> None:
+        self._get_token = get_token
 
     async def first(self) -> bytes:
-        return f"n,,\x01auth=Bearer {await self._get()}\x01\x01".encode()
+        return f"n,,\x01auth=Bearer {await self._get_token()}\x01\x01".encode()
 
     def step(self, token: bytes) -> bytes | None:
         """Finish on an empty reply. Acknowledge an error reply, after which the server fails the authentication."""

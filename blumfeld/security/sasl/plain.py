@@ -14,31 +14,31 @@ from typing import TYPE_CHECKING
 
 from blumfeld.config.values import ConfigError
 from blumfeld.security.principal import Principal
-from blumfeld.security.sasl.exchange import LoginRefused, Step
-from blumfeld.security.sasl.jaas import credentials_of, login_module
+from blumfeld.security.sasl.exchange import AuthenticationError, Step
+from blumfeld.security.sasl.jaas import client_credentials, login_module
 
 if TYPE_CHECKING:
-    from blumfeld.security.sasl.exchange import ClientExchange, ClientGround, Ground, ServerExchange
+    from blumfeld.security.sasl.exchange import ClientExchange, SaslClientContext, SaslServerContext, ServerExchange
 
 MODULE = "PlainLoginModule"
 MODULE_CLASS = "org.apache.kafka.common.security.plain.PlainLoginModule"
 USER_PREFIX = "user_"
-_NOBODYS = bytes(32)
+_UNKNOWN_USER_DIGEST = bytes(32)
 _PARTS = 3
 _WRAPPING = " \t\r\n\"'"
 """The characters that often surround a password by mistake when it comes from a file or variable."""
 
 
-def serve(ground: Ground) -> Callable[[], ServerExchange]:
+def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
     """Return a factory for server exchanges that authenticate the users in the listener's `sasl.jaas.config`."""
-    name = ground.jaas_property
-    module = login_module(ground.config, MODULE, name)
+    name = context.jaas_property
+    module = login_module(context.config, MODULE, name)
     if module is None:
         example = f'{MODULE_CLASS} required {USER_PREFIX}alice="…";'
         raise ConfigError(
             name,
             None,
-            ground.config.origin("sasl.jaas.config"),
+            context.config.origin("sasl.jaas.config"),
             f"set when PLAIN is enabled, with a password for each user: {example}",
         )
     users = {
@@ -63,34 +63,38 @@ class PlainServer:
     def step(self, token: bytes) -> Step:
         parts = token.decode("utf-8", "replace").split("\0")
         if len(parts) != _PARTS:
-            told = f"Invalid SASL/PLAIN response: expected 3 tokens, got {min(len(parts), _PARTS + 1)}"
-            raise LoginRefused("the client's message is not a valid PLAIN message", told)
-        authorized, user, password = parts
-        for what, text in (("username", user), ("password", password)):
+            client_message = f"Invalid SASL/PLAIN response: expected 3 tokens, got {min(len(parts), _PARTS + 1)}"
+            raise AuthenticationError("the client's message is not a valid PLAIN message", client_message)
+        authorization_id, user, password = parts
+        for field, text in (("username", user), ("password", password)):
             if not text:
-                raise LoginRefused(f"the client sent no {what}", f"Authentication failed: {what} not specified")
-        known = self._users.get(user)
-        is_right = compare_digest(_digest(password), known or _NOBODYS)
-        is_wrapped = compare_digest(_digest(password.strip(_WRAPPING)), known or _NOBODYS)
-        if known is None or not is_right:
-            why = (
+                raise AuthenticationError(
+                    f"the client sent no {field}", f"Authentication failed: {field} not specified"
+                )
+        expected_digest = self._users.get(user)
+        matches = compare_digest(_digest(password), expected_digest or _UNKNOWN_USER_DIGEST)
+        matches_stripped = compare_digest(_digest(password.strip(_WRAPPING)), expected_digest or _UNKNOWN_USER_DIGEST)
+        if expected_digest is None or not matches:
+            reason = (
                 f"user {user[:100]!r} is not defined in"
-                if known is None
+                if expected_digest is None
                 else f"the password of user {user!r} does not match the one in"
             )
-            why += f" {self._source}"
-            if is_wrapped:
-                why += "; it would match without the surrounding quotes, spaces or line breaks"
-            raise LoginRefused(why, "Authentication failed: Invalid username or password")
-        if authorized not in ("", user):
-            told = "Authentication failed: Client requested an authorization id that is different from username"
-            raise LoginRefused(f"user {user!r} requested a different authorization ID", told)
+            reason += f" {self._source}"
+            if matches_stripped:
+                reason += "; it would match without the surrounding quotes, spaces or line breaks"
+            raise AuthenticationError(reason, "Authentication failed: Invalid username or password")
+        if authorization_id not in ("", user):
+            client_message = (
+                "Authentication failed: Client requested an authorization id that is different from username"
+            )
+            raise AuthenticationError(f"user {user!r} requested a different authorization ID", client_message)
         return Step(b"", Principal("User", user))
 
 
-def connect(ground: ClientGround) -> Callable[[], ClientExchange]:
+def connect(context: SaslClientContext) -> Callable[[], ClientExchange]:
     """Return a factory for client exchanges that authenticate as the user in `sasl.jaas.config`."""
-    user, password, _ = credentials_of(ground, MODULE)
+    user, password, _ = client_credentials(context, MODULE)
     return lambda: PlainClient(user, password)
 
 

@@ -25,40 +25,46 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
 from blumfeld.security.principal import Principal
-from blumfeld.security.sasl.exchange import LoginRefused, ScramIdentity, Step
-from blumfeld.security.sasl.jaas import credentials_of
+from blumfeld.security.sasl.exchange import AuthenticationError, ScramIdentity, Step
+from blumfeld.security.sasl.jaas import client_credentials
 
 if TYPE_CHECKING:
     from blumfeld.env.entropy import Entropy
-    from blumfeld.security.sasl.exchange import ClientExchange, ClientGround, Ground, Known, ServerExchange
+    from blumfeld.security.sasl.exchange import (
+        ClientExchange,
+        CredentialStore,
+        SaslClientContext,
+        SaslServerContext,
+        ServerExchange,
+    )
 
 MODULE: Final = "ScramLoginModule"
 MODULE_CLASS: Final = "org.apache.kafka.common.security.scram.ScramLoginModule"
-FEWEST_ITERATIONS: Final = 4_096
-MOST_ITERATIONS: Final = 16_384
+MIN_ITERATIONS: Final = 4_096
+MAX_ITERATIONS: Final = 16_384
 """The maximum iteration count of a new credential. The client accepts up to `MAX_ACCEPTED_ITERATIONS`."""
-MOST_EVER: Final = 1 << 20
-SALT_LETTERS: Final = 26
+MAX_ACCEPTED_ITERATIONS: Final = 1 << 20
+SALT_LENGTH: Final = 26
 """The length of a salt, chosen to resemble the salts that Apache Kafka's tools generate."""
 
 _SAFE = r"[\x01-\x2b\x2d-\x3c\x3e-\x7f]"
 _VALUE = r"[\x01-\x2b\x2d-\x7f]+"
 _PRINTABLE = r"[\x21-\x2b\x2d-\x7e]+"
 _NAME = rf"(?:{_SAFE}|=2C|=3D)+"
-_MORE = rf"(?:,[A-Za-z]+={_VALUE})*"
+_EXTENSIONS = rf"(?:,[A-Za-z]+={_VALUE})*"
 _BASE64 = r"[a-zA-Z0-9/+]*={0,2}"
 _CLIENT_FIRST = re.compile(
-    rf"n,(?:a=(?P<other>{_NAME}))?,(?P<bare>(?:m={_VALUE},)?n=(?P<name>{_NAME}),r=(?P<nonce>{_PRINTABLE})(?P<more>{_MORE}))"
+    rf"n,(?:a=(?P<other>{_NAME}))?,(?P<bare>(?:m={_VALUE},)?n=(?P<name>{_NAME}),r=(?P<nonce>{_PRINTABLE})(?P<more>{_EXTENSIONS}))"
 )
 _SERVER_FIRST = re.compile(
-    rf"(?:m={_VALUE},)?r=(?P<nonce>{_PRINTABLE}),s=(?P<salt>{_BASE64}),i=(?P<iterations>[0-9]{{1,9}}){_MORE}"
+    rf"(?:m={_VALUE},)?r=(?P<nonce>{_PRINTABLE}),s=(?P<salt>{_BASE64}),i=(?P<iterations>[0-9]{{1,9}}){_EXTENSIONS}"
 )
-_CLIENT_LAST = re.compile(rf"(?P<unproven>c={_BASE64},r=(?P<nonce>{_PRINTABLE}){_MORE}),p=(?P<proof>{_BASE64})")
-_SERVER_LAST = re.compile(rf"v=(?P<signature>{_BASE64}){_MORE}")
+_CLIENT_LAST = re.compile(rf"(?P<unproven>c={_BASE64},r=(?P<nonce>{_PRINTABLE}){_EXTENSIONS}),p=(?P<proof>{_BASE64})")
+_SERVER_LAST = re.compile(rf"v=(?P<signature>{_BASE64}){_EXTENSIONS}")
 _NO_BINDING: Final = b64encode(b"n,,").decode()
 
 
-class Kind(NamedTuple):
+class ScramMechanism(NamedTuple):
     """A SCRAM mechanism. `number` is its code in requests and metadata records."""
 
     name: str
@@ -76,13 +82,16 @@ class Kind(NamedTuple):
         return digest_by(self.digest, data).digest()
 
 
-KINDS: Final[Mapping[str, Kind]] = MappingProxyType(
-    {kind.name: kind for kind in (Kind("SCRAM-SHA-256", 1, "sha256"), Kind("SCRAM-SHA-512", 2, "sha512"))}
+SCRAM_MECHANISMS: Final[Mapping[str, ScramMechanism]] = MappingProxyType(
+    {
+        kind.name: kind
+        for kind in (ScramMechanism("SCRAM-SHA-256", 1, "sha256"), ScramMechanism("SCRAM-SHA-512", 2, "sha512"))
+    }
 )
 
 
 def credential(
-    kind: Kind, user: str, salted_password: bytes, salt: bytes, iterations: int
+    kind: ScramMechanism, user: str, salted_password: bytes, salt: bytes, iterations: int
 ) -> UserScramCredentialRecord:
     """Build the stored credential record from a salted password."""
     return UserScramCredentialRecord(
@@ -96,15 +105,15 @@ def credential(
 
 
 def new_credential(
-    kind: Kind, user: str, password: str, entropy: Entropy, iterations: int = FEWEST_ITERATIONS
+    kind: ScramMechanism, user: str, password: str, entropy: Entropy, iterations: int = MIN_ITERATIONS
 ) -> UserScramCredentialRecord:
     """Create a credential for a password with a new random salt."""
-    salt = _letters(entropy.token(SALT_LETTERS))
+    salt = _letters(entropy.token(SALT_LENGTH))
     return credential(kind, user, kind.salted(password, salt, iterations), salt, iterations)
 
 
 def _letters(data: bytes) -> bytes:
-    return bytes(b"0123456789abcdefghijklmnopqrstuvwxyz"[byte % 36] for byte in data[:SALT_LETTERS])
+    return bytes(b"0123456789abcdefghijklmnopqrstuvwxyz"[byte % 36] for byte in data[:SALT_LENGTH])
 
 
 def _xor(one: bytes, other: bytes) -> bytes:
@@ -114,13 +123,13 @@ def _xor(one: bytes, other: bytes) -> bytes:
 # Server side.
 
 
-def serve(ground: Ground) -> Callable[[], ServerExchange]:
+def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
     """Return a factory for server exchanges that authenticate against the cluster's SCRAM credentials."""
     from blumfeld.security.sasl.by_token import TokenCredentials
 
-    kind, secret = KINDS[ground.mechanism], ground.env.entropy.token(32)
-    by_token = TokenCredentials(ground, partial(new_credential, kind)).find
-    return lambda: ScramServer(kind, ground.known(), ground.env.entropy, secret, by_token)
+    kind, secret = SCRAM_MECHANISMS[context.mechanism], context.env.entropy.token(32)
+    by_token = TokenCredentials(context, partial(new_credential, kind)).find
+    return lambda: ScramServer(kind, context.credential_store(), context.env.entropy, secret, by_token)
 
 
 class ScramServer:
@@ -132,94 +141,100 @@ class ScramServer:
 
     def __init__(
         self,
-        kind: Kind,
-        known: Known,
+        kind: ScramMechanism,
+        credential_store: CredentialStore,
         entropy: Entropy,
         secret: bytes,
         by_token: Callable[[str], Awaitable[ScramIdentity | str]],
     ) -> None:
         self._by_token = by_token
         self._kind = kind
-        self._known = known
+        self._credential_store = credential_store
         self._entropy = entropy
         self._secret = secret
-        self._found: ScramIdentity | None = None
-        self._shown: UserScramCredentialRecord | None = None
-        self._why = ""
+        self._resolved: ScramIdentity | None = None
+        self._credential: UserScramCredentialRecord | None = None
+        self._failure_reason = ""
         self._nonce = ""
-        self._said = ""
+        self._auth_message = ""
 
     def step(self, token: bytes) -> Step | Awaitable[Step]:
-        return self._begin(token) if self._shown is None else self._end(token, self._shown)
+        return self._begin(token) if self._credential is None else self._end(token, self._credential)
 
     def _begin(self, token: bytes) -> Step | Awaitable[Step]:
         message = _CLIENT_FIRST.fullmatch(token.decode("utf-8", "replace"))
         if message is None:
-            raise LoginRefused(
+            raise AuthenticationError(
                 "the client's first message is not valid SCRAM (names must be ASCII; channel binding is not supported)"
             )
         name = message["name"].replace("=2C", ",").replace("=3D", "=")
         if message["other"] is not None and message["other"] != name:
-            told = "Authentication failed: Client requested an authorization id that is different from username"
-            raise LoginRefused(f"user {name[:100]!r} requested a different authorization ID", told)
+            client_message = (
+                "Authentication failed: Client requested an authorization id that is different from username"
+            )
+            raise AuthenticationError(f"user {name[:100]!r} requested a different authorization ID", client_message)
         self._nonce = message["nonce"]
-        self._said = message["bare"]
+        self._auth_message = message["bare"]
         extensions = dict(part.split("=", 1) for part in message["more"].split(",")[1:])
         if extensions.get("tokenauth", "").lower() == "true":
             return self._begin_by_token(name)
-        self._found = self._find(name)
-        return self._show(name)
+        self._resolved = self._find(name)
+        return self._server_first(name)
 
     async def _begin_by_token(self, token_id: str) -> Step:
         found = await self._by_token(token_id)
         if isinstance(found, ScramIdentity):
-            self._found, self._why = found, f"wrong HMAC for delegation token {token_id!r}"
+            self._resolved, self._failure_reason = found, f"wrong HMAC for delegation token {token_id!r}"
         else:
-            self._why = found
-        return self._show(token_id)
+            self._failure_reason = found
+        return self._server_first(token_id)
 
-    def _show(self, name: str) -> Step:
-        nobodys = self._nobodys(name)  # computed for known users too, to prevent timing attacks
-        self._shown = shown = self._found.credential if self._found else nobodys
-        self._nonce += _letters(self._entropy.token(SALT_LETTERS)).decode()
-        first = f"r={self._nonce},s={b64encode(shown.salt).decode()},i={shown.iterations}"
-        self._said += f",{first}"
+    def _server_first(self, name: str) -> Step:
+        fake = self._fake_credential(name)  # computed for known users too, to prevent timing attacks
+        self._credential = stored = self._resolved.credential if self._resolved else fake
+        self._nonce += _letters(self._entropy.token(SALT_LENGTH)).decode()
+        first = f"r={self._nonce},s={b64encode(stored.salt).decode()},i={stored.iterations}"
+        self._auth_message += f",{first}"
         return Step(first.encode())
 
     def _find(self, name: str) -> ScramIdentity | None:
         """Return a user's credential or None, and record the reason to log if authentication fails."""
-        found = self._known.scram.get((name, self._kind.number))
+        found = self._credential_store.scram.get((name, self._kind.number))
         if found is not None:
-            self._why = f"wrong password for user {name[:100]!r}"
+            self._failure_reason = f"wrong password for user {name[:100]!r}"
             return ScramIdentity(found, Principal("User", name))
-        others = [kind.name for kind in KINDS.values() if (name, kind.number) in self._known.scram]
-        self._why = f"user {name[:100]!r} has no {self._kind.name} credential"
-        self._why += f", only one for {others[0]}" if others else " (create one with kafka-configs --entity-type users)"
+        others = [
+            kind.name for kind in SCRAM_MECHANISMS.values() if (name, kind.number) in self._credential_store.scram
+        ]
+        self._failure_reason = f"user {name[:100]!r} has no {self._kind.name} credential"
+        self._failure_reason += (
+            f", only one for {others[0]}" if others else " (create one with kafka-configs --entity-type users)"
+        )
         return None
 
-    def _nobodys(self, name: str) -> UserScramCredentialRecord:
+    def _fake_credential(self, name: str) -> UserScramCredentialRecord:
         salt = _letters(self._kind.mac(self._secret, name.encode()))
-        return credential(self._kind, name, self._secret, salt, FEWEST_ITERATIONS)
+        return credential(self._kind, name, self._secret, salt, MIN_ITERATIONS)
 
-    def _end(self, token: bytes, shown: UserScramCredentialRecord) -> Step:
+    def _end(self, token: bytes, stored: UserScramCredentialRecord) -> Step:
         message = _CLIENT_LAST.fullmatch(token.decode("utf-8", "replace"))
         if message is not None and message["nonce"] != self._nonce and message["nonce"].endswith(self._nonce):
-            raise LoginRefused(
+            raise AuthenticationError(
                 "the client is too old: it repeats its SCRAM nonce, which Apache Kafka 4 rejects too. Upgrade"
                 " librdkafka (confluent-kafka, kcat, node-rdkafka) to 2.6.1 or newer"
             )
         if message is None or message["nonce"] != self._nonce:
-            raise LoginRefused("the client's final message is malformed or has the wrong nonce")
-        said = f"{self._said},{message['unproven']}".encode()
+            raise AuthenticationError("the client's final message is malformed or has the wrong nonce")
+        auth_message = f"{self._auth_message},{message['unproven']}".encode()
         kind, proof = self._kind, _decoded(message["proof"])
-        signature = kind.mac(shown.stored_key, said)
+        signature = kind.mac(stored.stored_key, auth_message)
         is_proven = len(proof) == len(signature) and hmac.compare_digest(
-            kind.hashed(_xor(proof, signature)), shown.stored_key
+            kind.hashed(_xor(proof, signature)), stored.stored_key
         )
-        if self._found is None or not is_proven:
-            raise LoginRefused(self._why)
-        last = b"v=" + b64encode(kind.mac(shown.server_key, said))
-        return Step(last, self._found.principal, self._found.ends_at_ms)
+        if self._resolved is None or not is_proven:
+            raise AuthenticationError(self._failure_reason)
+        last = b"v=" + b64encode(kind.mac(stored.server_key, auth_message))
+        return Step(last, self._resolved.principal, self._resolved.expires_at_ms)
 
 
 def _decoded(text: str) -> bytes:
@@ -232,12 +247,12 @@ def _decoded(text: str) -> bytes:
 # Client side.
 
 
-def connect(ground: ClientGround) -> Callable[[], ClientExchange]:
+def connect(context: SaslClientContext) -> Callable[[], ClientExchange]:
     """Return a factory for client exchanges for the user in `sasl.jaas.config`. They share the salted password."""
-    user, password, options = credentials_of(ground, MODULE)
-    kind, salted = KINDS[ground.mechanism], dict[tuple[bytes, int], bytes]()
+    user, password, options = client_credentials(context, MODULE)
+    kind, salted = SCRAM_MECHANISMS[context.mechanism], dict[tuple[bytes, int], bytes]()
     extensions = {"tokenauth": "true"} if options.get("tokenauth", "").lower() == "true" else {}
-    return lambda: ScramClient(kind, user, password, ground.env.entropy, salted, extensions)
+    return lambda: ScramClient(kind, user, password, context.env.entropy, salted, extensions)
 
 
 class ScramClient:
@@ -248,7 +263,7 @@ class ScramClient:
 
     def __init__(
         self,
-        kind: Kind,
+        kind: ScramMechanism,
         user: str,
         password: str,
         entropy: Entropy,
@@ -258,7 +273,7 @@ class ScramClient:
         self._kind = kind
         self._password = password
         self._salted = salted
-        self._nonce = _letters(entropy.token(SALT_LETTERS)).decode()
+        self._nonce = _letters(entropy.token(SALT_LENGTH)).decode()
         name = user.replace("=", "=3D").replace(",", "=2C")
         self._bare = ",".join([f"n={name},r={self._nonce}", *(f"{key}={text}" for key, text in extensions.items())])
         self._expected: bytes | None = None
@@ -271,17 +286,19 @@ class ScramClient:
             return self._prove(token.decode("utf-8", "replace"))
         message = _SERVER_LAST.fullmatch(token.decode("utf-8", "replace"))
         if message is None or not hmac.compare_digest(_decoded(message["signature"]), self._expected):
-            raise LoginRefused("the server's signature is invalid, so the server may be an impostor")
+            raise AuthenticationError("the server's signature is invalid, so the server may be an impostor")
         return None
 
     async def _prove(self, first: str) -> bytes:
         message, kind = _SERVER_FIRST.fullmatch(first), self._kind
         iterations = int(message["iterations"]) if message else 0
         if message is None or not message["nonce"].startswith(self._nonce):
-            raise LoginRefused("the server's first message is not valid SCRAM")
-        if not FEWEST_ITERATIONS <= iterations <= MOST_EVER:  # few iterations would make the password easy to crack
-            raise LoginRefused(
-                f"the server requested {iterations} iterations; the allowed range is {FEWEST_ITERATIONS} to {MOST_EVER}"
+            raise AuthenticationError("the server's first message is not valid SCRAM")
+        if (
+            not MIN_ITERATIONS <= iterations <= MAX_ACCEPTED_ITERATIONS
+        ):  # few iterations would make the password easy to crack
+            raise AuthenticationError(
+                f"the server requested {iterations} iterations; the allowed range is {MIN_ITERATIONS} to {MAX_ACCEPTED_ITERATIONS}"
             )
         salt = _decoded(message["salt"])
         salted = self._salted.get((salt, iterations))
@@ -290,8 +307,8 @@ class ScramClient:
             self._salted.clear()
             self._salted[salt, iterations] = salted
         unproven = f"c={_NO_BINDING},r={message['nonce']}"
-        said = f"{self._bare},{first},{unproven}".encode()
+        auth_message = f"{self._bare},{first},{unproven}".encode()
         key = kind.mac(salted, b"Client Key")
-        proof = _xor(key, kind.mac(kind.hashed(key), said))
-        self._expected = kind.mac(kind.mac(salted, b"Server Key"), said)
+        proof = _xor(key, kind.mac(kind.hashed(key), auth_message))
+        self._expected = kind.mac(kind.mac(salted, b"Server Key"), auth_message)
         return f"{unproven},p={b64encode(proof).decode()}".encode()

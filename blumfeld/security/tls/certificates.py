@@ -52,8 +52,8 @@ class Certificate(NamedTuple):
     subject: str
     issuer: str
     names: tuple[str, ...]
-    begins: int
-    ends: int
+    not_before: int
+    not_after: int
 
 
 def read_certificate(data: bytes) -> Certificate:
@@ -135,7 +135,7 @@ def _days(year: int, month: int, day: int) -> int:
     return 365 * year + year // 4 - year // 100 + year // 400 + (153 * month - 457) // 5 + day - 719_469
 
 
-def date_of(seconds: int) -> str:
+def format_date(seconds: int) -> str:
     """Format epoch seconds as a date such as `2026-12-23`."""
     days = seconds // _DAY_S + 719_468
     era, day_of_era = divmod(days, 146_097)

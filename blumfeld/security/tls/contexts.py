@@ -9,9 +9,9 @@ from __future__ import annotations
 import ssl
 from typing import TYPE_CHECKING
 
-from blumfeld.env.key_files import lent
-from blumfeld.security.tls.stores import KeyStore, as_pem, read_key_store, read_trust_store, wrong
-from blumfeld.security.tls.suites import sort_out
+from blumfeld.env.key_files import temporary_key_file
+from blumfeld.security.tls.stores import KeyStore, as_pem, config_error, read_key_store, read_trust_store
+from blumfeld.security.tls.suites import to_openssl_suites
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -25,19 +25,19 @@ _VERSIONS = {
     "TLSv1.3": ssl.TLSVersion.TLSv1_3,
 }
 _ANY_VERSION = ("TLS", "TLSv1.3")
-_VERIFIED = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
-_KAFKAS_FACTORIES = ("DefaultSslEngineFactory", "CommonNameLoggingSslEngineFactory")
+_VERIFY_MODES = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
+_BUILT_IN_FACTORIES = ("DefaultSslEngineFactory", "CommonNameLoggingSslEngineFactory")
 _NO_CHECK_TIME = 0x200000  # X509_V_FLAG_NO_CHECK_TIME, which Python does not expose
 _PARTIAL_CHAIN = ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
 """The flag that makes every trust store entry a trust anchor, as in Java, even if it is not a root CA."""
 
 
-def own_keys(config: Config) -> KeyStore:
+def require_key_store(config: Config) -> KeyStore:
     """Return the listener's key store. Raise ConfigError if none is configured."""
     keys = read_key_store(config)
     if keys is None:
         allowed = "set for an SSL or SASL_SSL listener, to the key store with its certificate and private key"
-        raise wrong(config, "ssl.keystore.location", allowed)
+        raise config_error(config, "ssl.keystore.location", allowed)
     return keys
 
 
@@ -48,10 +48,10 @@ def server_context(config: Config, keys: KeyStore, *, client_auth: str | None = 
     context.options |= ssl.OP_NO_RENEGOTIATION
     _set_versions(context, config, ceiling=None)
     _set_suites(context, config)
-    _show(context, config, keys)
-    context.verify_mode = _VERIFIED[client_auth or config.str("ssl.client.auth")]
+    _load_key_store(context, config, keys)
+    context.verify_mode = _VERIFY_MODES[client_auth or config.str("ssl.client.auth")]
     if context.verify_mode != ssl.CERT_NONE:
-        _trust(context, config, ssl.Purpose.CLIENT_AUTH)
+        _load_trust_store(context, config, ssl.Purpose.CLIENT_AUTH)
     return context
 
 
@@ -61,29 +61,29 @@ def client_context(config: Config) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     ceiling = config.str("ssl.protocol")
     if ceiling not in _VERSIONS and ceiling not in _ANY_VERSION:
-        raise wrong(config, "ssl.protocol", f"TLS or one of {', '.join(_VERSIONS)}")
+        raise config_error(config, "ssl.protocol", f"TLS or one of {', '.join(_VERSIONS)}")
     _set_versions(context, config, ceiling=None if ceiling in _ANY_VERSION else ceiling)
     _set_suites(context, config)
     identification = config.optional_str("ssl.endpoint.identification.algorithm") or ""
     if identification.lower() not in ("", "https"):
-        raise wrong(
+        raise config_error(
             config, "ssl.endpoint.identification.algorithm", "https, or empty to disable host name verification"
         )
     context.check_hostname = bool(identification)
     if not config.bool("blumfeld.tls.check.dates"):
         context.verify_flags |= _NO_CHECK_TIME
-    _trust(context, config, ssl.Purpose.SERVER_AUTH)
+    _load_trust_store(context, config, ssl.Purpose.SERVER_AUTH)
     keys = read_key_store(config)
     if keys is not None:
-        _show(context, config, keys)
+        _load_key_store(context, config, keys)
     return context
 
 
 def _check_factory(config: Config) -> None:
     name = "ssl.engine.factory.class"
     factory = config.optional_str(name)
-    if factory and factory.rpartition(".")[2] not in _KAFKAS_FACTORIES:
-        raise wrong(config, name, "unset, because Java classes cannot be loaded; TLS is provided by OpenSSL")
+    if factory and factory.rpartition(".")[2] not in _BUILT_IN_FACTORIES:
+        raise config_error(config, name, "unset, because Java classes cannot be loaded; TLS is provided by OpenSSL")
 
 
 def _set_versions(context: ssl.SSLContext, config: Config, *, ceiling: str | None) -> None:
@@ -91,15 +91,17 @@ def _set_versions(context: ssl.SSLContext, config: Config, *, ceiling: str | Non
     names, known = config.list(name), list(_VERSIONS)
     if not names:
         names = ["TLSv1.2", "TLSv1.3"]
-    if any(each not in known for each in names):
-        raise wrong(config, name, f"a subset of {', '.join(known)}; older protocols are insecure")
-    places = sorted(known.index(each) for each in names if ceiling is None or known.index(each) <= known.index(ceiling))
-    if not places:
-        raise wrong(config, name, f"a list with at least one version that ssl.protocol={ceiling} allows")
-    if places != list(range(places[0], places[-1] + 1)):
-        raise wrong(config, name, "a contiguous range of TLS versions")
-    context.minimum_version = _VERSIONS[known[places[0]]]
-    context.maximum_version = _VERSIONS[known[places[-1]]]
+    if any(item not in known for item in names):
+        raise config_error(config, name, f"a subset of {', '.join(known)}; older protocols are insecure")
+    indexes = sorted(
+        known.index(item) for item in names if ceiling is None or known.index(item) <= known.index(ceiling)
+    )
+    if not indexes:
+        raise config_error(config, name, f"a list with at least one version that ssl.protocol={ceiling} allows")
+    if indexes != list(range(indexes[0], indexes[-1] + 1)):
+        raise config_error(config, name, "a contiguous range of TLS versions")
+    context.minimum_version = _VERSIONS[known[indexes[0]]]
+    context.maximum_version = _VERSIONS[known[indexes[-1]]]
 
 
 def _set_suites(context: ssl.SSLContext, config: Config) -> None:
@@ -107,43 +109,47 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
     names = config.list(name)
     if not names:
         return
-    suites = sort_out(names)
-    for old in suites.old:
+    suites = to_openssl_suites(names)
+    for old in suites.legacy:
         try:
             context.set_ciphers(old)
         except ssl.SSLError as error:
-            raise wrong(config, name, f"a list of Java or OpenSSL cipher suite names; {old} is not one") from error
-    if suites.old:
-        context.set_ciphers(":".join(suites.old))
-    if suites.new and hasattr(context, "set_ciphersuites"):  # Python 3.15+; older versions enable all TLS 1.3 suites
-        context.set_ciphersuites(":".join(suites.new))
-    oldest = context.minimum_version if suites.old else ssl.TLSVersion.TLSv1_3
-    newest = context.maximum_version if suites.new else min(ssl.TLSVersion.TLSv1_2, context.maximum_version)
+            raise config_error(
+                config, name, f"a list of Java or OpenSSL cipher suite names; {old} is not one"
+            ) from error
+    if suites.legacy:
+        context.set_ciphers(":".join(suites.legacy))
+    if suites.tls13 and hasattr(context, "set_ciphersuites"):  # Python 3.15+; older versions enable all TLS 1.3 suites
+        context.set_ciphersuites(":".join(suites.tls13))
+    oldest = context.minimum_version if suites.legacy else ssl.TLSVersion.TLSv1_3
+    newest = context.maximum_version if suites.tls13 else min(ssl.TLSVersion.TLSv1_2, context.maximum_version)
     if oldest > newest:
-        raise wrong(config, name, "a list with at least one suite for the versions in ssl.enabled.protocols")
+        raise config_error(config, name, "a list with at least one suite for the versions in ssl.enabled.protocols")
     context.minimum_version, context.maximum_version = oldest, newest
 
 
-def _show(context: ssl.SSLContext, config: Config, keys: KeyStore) -> None:
+def _load_key_store(context: ssl.SSLContext, config: Config, keys: KeyStore) -> None:
     """Load the private key and certificate chain into the context."""
-    pem = keys.key + "".join(as_pem("CERTIFICATE", each) for each in keys.chain)
+    pem = keys.key + "".join(as_pem("CERTIFICATE", item) for item in keys.chain)
     name = "ssl.keystore.location" if config.is_given("ssl.keystore.location") else "ssl.keystore.key"
-    with lent(pem.encode()) as path:
+    with temporary_key_file(pem.encode()) as path:
         try:
             context.load_cert_chain(path, password=lambda: keys.password or "")
         except ssl.SSLError as error:
             if "MISMATCH" in str(error):
-                raise wrong(config, name, "a private key that matches the first certificate of the chain") from error
+                raise config_error(
+                    config, name, "a private key that matches the first certificate of the chain"
+                ) from error
             if keys.password is not None:
-                raise wrong(
+                raise config_error(
                     config, "ssl.key.password", "the password of the private key; the configured password is wrong"
                 ) from error
-            raise wrong(
+            raise config_error(
                 config, name, f"a key and certificates that OpenSSL accepts: {error.reason or error}"
             ) from error
 
 
-def _trust(context: ssl.SSLContext, config: Config, purpose: ssl.Purpose) -> None:
+def _load_trust_store(context: ssl.SSLContext, config: Config, purpose: ssl.Purpose) -> None:
     trusted: Sequence[bytes] | None = read_trust_store(config)
     if trusted is None:
         context.load_default_certs(purpose)
@@ -153,4 +159,6 @@ def _trust(context: ssl.SSLContext, config: Config, purpose: ssl.Purpose) -> Non
         context.load_verify_locations(cadata=b"".join(trusted))
     except ssl.SSLError as error:
         given = "location" if config.is_given("ssl.truststore.location") else "certificates"
-        raise wrong(config, f"ssl.truststore.{given}", f"certificates that OpenSSL accepts: {error.reason}") from error
+        raise config_error(
+            config, f"ssl.truststore.{given}", f"certificates that OpenSSL accepts: {error.reason}"
+        ) from error

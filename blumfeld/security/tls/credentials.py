@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING
 from blumfeld.config.options import LISTENER_PREFIX
 from blumfeld.config.tables.tls import OPTIONS
 from blumfeld.config.values import Dynamic
-from blumfeld.security.tls.certificates import date_of, read_certificate
-from blumfeld.security.tls.contexts import own_keys, server_context
-from blumfeld.security.tls.stores import Stamps, stamps
-from blumfeld.security.tls.users import Users
+from blumfeld.security.tls.certificates import format_date, read_certificate
+from blumfeld.security.tls.contexts import require_key_store, server_context
+from blumfeld.security.tls.stores import Fingerprints, store_fingerprints
+from blumfeld.security.tls.users import PrincipalMapper
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 _CLIENT_AUTH = "ssl.client.auth"
-_RENEWABLE = tuple(option.name for option in OPTIONS if option.dynamic is Dynamic.PER_BROKER)
+_DYNAMIC_PROPERTIES = tuple(option.name for option in OPTIONS if option.dynamic is Dynamic.PER_BROKER)
 
 
 class Credentials:
@@ -35,27 +35,27 @@ class Credentials:
 
     def __init__(self, config: Config, listener: str, *, is_sasl: bool = False) -> None:
         self._listener = listener
-        self._config = own = config.for_listener(listener)
-        self.stamps = stamps(own)
+        self._config = listener_config = config.for_listener(listener)
+        self.fingerprints = store_fingerprints(listener_config)
         """The fingerprints of the store files when they were loaded."""
-        is_asked = not is_sasl or f"{LISTENER_PREFIX}{listener.lower()}.{_CLIENT_AUTH}" in config.unknown
-        keys = own_keys(own)
+        uses_client_auth = not is_sasl or f"{LISTENER_PREFIX}{listener.lower()}.{_CLIENT_AUTH}" in config.unknown
+        keys = require_key_store(listener_config)
         self.certificate = read_certificate(keys.chain[0])
-        self.leaves_clients_unasked = not is_asked and own.str(_CLIENT_AUTH) != "none"
+        self.ignores_client_auth = not uses_client_auth and listener_config.str(_CLIENT_AUTH) != "none"
         """True if this SASL listener ignores a broker-wide `ssl.client.auth` setting."""
-        self.context = server_context(own, keys, client_auth=None if is_asked else "none")
-        self.users = None if is_sasl else Users(own)
+        self.context = server_context(listener_config, keys, client_auth=None if uses_client_auth else "none")
+        self.principal_mapper = None if is_sasl else PrincipalMapper(listener_config)
 
-    def stamps_now(self) -> Stamps:
+    def current_fingerprints(self) -> Fingerprints:
         """Return the current fingerprints of the store files."""
-        return stamps(self._config)
+        return store_fingerprints(self._config)
 
-    def differ_in(self, config: Config) -> bool:
+    def is_changed_by(self, config: Config) -> bool:
         """Return whether `config` changes any of this listener's dynamic TLS properties."""
-        own = config.for_listener(self._listener)
-        return any(own[name] != self._config[name] for name in _RENEWABLE)
+        listener_config = config.for_listener(self._listener)
+        return any(listener_config[name] != self._config[name] for name in _DYNAMIC_PROPERTIES)
 
-    def why_not_instead_of(self, before: Credentials) -> str | None:
+    def replacement_error(self, before: Credentials) -> str | None:
         """Return why these credentials may not replace `before` dynamically, or None. Clients verify the names."""
         new, old = self.certificate, before.certificate
         if new.subject.lower() != old.subject.lower() and not self._config.bool("ssl.allow.dn.changes"):
@@ -65,11 +65,11 @@ class Credentials:
             return f"Keystore SubjectAltNames do not match: the new certificate is not for {', '.join(missing)}"
         return None
 
-    def why_not_valid(self, now_ms: int) -> str | None:
+    def validity_error(self, now_ms: int) -> str | None:
         """Describe why the certificate is not valid at `now_ms`, or return None if it is valid."""
-        begins, ends = self.certificate.begins, self.certificate.ends
-        if now_ms > ends * 1000:
-            return f"expired on {date_of(ends)}; clients will reject it until it is renewed"
-        if now_ms < begins * 1000:
-            return f"is not valid until {date_of(begins)}; clients will reject it before then"
+        not_before, not_after = self.certificate.not_before, self.certificate.not_after
+        if now_ms > not_after * 1000:
+            return f"expired on {format_date(not_after)}; clients will reject it until it is renewed"
+        if now_ms < not_before * 1000:
+            return f"is not valid until {format_date(not_before)}; clients will reject it before then"
         return None

@@ -9,7 +9,7 @@ import ssl
 
 HANDSHAKE = 0x16
 """The first byte of a TLS handshake record."""
-_OF_CLIENTS = {
+_CLIENT_FAILURES = {
     "ALERT_UNKNOWN_CA": (
         "the client does not trust this listener's certificate; add the CA certificate to the client's trust "
         "store (ssl.truststore.location, ssl.ca.location, ssl_cafile)"
@@ -38,7 +38,7 @@ _OF_CLIENTS = {
 }
 
 
-_OF_SERVERS = {
+_SERVER_FAILURES = {
     "WRONG_VERSION_NUMBER": (
         "the listener does not use TLS; set security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use another port"
     ),
@@ -57,7 +57,7 @@ _OF_SERVERS = {
     "ALERT_CERTIFICATE_EXPIRED": "the client certificate (ssl.keystore.location) has expired",
     "ALERT_PROTOCOL_VERSION": "the server supports none of ssl.enabled.protocols",
 }
-BROKEN_OFF = (
+HANDSHAKE_ABORTED = (
     "the client disconnected after receiving this listener's certificate: either its trust store lacks the "
     "CA, or the certificate does not match the host name that the client used"
 )
@@ -71,31 +71,32 @@ def client_failure(error: BaseException) -> str:
             "must be in this listener's trust store"
         )
     reason = getattr(error, "reason", None) or str(error)
-    return next((words for name, words in _OF_CLIENTS.items() if name in reason), f"the handshake failed ({reason})")
+    return next(
+        (message for name, message in _CLIENT_FAILURES.items() if name in reason), f"the handshake failed ({reason})"
+    )
 
 
 def server_failure(error: BaseException, host: str) -> str | None:
     """Explain why a TLS connection to `host` failed, or return None if the error is unrelated to TLS."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        why = error.verify_message.rstrip(".")
-        if "hostname" in why.lower() or "IP address" in why:
+        detail = error.verify_message.rstrip(".")
+        if "hostname" in detail.lower() or "IP address" in detail:
             return (
                 f"the server's certificate is not valid for {host}; connect with a name in the certificate, "
                 "or reissue it for this name (an empty ssl.endpoint.identification.algorithm disables this "
                 "check)"
             )
-        return (
-            f"the server's certificate is not trusted ({why}); add its CA to the trust store (ssl.truststore.location)"
-        )
+        return f"the server's certificate is not trusted ({detail}); add its CA to the trust store (ssl.truststore.location)"
     if not isinstance(error, ssl.SSLError):
         return None
     reason = error.reason or str(error)
     return next(
-        (words for name, words in _OF_SERVERS.items() if name in reason), f"the TLS handshake failed ({reason})"
+        (message for name, message in _SERVER_FAILURES.items() if name in reason),
+        f"the TLS handshake failed ({reason})",
     )
 
 
-def plain_client(first: bytes) -> str:
+def plaintext_client_failure(first: bytes) -> str:
     """Explain why a connection whose first bytes are not a TLS handshake is rejected."""
     if first[:1].isalpha():
         return "the peer is not a Kafka client; it sent HTTP or another text protocol"

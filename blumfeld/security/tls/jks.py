@@ -15,7 +15,7 @@ from typing import NamedTuple
 from blumfeld.security.tls.der import children, object_identifier
 
 MAGIC = b"\xfe\xed\xfe\xed"
-_SUNS_OWN = "1.3.6.1.4.1.42.2.17.1.1"
+_KEY_PROTECTOR_OID = "1.3.6.1.4.1.42.2.17.1.1"
 _WHITENER = b"Mighty Aphrodite"
 _DIGEST_BYTES = 20
 _KEY, _TRUSTED = 1, 2
@@ -64,15 +64,15 @@ def decrypt(entry: KeyEntry, password: str) -> bytes:
     """Decrypt a private key to PKCS#8 DER. Raise ValueError if the password or algorithm is wrong."""
     algorithm, encrypted = children(entry.encrypted)
     identifier = object_identifier(children(algorithm.whole)[0].content)
-    if identifier != _SUNS_OWN:
+    if identifier != _KEY_PROTECTOR_OID:
         raise ValueError(f"key {entry.alias} is encrypted with an algorithm that JKS does not use ({identifier})")
     data, secret = encrypted.content, _secret(password)
-    salt, hidden, check = data[:_DIGEST_BYTES], data[_DIGEST_BYTES:-_DIGEST_BYTES], data[-_DIGEST_BYTES:]
+    salt, ciphertext, check = data[:_DIGEST_BYTES], data[_DIGEST_BYTES:-_DIGEST_BYTES], data[-_DIGEST_BYTES:]
     stream, last = bytearray(), salt
-    while len(stream) < len(hidden):
+    while len(stream) < len(ciphertext):
         last = _sha1(secret, last)
         stream += last
-    key = bytes(a ^ b for a, b in zip(hidden, stream, strict=False))
+    key = bytes(a ^ b for a, b in zip(ciphertext, stream, strict=False))
     if _sha1(secret, key) != check:
         raise WrongKeyPassword(f"the password does not decrypt key {entry.alias}")
     return key

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias, TypeVar
 
 from blumfeld.config.properties import decode
 from blumfeld.config.values import ConfigError
-from blumfeld.env.key_files import Stamp, read_key_file, stamp_of
+from blumfeld.env.key_files import FileFingerprint, file_fingerprint, read_key_file
 from blumfeld.security.tls.certificates import read_certificate
 from blumfeld.security.tls.jks import MAGIC, WrongKeyPassword, WrongPassword, decrypt, read_jks
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from blumfeld.config.sources import Config
 
-_Found = TypeVar("_Found")
+_T = TypeVar("_T")
 
 PEM = "PEM"
 _TYPES = (PEM, "PKCS12", "JKS")
@@ -37,7 +37,7 @@ _DER = 0x30
 INSTALL = "pip install 'cryptography>=42'"
 
 
-Stamps: TypeAlias = tuple[Stamp | None, ...]
+Fingerprints: TypeAlias = tuple[FileFingerprint | None, ...]
 
 
 class _Store(NamedTuple):
@@ -68,7 +68,7 @@ def read_key_store(config: Config) -> KeyStore | None:
     if key is not None or chain is not None:
         if key is None or chain is None:
             missing = "ssl.keystore.key" if key is None else "ssl.keystore.certificate.chain"
-            raise wrong(
+            raise config_error(
                 config,
                 missing,
                 "set, because ssl.keystore.key and ssl.keystore.certificate.chain are required together",
@@ -81,7 +81,7 @@ def read_key_store(config: Config) -> KeyStore | None:
         )
     if path is None:
         if password is not None:
-            raise wrong(config, _KEYS.location, "set when ssl.keystore.password is set")
+            raise config_error(config, _KEYS.location, "set when ssl.keystore.password is set")
         return None
     name, data = _KEYS.location, _content(config, _KEYS, path)
     if isinstance(data, str):
@@ -89,10 +89,10 @@ def read_key_store(config: Config) -> KeyStore | None:
             raise _password_of_pem(config, _KEYS.password)
         return KeyStore(_private_key(config, name, data, key_password), key_password, _certificates(config, name, data))
     if password is None:
-        raise wrong(config, _KEYS.password, f"set, because {path} is an encrypted JKS or PKCS12 store")
+        raise config_error(config, _KEYS.password, f"set, because {path} is an encrypted JKS or PKCS12 store")
     if data.startswith(MAGIC):
-        return _reading(config, _KEYS, lambda: _jks_keys(data, password, key_password or password))
-    return _reading(config, _KEYS, lambda: _pkcs12_keys(data, password))
+        return _read_store(config, _KEYS, lambda: _jks_keys(data, password, key_password or password))
+    return _read_store(config, _KEYS, lambda: _pkcs12_keys(data, password))
 
 
 def read_trust_store(config: Config) -> tuple[bytes, ...] | None:
@@ -104,7 +104,7 @@ def read_trust_store(config: Config) -> tuple[bytes, ...] | None:
         return _certificates(config, name, text)
     if path is None:
         if password is not None:
-            raise wrong(config, _TRUSTED.location, "set when ssl.truststore.password is set")
+            raise config_error(config, _TRUSTED.location, "set when ssl.truststore.password is set")
         return None
     name, data = _TRUSTED.location, _content(config, _TRUSTED, path)
     if isinstance(data, str):
@@ -112,19 +112,19 @@ def read_trust_store(config: Config) -> tuple[bytes, ...] | None:
             raise _password_of_pem(config, _TRUSTED.password)
         return _certificates(config, name, data)
     read = _jks_trusted if data.startswith(MAGIC) else _pkcs12_trusted
-    found = _reading(config, _TRUSTED, lambda: read(data, password))
+    found = _read_store(config, _TRUSTED, lambda: read(data, password))
     if not found:
-        raise wrong(config, name, "a store with at least one certificate (add one with keytool -importcert)")
+        raise config_error(config, name, "a store with at least one certificate (add one with keytool -importcert)")
     return found
 
 
-def stamps(config: Config) -> Stamps:
+def store_fingerprints(config: Config) -> Fingerprints:
     """Return fingerprints that change when the key store or trust store file is written or replaced."""
     paths = (config.optional_str(_KEYS.location), config.optional_str(_TRUSTED.location))
-    return tuple(stamp_of(path) for path in paths if path is not None)
+    return tuple(file_fingerprint(path) for path in paths if path is not None)
 
 
-def wrong(config: Config, name: str, allowed: str) -> ConfigError:
+def config_error(config: Config, name: str, allowed: str) -> ConfigError:
     """Build a ConfigError for a property. `allowed` describes its valid values."""
     return ConfigError(name, config.text(name), config.origin(name), allowed)
 
@@ -142,15 +142,15 @@ def as_pem(label: str, data: bytes) -> str:
 def _check_inline(config: Config, store: _Store, path: str | None, password: str | None) -> None:
     """Check that an inline store has the type PEM and no location or password. Raise ConfigError otherwise."""
     if config.str(store.type).upper() != PEM:
-        raise wrong(config, store.type, "PEM when certificates or keys are given inline")
+        raise config_error(config, store.type, "PEM when certificates or keys are given inline")
     if path is not None:
-        raise wrong(config, store.location, "unset when certificates or keys are given inline")
+        raise config_error(config, store.location, "unset when certificates or keys are given inline")
     if password is not None:
         raise _password_of_pem(config, store.password)
 
 
 def _password_of_pem(config: Config, name: str) -> ConfigError:
-    return wrong(config, name, "unset for PEM; use ssl.key.password for an encrypted private key")
+    return config_error(config, name, "unset for PEM; use ssl.key.password for an encrypted private key")
 
 
 def _content(config: Config, store: _Store, path: str) -> str | bytes:
@@ -158,21 +158,21 @@ def _content(config: Config, store: _Store, path: str) -> str | bytes:
     name = store.location
     kind = config.str(store.type).upper()
     if kind not in _TYPES:
-        raise wrong(config, store.type, f"one of {', '.join(_TYPES)}")
+        raise config_error(config, store.type, f"one of {', '.join(_TYPES)}")
     try:
         data = read_key_file(path)
     except OSError as error:
-        raise wrong(config, name, f"a readable file ({error.strerror or error})") from error
+        raise config_error(config, name, f"a readable file ({error.strerror or error})") from error
     is_binary = data.startswith(MAGIC) or data[:1] == bytes([_DER])
     if kind == PEM:
         if is_binary:
-            raise wrong(config, store.type, f"PKCS12 or JKS, because {path} is not a PEM file")
+            raise config_error(config, store.type, f"PKCS12 or JKS, because {path} is not a PEM file")
         return decode(data)
     if is_binary:
         return data
     if "-BEGIN " in decode(data):
-        raise wrong(config, store.type, f"PEM, because {path} is a PEM file")
-    raise wrong(config, name, "a PEM, PKCS12 or JKS file; this file is in none of those formats")
+        raise config_error(config, store.type, f"PEM, because {path} is a PEM file")
+    raise config_error(config, name, "a PEM, PKCS12 or JKS file; this file is in none of those formats")
 
 
 def _blocks(text: str) -> list[tuple[str, str]]:
@@ -189,12 +189,12 @@ def _certificates(config: Config, name: str, text: str) -> tuple[bytes, ...]:
                 read_certificate(certificate)
             except ValueError as error:
                 number = len(found) + 1
-                raise wrong(
+                raise config_error(
                     config, name, f"valid PEM certificates; certificate {number} is corrupt ({error})"
                 ) from error
             found.append(certificate)
     if not found:
-        raise wrong(config, name, "PEM with a certificate (-----BEGIN CERTIFICATE-----); none was found")
+        raise config_error(config, name, "PEM with a certificate (-----BEGIN CERTIFICATE-----); none was found")
     return tuple(found)
 
 
@@ -203,31 +203,33 @@ def _private_key(config: Config, name: str, text: str, password: str | None) -> 
     keys = [found for found in _BLOCK.finditer(text) if "PRIVATE KEY" in " ".join(found[1].split())]
     if len(keys) != 1:
         count = "several" if keys else "none"
-        raise wrong(config, name, f"PEM with exactly one private key (-----BEGIN PRIVATE KEY-----); found {count}")
+        raise config_error(
+            config, name, f"PEM with exactly one private key (-----BEGIN PRIVATE KEY-----); found {count}"
+        )
     label, body = " ".join(keys[0][1].split()), keys[0][2]
     if password is None and ("ENCRYPTED" in label or "ENCRYPTED" in body):
-        raise wrong(config, "ssl.key.password", "set, because the private key is encrypted")
+        raise config_error(config, "ssl.key.password", "set, because the private key is encrypted")
     if "Proc-Type:" in body:  # legacy OpenSSL encryption, whose headers must be kept
         return keys[0][0] + "\n"
     try:
         return as_pem(label, b64decode("".join(body.split()), validate=True))
     except ValueError as error:
-        raise wrong(config, name, f"valid PEM; the private key is corrupt ({error})") from error
+        raise config_error(config, name, f"valid PEM; the private key is corrupt ({error})") from error
 
 
-def _reading(config: Config, store: _Store, read: Callable[[], _Found]) -> _Found:
+def _read_store(config: Config, store: _Store, read: Callable[[], _T]) -> _T:
     """Call `read` and convert its errors into a ConfigError for the responsible property."""
     try:
         return read()
     except WrongKeyPassword as error:
-        raise wrong(config, "ssl.key.password", f"the password of the private key: {error}") from error
+        raise config_error(config, "ssl.key.password", f"the password of the private key: {error}") from error
     except WrongPassword as error:
-        raise wrong(config, store.password, f"the password of the store: {error}") from error
+        raise config_error(config, store.password, f"the password of the store: {error}") from error
     except ImportError as error:
         allowed = f"a PEM or JKS file, unless the cryptography package is installed to read PKCS12: {INSTALL}"
-        raise wrong(config, store.location, allowed) from error
+        raise config_error(config, store.location, allowed) from error
     except ValueError as error:
-        raise wrong(config, store.location, f"a valid store: {error}") from error
+        raise config_error(config, store.location, f"a valid store: {error}") from error
 
 
 def _jks_keys(data: bytes, password: str, key_password: str) -> KeyStore:
@@ -247,17 +249,17 @@ def _jks_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
 def _pkcs12_keys(data: bytes, password: str) -> KeyStore:
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    key, own, others = _pkcs12(data, password)
-    if key is None or own is None:
+    key, leaf, others = _pkcs12(data, password)
+    if key is None or leaf is None:
         raise ValueError("the store has no private key, only certificates")
     pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
-    return KeyStore(pem, None, _in_order(own, others))
+    return KeyStore(pem, None, _build_chain(leaf, others))
 
 
 def _pkcs12_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
     """Return a PKCS12 store's trusted certificates. As in Java, these exclude the issuers of key entries."""
-    key, own, others = _pkcs12(data, password)
-    trusted = [] if own is None else [own]
+    key, leaf, others = _pkcs12(data, password)
+    trusted = [] if leaf is None else [leaf]
     if key is not None and others:
         from blumfeld.security.tls.pkcs12 import trusted_certificates
 
@@ -281,14 +283,14 @@ def _pkcs12(data: bytes, password: str | None) -> tuple[PrivateKeyTypes | None, 
                 "no password is set" if password is None else "the password is wrong, or the file is corrupt"
             ) from error
         raise
-    own = None if store.cert is None else store.cert.certificate.public_bytes(Encoding.DER)
-    return store.key, own, [other.certificate.public_bytes(Encoding.DER) for other in store.additional_certs]
+    leaf = None if store.cert is None else store.cert.certificate.public_bytes(Encoding.DER)
+    return store.key, leaf, [other.certificate.public_bytes(Encoding.DER) for other in store.additional_certs]
 
 
-def _in_order(own: bytes, others: list[bytes]) -> tuple[bytes, ...]:
+def _build_chain(leaf: bytes, others: list[bytes]) -> tuple[bytes, ...]:
     """Order certificates into a chain that starts with the leaf, each followed by its issuer."""
     by_subject = {read_certificate(other).subject: other for other in others}
-    chain, last = [own], read_certificate(own)
+    chain, last = [leaf], read_certificate(leaf)
     while (issuer := by_subject.pop(last.issuer, None)) is not None:
         chain.append(issuer)
         last = read_certificate(issuer)

@@ -39,11 +39,11 @@ _OF_TLS_1_3 = frozenset(
 class Suites(NamedTuple):
     """OpenSSL cipher suite names, split into TLS 1.3 suites and older ones."""
 
-    new: tuple[str, ...]
-    old: tuple[str, ...]
+    tls13: tuple[str, ...]
+    legacy: tuple[str, ...]
 
 
-def sort_out(names: Iterable[str]) -> Suites:
+def to_openssl_suites(names: Iterable[str]) -> Suites:
     """Convert Java or OpenSSL suite names into OpenSSL names. Skip Java suites that OpenSSL lacks."""
     new, old = [], []
     for name in names:

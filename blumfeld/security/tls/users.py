@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.config.java_patterns import compile_java_pattern
 from blumfeld.security.principal import ANONYMOUS, Principal
 from blumfeld.security.tls.certificates import read_certificate
-from blumfeld.security.tls.stores import wrong
+from blumfeld.security.tls.stores import config_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -26,7 +26,7 @@ _ONE_RULE = re.compile(_RULE)
 _REFERENCE = re.compile(r"\\(.)|\$\{(\w+)\}|\$(\d+)", re.DOTALL)
 
 
-class NoRule(Exception):
+class NoMatchingRuleError(Exception):
     """No mapping rule matches a distinguished name."""
 
 
@@ -42,65 +42,67 @@ class _Rule(NamedTuple):
             return None
         return self.convert(self.pattern.sub(self._replaced, name))
 
-    def _replaced(self, found: re.Match[str]) -> str:
+    def _replaced(self, match: re.Match[str]) -> str:
         def expand(reference: re.Match[str]) -> str:
             escaped, group, number = reference.groups()
             if escaped is not None:
                 return str(escaped)
             if group is not None:
-                return found[group] or ""
+                return match[group] or ""
             for end in range(len(number), 0, -1):  # as in Java, use the longest valid group number
-                if int(number[:end]) <= found.re.groups:
-                    return (found[int(number[:end])] or "") + number[end:]
+                if int(number[:end]) <= match.re.groups:
+                    return (match[int(number[:end])] or "") + number[end:]
             return reference[0]
 
         return _REFERENCE.sub(expand, self.replacement)
 
 
-class Users:
+class PrincipalMapper:
     """The principal mapping rules of one listener. The constructor raises ConfigError for invalid rules."""
 
     def __init__(self, config: Config) -> None:
         self._rules = tuple(_rules(config))
 
-    def of(self, certificate: bytes | None) -> Principal:
+    def from_certificate(self, certificate: bytes | None) -> Principal:
         """Return the principal for a DER certificate, or ANONYMOUS for None. May raise NoMatchingRuleError."""
         if certificate is None:
             return ANONYMOUS
-        return self.named(read_certificate(certificate).subject)
+        return self.from_subject(read_certificate(certificate).subject)
 
-    def named(self, subject: str) -> Principal:
+    def from_subject(self, subject: str) -> Principal:
         """Return the principal for a distinguished name. Raise NoMatchingRuleError if no rule matches."""
         for rule in self._rules:
             name = rule.apply(subject)
             if name is not None:
                 return Principal("User", name)
-        raise NoRule(f"no rule of {_OPTION} applies to {subject}")
+        raise NoMatchingRuleError(f"no rule of {_OPTION} applies to {subject}")
 
 
 def _rules(config: Config) -> list[_Rule]:
     rules = []
-    for text in (found[1] for found in _RULES.finditer(config.str(_OPTION))):
-        found = _ONE_RULE.match(text)
-        if found is None or found.end() != len(text):
-            raise wrong(
+    for text in (match[1] for match in _RULES.finditer(config.str(_OPTION))):
+        match = _ONE_RULE.match(text)
+        if match is None or match.end() != len(text):
+            raise config_error(
                 config,
                 _OPTION,
                 f"a comma-separated list of RULE:pattern/replacement/[LU] or DEFAULT entries, not {text!r}",
             )
-        if found[1] is not None:
+        if match[1] is not None:
             rules.append(_Rule(None, "", str))
-        elif found[2] is not None:
+        elif match[2] is not None:
             try:
-                pattern = compile_java_pattern(found[2])
+                pattern = compile_java_pattern(match[2])
             except re.error as error:
-                raise wrong(config, _OPTION, f"a list of rules with valid patterns; {found[2]!r}: {error}") from error
-            for _, group, _ in _REFERENCE.findall(found[3]):
+                raise config_error(
+                    config, _OPTION, f"a list of rules with valid patterns; {match[2]!r}: {error}"
+                ) from error
+            for _, group, _ in _REFERENCE.findall(match[3]):
                 if group and group not in pattern.groupindex:
-                    raise wrong(
+                    raise config_error(
                         config,
                         _OPTION,
                         f"a list of rules with valid group references; {text!r} does not define the group {group}",
                     )
-            rules.append(_Rule(pattern, found[3], {"L": str.lower, "U": str.upper}.get(found[4], str)))
+            rules.append(_Rule(pattern, match[3], {"L": str.lower, "U": str.upper}.get(match[4], str)))
     return rules

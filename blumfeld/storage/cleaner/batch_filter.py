@@ -37,19 +37,19 @@ from blumfeld.protocol.compression import compress, decompress
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import Buffer, decode_unsigned_varint, decode_varint, decode_varlong, encode_varint
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
-from blumfeld.storage.cleaner.offset_map import SHORT_KEY, OffsetMap
+from blumfeld.storage.cleaner.offset_map import DIGEST_BYTES, OffsetMap
 
-MAX_UNPACKED_BYTES = 256 << 20
-_BREATHS = 64
+MAX_DECOMPRESSED_BYTES = 256 << 20
+_RECORDS_PER_YIELD = 64
 _SIGN = 1 << 63
 _CRC = Struct(">I")
 
 
-def _no_breath() -> None:
+def _no_yield() -> None:
     """Do nothing. This is the default `yield_cpu` callback."""
 
 
-class Cleaning:
+class BatchFilter:
     """Filters the batches of a log during one compaction round.
 
     Attributes:
@@ -59,7 +59,6 @@ class Cleaning:
     """
 
     __slots__ = (
-        "breathe",
         "delete_retention_ms",
         "last_batches",
         "now_ms",
@@ -68,6 +67,7 @@ class Cleaning:
         "records_read",
         "transactions",
         "upper",
+        "yield_cpu",
     )
 
     def __init__(
@@ -79,7 +79,7 @@ class Cleaning:
         upper: int,
         now_ms: int,
         delete_retention_ms: int,
-        breathe: Callable[[], None] = _no_breath,
+        yield_cpu: Callable[[], None] = _no_yield,
     ) -> None:
         self.offsets = offsets
         self.transactions = transactions
@@ -87,7 +87,7 @@ class Cleaning:
         self.upper = upper
         self.now_ms = now_ms
         self.delete_retention_ms = delete_retention_ms
-        self.breathe = breathe
+        self.yield_cpu = yield_cpu
         self.records_read = 0
         self.records_kept = 0
 
@@ -97,69 +97,69 @@ class Cleaning:
         Raises:
             ProtocolError: The batch is corrupt.
         """
-        self.breathe()
+        self.yield_cpu()
         self.records_read += batch.record_count
         if batch.is_control:
             return self._clean_control(batch)
-        if self.transactions.meet_data(batch):
-            return self._emptied(batch)
+        if self.transactions.on_data_batch(batch):
+            return self._remove_records(batch)
         if not batch.record_count:
-            return batch.view if self._must_stay(batch) else None
+            return batch.view if self._must_retain(batch) else None
         if batch.base_offset > self.offsets.latest_offset:
             self.records_kept += batch.record_count
             return batch.view
         return self._clean_data(batch)
 
     def _clean_control(self, batch: RecordBatch) -> Buffer | None:
-        if not self.transactions.meet_control(batch):
+        if not self.transactions.on_control_batch(batch):
             self.records_kept += batch.record_count
             return batch.view
         horizon = batch.delete_horizon
         if not batch.record_count or (horizon is not None and horizon <= self.now_ms):
-            return batch.view if self._is_last_marker(batch) else self._emptied(batch)
+            return batch.view if self._is_last_marker(batch) else self._remove_records(batch)
         self.records_kept += batch.record_count
         if horizon is not None:
             return batch.view
-        payload = bytes(decompress(batch.codec, batch.payload, MAX_UNPACKED_BYTES))
-        pieces = [payload[start:end] for _, _, _, start, end in read_slices(payload, batch.record_count)]
-        return self._rebuilt(batch, pieces, needs_horizon=True)
+        payload = bytes(decompress(batch.codec, batch.payload, MAX_DECOMPRESSED_BYTES))
+        records = [payload[start:end] for _, _, _, start, end in read_slices(payload, batch.record_count)]
+        return self._rebuild(batch, records, needs_horizon=True)
 
     def _clean_data(self, batch: RecordBatch) -> Buffer | None:
-        payload = bytes(decompress(batch.codec, batch.payload, MAX_UNPACKED_BYTES))
+        payload = bytes(decompress(batch.codec, batch.payload, MAX_DECOMPRESSED_BYTES))
         horizon = batch.delete_horizon
         keep_tombstones = horizon is None or self.now_ms < horizon
         base_offset, latest = batch.base_offset, self.offsets.latest_offset
         newest, short = self.offsets.get, self.offsets.offsets.get
-        pieces = []
+        records = []
         tombstones = False
         for count, (delta, key, has_value, start, end) in enumerate(read_slices(payload, batch.record_count)):
-            if not count % _BREATHS:
-                self.breathe()
+            if not count % _RECORDS_PER_YIELD:
+                self.yield_cpu()
             offset = base_offset + delta
             if offset <= latest:
                 if key is None or not (has_value or keep_tombstones):
                     continue
-                if offset < (short(key, -1) if len(key) < SHORT_KEY else newest(key)):
+                if offset < (short(key, -1) if len(key) < DIGEST_BYTES else newest(key)):
                     continue
-            pieces.append(payload[start:end])
+            records.append(payload[start:end])
             tombstones = tombstones or not has_value
-        if not pieces:
-            return self._emptied(batch)
-        self.records_kept += len(pieces)
+        if not records:
+            return self._remove_records(batch)
+        self.records_kept += len(records)
         needs_horizon = tombstones and horizon is None
-        if len(pieces) == batch.record_count and not needs_horizon:
+        if len(records) == batch.record_count and not needs_horizon:
             return batch.view
-        return self._rebuilt(batch, pieces, needs_horizon=needs_horizon)
+        return self._rebuild(batch, records, needs_horizon=needs_horizon)
 
-    def _emptied(self, batch: RecordBatch) -> Buffer | None:
-        if not self._must_stay(batch):
+    def _remove_records(self, batch: RecordBatch) -> Buffer | None:
+        if not self._must_retain(batch):
             return None
         if not batch.record_count:
             return batch.view
         attributes = batch.attributes & ~(CODEC_MASK | DELETE_HORIZON_FLAG)
-        return _batch(batch, attributes, -1, batch.max_timestamp, 0, b"")
+        return _encode_batch(batch, attributes, -1, batch.max_timestamp, 0, b"")
 
-    def _must_stay(self, batch: RecordBatch) -> bool:
+    def _must_retain(self, batch: RecordBatch) -> bool:
         """Return whether a batch must be kept even if empty, to preserve the end offset or a producer's state."""
         if batch.next_offset == self.upper:
             return True
@@ -171,21 +171,21 @@ class Cleaning:
         last = self.last_batches.get(batch.producer_id)
         return last is not None and last[0] < 0 and batch.producer_epoch == last[1]
 
-    def _rebuilt(self, batch: RecordBatch, pieces: list[bytes], *, needs_horizon: bool) -> Buffer:
+    def _rebuild(self, batch: RecordBatch, records: list[bytes], *, needs_horizon: bool) -> Buffer:
         """Build a copy of `batch` with the given records, adding a delete horizon if `needs_horizon` is true."""
         attributes, base_timestamp, max_timestamp = batch.attributes, batch.base_timestamp, batch.max_timestamp
         if not batch.timestamp_type:
-            deltas = list(map(timestamp_delta, pieces))
+            deltas = list(map(timestamp_delta, records))
             max_timestamp = base_timestamp + max(deltas)
             if not -_SIGN <= max_timestamp < _SIGN:
-                max_timestamp = max(_wrapped(base_timestamp + delta) for delta in deltas)
+                max_timestamp = max(_wrap_int64(base_timestamp + delta) for delta in deltas)
         if needs_horizon:
             attributes |= DELETE_HORIZON_FLAG
             horizon = self.now_ms + self.delete_retention_ms
-            pieces = [_with_base_timestamp(piece, base_timestamp - horizon) for piece in pieces]
+            records = [_with_base_timestamp(record, base_timestamp - horizon) for record in records]
             base_timestamp = horizon
-        payload = compress(batch.codec, b"".join(pieces))
-        return _batch(batch, attributes, base_timestamp, max_timestamp, len(pieces), payload)
+        payload = compress(batch.codec, b"".join(records))
+        return _encode_batch(batch, attributes, base_timestamp, max_timestamp, len(records), payload)
 
 
 def read_slices(payload: bytes, count: int) -> list[tuple[int, bytes | None, bool, int, int]]:
@@ -196,82 +196,82 @@ def read_slices(payload: bytes, count: int) -> list[tuple[int, bytes | None, boo
     """
     found: list[tuple[int, bytes | None, bool, int, int]] = []
     append = found.append
-    at = 0
+    position = 0
     try:
         for _ in range(count):
-            start = at
-            size = payload[at]
+            start = position
+            size = payload[position]
             if size < 0x80:
-                at += 1
-            elif (high := payload[at + 1]) < 0x80:
+                position += 1
+            elif (high := payload[position + 1]) < 0x80:
                 size += (high << 7) - 0x80
-                at += 2
+                position += 2
             else:
-                size, at = decode_unsigned_varint(payload, at)
-            end = at + (size >> 1 ^ -(size & 1))
-            at += 1
-            while payload[at] >= 0x80:
-                at += 1
-            at += 1
-            delta = payload[at]
+                size, position = decode_unsigned_varint(payload, position)
+            end = position + (size >> 1 ^ -(size & 1))
+            position += 1
+            while payload[position] >= 0x80:
+                position += 1
+            position += 1
+            delta = payload[position]
             if delta < 0x80:
-                at += 1
-            elif (high := payload[at + 1]) < 0x80:
+                position += 1
+            elif (high := payload[position + 1]) < 0x80:
                 delta += (high << 7) - 0x80
-                at += 2
+                position += 2
             else:
-                delta, at = decode_unsigned_varint(payload, at)
-            length = payload[at]
+                delta, position = decode_unsigned_varint(payload, position)
+            length = payload[position]
             if length < 0x80:
                 length = length >> 1 ^ -(length & 1)
-                at += 1
+                position += 1
             else:
-                length, at = decode_varint(payload, at)
+                length, position = decode_varint(payload, position)
             key = None
             if length >= 0:
-                key = payload[at : at + length]
-                at += length
-            has_value = not payload[at] & 1  # The lowest bit of a zigzag varint is its sign; null has length -1.
-            if not start < at < end <= len(payload):
+                key = payload[position : position + length]
+                position += length
+            has_value = not payload[position] & 1  # The lowest bit of a zigzag varint is its sign; null has length -1.
+            if not start < position < end <= len(payload):
                 raise CorruptBatch(f"the record at position {start} has an invalid length")
             append((delta >> 1 ^ -(delta & 1), key, has_value, start, end))
-            at = end
+            position = end
     except CorruptBatch:
         raise
     except (IndexError, ProtocolError):
         raise CorruptBatch(f"cannot decode {count} records from {len(payload)} bytes") from None
-    if at != len(payload):
-        raise CorruptBatch(f"{len(payload) - at} unexpected bytes follow the last of {count} records")
+    if position != len(payload):
+        raise CorruptBatch(f"{len(payload) - position} unexpected bytes follow the last of {count} records")
     return found
 
 
-def _timestamp_at(piece: bytes) -> int:
+def _timestamp_position(record: bytes) -> int:
     """Return the position of the timestamp delta in an encoded record, after its length and attributes."""
-    at = 0
-    while piece[at] >= 0x80:
-        at += 1
-    return at + 2
+    position = 0
+    while record[position] >= 0x80:
+        position += 1
+    return position + 2
 
 
-def timestamp_delta(piece: bytes) -> int:
+def timestamp_delta(record: bytes) -> int:
     """Return an encoded record's timestamp relative to the base timestamp of its batch."""
-    return decode_varlong(piece, _timestamp_at(piece))[0]
+    return decode_varlong(record, _timestamp_position(record))[0]
 
 
-def _with_base_timestamp(piece: bytes, difference: int) -> bytes:
+def _with_base_timestamp(record: bytes, difference: int) -> bytes:
     """Re-encode a record for a batch whose base timestamp is lower by `difference`."""
-    at = _timestamp_at(piece)
-    delta, rest = decode_varlong(piece, at)
-    body = piece[at - 1 : at] + encode_varint(_wrapped(delta + difference)) + piece[rest:]
+    position = _timestamp_position(record)
+    delta, rest = decode_varlong(record, position)
+    body = record[position - 1 : position] + encode_varint(_wrap_int64(delta + difference)) + record[rest:]
     return encode_varint(len(body)) + body
 
 
-def _wrapped(timestamp: int) -> int:
+def _wrap_int64(timestamp: int) -> int:
     """Wrap a timestamp to a signed 64-bit integer as Java does, since a producer's delta can overflow."""
     return (timestamp + _SIGN) % (2 * _SIGN) - _SIGN
 
 
-def _batch(
+def _encode_batch(
     batch: RecordBatch, attributes: int, base_timestamp: int, max_timestamp: int, count: int, payload: bytes
 ) -> bytes:
     header = HEADER.pack(
@@ -293,23 +293,23 @@ def _batch(
     return b"".join((header[:CRC_AT], _CRC.pack(crc), header[ATTRIBUTES_AT:], payload))
 
 
-def fill(offsets: OffsetMap, batch: RecordBatch, start: int, transactions: CleanedTransactions) -> bool:
+def add_to_offset_map(offsets: OffsetMap, batch: RecordBatch, start: int, transactions: CleanedTransactions) -> bool:
     """Add a batch's keys at or above offset `start` to the offset map. Return False if the map is full.
 
     Raises:
         ProtocolError: The batch is corrupt.
     """
     if batch.is_control:
-        transactions.meet_control(batch)
-    elif not transactions.meet_data(batch) and batch.record_count:
-        payload = bytes(decompress(batch.codec, batch.payload, MAX_UNPACKED_BYTES))
+        transactions.on_control_batch(batch)
+    elif not transactions.on_data_batch(batch) and batch.record_count:
+        payload = bytes(decompress(batch.codec, batch.payload, MAX_DECOMPRESSED_BYTES))
         base_offset = batch.base_offset
         put, known = offsets.put, offsets.offsets
         for delta, key, _, _, _ in read_slices(payload, batch.record_count):
             offset = base_offset + delta
             if key is None or offset < start:
                 continue
-            if key in known and len(key) < SHORT_KEY:
+            if key in known and len(key) < DIGEST_BYTES:
                 known[key] = offset
             elif not put(key, offset):
                 return False

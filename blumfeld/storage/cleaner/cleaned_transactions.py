@@ -31,7 +31,7 @@ class CleanedTransactions:
         self._committed: set[int] = set()
         self.kept: list[AbortedTransaction] = []
 
-    def meet_data(self, batch: RecordBatch) -> bool:
+    def on_data_batch(self, batch: RecordBatch) -> bool:
         """Process a data batch and return whether it belongs to an aborted transaction."""
         self._advance(batch.last_offset)
         if not batch.is_transactional:
@@ -43,15 +43,15 @@ class CleanedTransactions:
         self._aborted[batch.producer_id] = (known[0], True)
         return True
 
-    def meet_control(self, batch: RecordBatch) -> bool:
+    def on_control_batch(self, batch: RecordBatch) -> bool:
         """Process a control batch and return whether it can be removed: it is empty or its transaction has no data."""
         from blumfeld.protocol.records import ControlType, control_type
 
         self._advance(batch.last_offset)
         kind = control_type(batch) if batch.record_count else None
         if kind is ControlType.ABORT:
-            transaction, met = self._aborted.pop(batch.producer_id, (None, False))
-            if transaction is None or not met:
+            transaction, seen = self._aborted.pop(batch.producer_id, (None, False))
+            if transaction is None or not seen:
                 return True
             self.kept.append(transaction)
             return False

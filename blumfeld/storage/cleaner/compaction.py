@@ -22,7 +22,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.protocol.batch import RecordBatch
-from blumfeld.storage.cleaner.batch_filter import Cleaning, fill
+from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 from blumfeld.storage.log import max_timestamps, removal
@@ -40,11 +40,11 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.compaction")
 
 
-class Interrupted(Exception):
+class CompactionAborted(Exception):
     """Raised to stop a compaction round because the log has changed or the cleaner is shutting down."""
 
 
-class Due(NamedTuple):
+class LogToClean(NamedTuple):
     """A log's cleanable range, from `first_dirty` to the segment base offset `upper`."""
 
     log: Log
@@ -61,16 +61,16 @@ class Due(NamedTuple):
         return self.dirty_bytes / self.total_bytes if self.total_bytes else 0.0
 
 
-class Limits(NamedTuple):
+class CompactionLimits(NamedTuple):
     """The memory and I/O limits of a compaction round. The callbacks run in the worker thread."""
 
     map_bytes: int = 128 << 20
     buffer_bytes: int = 512 << 10
-    breathe: Callable[[], None] = lambda: None
+    yield_cpu: Callable[[], None] = lambda: None
     throttle: Callable[[int], None] = lambda size: None
 
 
-class Result(NamedTuple):
+class CompactionResult(NamedTuple):
     """The statistics of a finished compaction round. `end` is the first offset that is still dirty."""
 
     end: int
@@ -83,7 +83,7 @@ class Result(NamedTuple):
 Step = Callable[[], object]
 
 
-def assess(log: Log, first_dirty: int, now_ms: int) -> Due | None:
+def find_cleanable_range(log: Log, first_dirty: int, now_ms: int) -> LogToClean | None:
     """Return the cleanable range of a log whose cleaner checkpoint is `first_dirty`, or None if nothing is dirty."""
     if first_dirty < log.log_start_offset or first_dirty > log.log_end_offset:
         first_dirty = log.log_start_offset
@@ -109,12 +109,12 @@ def assess(log: Log, first_dirty: int, now_ms: int) -> Due | None:
             overdue = overdue or _is_overdue(log, segment, now_ms)
     if not dirty_bytes:
         return None
-    return Due(log, first_dirty, upper, dirty_bytes, clean_bytes + dirty_bytes, overdue)
+    return LogToClean(log, first_dirty, upper, dirty_bytes, clean_bytes + dirty_bytes, overdue)
 
 
-def is_due(due: Due) -> bool:
+def needs_compaction(to_clean: LogToClean) -> bool:
     """Return whether the dirty ratio or max.compaction.lag.ms requires compaction."""
-    return due.overdue or due.ratio > due.log.config.min_cleanable_dirty_ratio
+    return to_clean.overdue or to_clean.ratio > to_clean.log.config.min_cleanable_dirty_ratio
 
 
 def _is_overdue(log: Log, segment: Segment, now_ms: int) -> bool:
@@ -127,82 +127,86 @@ def _end_of(log: Log, segment: Segment) -> int:
     return log.segments[index + 1].base_offset if index + 1 < len(log.segments) else log.log_end_offset
 
 
-class Round:
+class CompactionRound:
     """One compaction round over one log. Iterate over `steps` to run it."""
 
-    def __init__(self, due: Due, now_ms: int, limits: Limits) -> None:
+    def __init__(self, to_clean: LogToClean, now_ms: int, limits: CompactionLimits) -> None:
         """Copy the log state that the worker thread needs. This must run on the event loop."""
-        log = self.log = due.log
-        self._due = due
+        log = self.log = to_clean.log
+        self._to_clean = to_clean
         self._limits = limits
         self._generation = log.generation
-        self._segments = [segment for segment in log.segments if segment.base_offset < due.upper]
+        self._segments = [segment for segment in log.segments if segment.base_offset < to_clean.upper]
         self._start = log.segments[0].base_offset
-        self._ends = [*(segment.base_offset for segment in self._segments[1:]), due.upper]
+        self._ends = [*(segment.base_offset for segment in self._segments[1:]), to_clean.upper]
         self._offsets = OffsetMap(limits.map_bytes)
         self._sealed, self._active_aborted = log.segments[:-1], log.active.txn_index.copy()
-        self._cleaning = Cleaning(
+        self._filter = BatchFilter(
             self._offsets,
             CleanedTransactions([]),
             {producer.producer_id: (producer.last_offset, producer.epoch) for producer in log.producers.by_id.values()},
-            upper=due.upper,
+            upper=to_clean.upper,
             now_ms=now_ms,
             delete_retention_ms=log.config.delete_retention_ms,
-            breathe=limits.breathe,
+            yield_cpu=limits.yield_cpu,
         )
         self._groups: list[list[Segment]] = []
         self._bytes_read = 0
         self._bytes_written = 0
 
-    def steps(self) -> Generator[Step, None, Result]:
+    def steps(self) -> Generator[Step, None, CompactionResult]:
         """Yield the steps of the round. The caller must run each step in a thread before requesting the next.
 
         The generator raises `CompactionAborted` if the log has changed. It can be closed between any two steps.
         """
         yield self._prepare
-        end = max(self._offsets.latest_offset + 1, self._due.first_dirty)
+        end = max(self._offsets.latest_offset + 1, self._to_clean.first_dirty)
         for group in self._groups:
             written: list[Segment] = []
             try:
                 yield partial(self._rewrite, group, written)
-                self._check()
+                self._check_not_aborted()
                 for segment in group:
-                    self._check_there(segment)
-            except (Interrupted, GeneratorExit):
+                    self._check_segment_exists(segment)
+            except (CompactionAborted, GeneratorExit):
                 self._discard(written)
                 raise
             if written:
                 removal.adopt_replacement(self.log, written, group)
                 yield partial(removal.finish_replacement, self.log, written, group)
-        cleaning = self._cleaning
-        return Result(end, self._bytes_read, self._bytes_written, cleaning.records_read, cleaning.records_kept)
+        batch_filter = self._filter
+        return CompactionResult(
+            end, self._bytes_read, self._bytes_written, batch_filter.records_read, batch_filter.records_kept
+        )
 
-    def _check(self) -> None:
+    def _check_not_aborted(self) -> None:
         log = self.log
-        if log.generation != self._generation or log.deleted or log.home.error is not None:
-            raise Interrupted(f"{log.topic_partition} was truncated, deleted or taken offline during compaction")
+        if log.generation != self._generation or log.deleted or log.log_dir.error is not None:
+            raise CompactionAborted(f"{log.topic_partition} was truncated, deleted or taken offline during compaction")
 
-    def _check_there(self, segment: Segment) -> None:
+    def _check_segment_exists(self, segment: Segment) -> None:
         if segment not in self.log.segments:
-            raise Interrupted(f"{segment} was removed during compaction")
+            raise CompactionAborted(f"{segment} was removed during compaction")
 
     # The following methods run in a worker thread.
     @contextmanager
-    def _reading(self, segment: Segment) -> Iterator[File]:
+    def _open_segment(self, segment: Segment) -> Iterator[File]:
         """Pin and yield a segment's data file. Raise `CompactionAborted` if retention has deleted the segment."""
         try:
             with segment.data.pinned() as file:
                 yield file
         except FileNotFoundError:
-            self._check_there(segment)
+            self._check_segment_exists(segment)
             raise
 
     def _prepare(self) -> None:
         aborted = self._aborted()
-        self._cleaning.transactions = CleanedTransactions(overlapping(aborted, self._start, self._due.upper))
-        self._note_keys(CleanedTransactions(overlapping(aborted, self._due.first_dirty, self._due.upper)))
-        self._check()
-        self._group()
+        self._filter.transactions = CleanedTransactions(overlapping(aborted, self._start, self._to_clean.upper))
+        self._build_offset_map(
+            CleanedTransactions(overlapping(aborted, self._to_clean.first_dirty, self._to_clean.upper))
+        )
+        self._check_not_aborted()
+        self._group_segments()
 
     def _aborted(self) -> list[bytes]:
         """Return copies of the transaction indexes of the segments that existed when the round began."""
@@ -211,33 +215,33 @@ class Round:
             try:
                 copies.append(segment.txn_index.copy())
             except FileNotFoundError:
-                self._check_there(segment)
+                self._check_segment_exists(segment)
                 raise
         return [*copies, self._active_aborted]
 
-    def _note_keys(self, transactions: CleanedTransactions) -> None:
+    def _build_offset_map(self, transactions: CleanedTransactions) -> None:
         """Add the keys of the dirty section to the offset map until it is full.
 
         The log is flushed first, so that a crash cannot lose the newer record or abort marker that justified a removal.
         """
         self.log.flush()
-        first_dirty = self._due.first_dirty
+        first_dirty = self._to_clean.first_dirty
         for segment, end in zip(self._segments, self._ends, strict=True):
             if end <= first_dirty:
                 continue
-            with self._reading(segment) as file:
+            with self._open_segment(segment) as file:
                 for _, _, data in scan(file, 0, segment.size):
                     batch = RecordBatch(data)
                     if batch.last_offset < first_dirty:
                         continue
-                    self._step(len(data))
-                    if not fill(self._offsets, batch, first_dirty, transactions):
+                    self._check_and_throttle(len(data))
+                    if not add_to_offset_map(self._offsets, batch, first_dirty, transactions):
                         return
             self._offsets.latest_offset = max(self._offsets.latest_offset, end - 1)
 
-    def _step(self, size: int) -> None:
-        self._check()
-        self._limits.breathe()
+    def _check_and_throttle(self, size: int) -> None:
+        self._check_not_aborted()
+        self._limits.yield_cpu()
         self._limits.throttle(size)
 
     def _rewrite(self, group: list[Segment], written: list[Segment]) -> None:
@@ -246,20 +250,20 @@ class Round:
         If the group is a single segment and nothing was removed, `written` stays empty.
         """
         log = self.log
-        self._cleaning.upper = self._ends[self._segments.index(group[-1])]
-        cleaned = Segment(log.home, log.directory, group[0].base_offset, log.config, suffix=CLEANED)
-        log.home.disk.open(cleaned.data.path, create=True).close()
+        self._filter.upper = self._ends[self._segments.index(group[-1])]
+        cleaned = Segment(log.log_dir, log.directory, group[0].base_offset, log.config, suffix=CLEANED)
+        log.log_dir.disk.open(cleaned.data.path, create=True).close()
         written.append(cleaned)
-        kept = len(self._cleaning.transactions.kept)
+        kept = len(self._filter.transactions.kept)
         file = cleaned.data.pin()
         try:
             file.truncate(0)
             changed = len(group) > 1
             for segment in group:
-                self._check_there(segment)  # Do not skip a segment: its markers end transactions.
+                self._check_segment_exists(segment)  # Do not skip a segment: its markers end transactions.
                 changed = self._copy(segment, cleaned) or changed
                 self._bytes_read += segment.size
-            for aborted in self._cleaning.transactions.kept[kept:]:
+            for aborted in self._filter.transactions.kept[kept:]:
                 cleaned.txn_index.append(aborted)
             cleaned.seal()
         except BaseException:
@@ -278,55 +282,55 @@ class Round:
         """Append the surviving batches of `segment` to `cleaned`. Return whether any batch was changed or removed."""
         changed = False
         parts: list[Buffer] = []
-        noted: list[tuple[int, int, int]] = []
+        batch_infos: list[tuple[int, int, int]] = []
         pending = 0
-        with self._reading(segment) as file:
+        with self._open_segment(segment) as file:
             for _, _, data in scan(file, 0, segment.size):
-                self._step(len(data))
+                self._check_and_throttle(len(data))
                 batch = RecordBatch(data)
-                left = self._cleaning.clean(batch)
-                rewritten = not isinstance(left, memoryview)  # A memoryview is the unchanged batch.
+                filtered = self._filter.clean(batch)
+                rewritten = not isinstance(filtered, memoryview)  # A memoryview is the unchanged batch.
                 changed = changed or rewritten
-                if left is None:
+                if filtered is None:
                     continue
-                parts.append(left)
-                size = len(left)
+                parts.append(filtered)
+                size = len(filtered)
                 pending += size
-                timestamp = max_timestamps.of_batch(RecordBatch(left) if rewritten else batch, cleaned.config)
-                noted.append((size, batch.last_offset, timestamp))
+                timestamp = max_timestamps.of_batch(RecordBatch(filtered) if rewritten else batch, cleaned.config)
+                batch_infos.append((size, batch.last_offset, timestamp))
                 if pending >= self._limits.buffer_bytes:
-                    self._write(cleaned, parts, noted)
+                    self._write(cleaned, parts, batch_infos)
                     pending = 0
-        self._write(cleaned, parts, noted)
+        self._write(cleaned, parts, batch_infos)
         return changed
 
-    def _write(self, cleaned: Segment, parts: list[Buffer], noted: list[tuple[int, int, int]]) -> None:
+    def _write(self, cleaned: Segment, parts: list[Buffer], batch_infos: list[tuple[int, int, int]]) -> None:
         if parts:
             data = b"".join(parts)
             self._limits.throttle(len(data))
-            self._check()  # The directory may belong to a new log by now.
-            cleaned.append_batches(data, noted)
+            self._check_not_aborted()  # The directory may belong to a new log by now.
+            cleaned.append_batches(data, batch_infos)
             parts.clear()
-            noted.clear()
+            batch_infos.clear()
 
     def _discard(self, written: list[Segment]) -> None:
         """Delete the files of unused cleaned segments. If the disk fails, the next startup deletes them."""
         log = self.log
-        disk = log.home.disk
+        disk = log.log_dir.disk
         for segment in written:
             segment.data.close()
             segment.offset_index.release()
             segment.time_index.release()
             try:
                 for path in segment.paths():
-                    if not log.deleted and log.home.error is None and disk.exists(path):
+                    if not log.deleted and log.log_dir.error is None and disk.exists(path):
                         disk.remove(path)
             except OSError as error:
                 if not log.deleted:
-                    log.home.fail(error, f"compacting {log.topic_partition}")
+                    log.log_dir.fail(error, f"compacting {log.topic_partition}")
         written.clear()
 
-    def _group(self) -> None:
+    def _group_segments(self) -> None:
         """Split the round's segments into groups that each fit in one segment."""
         end = self._offsets.latest_offset + 1
         config = self.log.config
@@ -353,6 +357,6 @@ class Round:
 
     def _size(self, path: str) -> int:
         try:
-            return self.log.home.disk.size(path)
+            return self.log.log_dir.disk.size(path)
         except FileNotFoundError:
             return 0  # The segment was renamed or removed, which the round detects later.

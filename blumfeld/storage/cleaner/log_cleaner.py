@@ -17,7 +17,16 @@ from concurrent.futures import Future
 from sys import float_info
 from typing import TYPE_CHECKING
 
-from blumfeld.storage.cleaner.compaction import Due, Interrupted, Limits, Result, Round, Step, assess, is_due
+from blumfeld.storage.cleaner.compaction import (
+    CompactionAborted,
+    CompactionLimits,
+    CompactionResult,
+    CompactionRound,
+    LogToClean,
+    Step,
+    find_cleanable_range,
+    needs_compaction,
+)
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
@@ -27,30 +36,30 @@ if TYPE_CHECKING:
 
 _logger = logging.getLogger("blumfeld.storage.cleaner")
 
-PAUSE_S = 0.0001
+YIELD_S = 0.0001
 
 
-class Pace:
+class CleanerThrottle:
     """Limits the speed of the compaction thread, and aborts the round after `stop` is called."""
 
-    def __init__(self, clock: Clock, bytes_per_second: float, home: LogDirectory) -> None:
+    def __init__(self, clock: Clock, bytes_per_second: float, log_dir: LogDirectory) -> None:
         self._monotonic = clock.monotonic
         self._rate = bytes_per_second
-        self._home = home
+        self._log_dir = log_dir
         self._started = clock.monotonic()
         self._bytes = 0
-        self._wake = threading.Event()
+        self._stopped = threading.Event()
 
     def stop(self) -> None:
         """Make the round abort at its next check. This can be called from any thread."""
-        self._wake.set()
+        self._stopped.set()
 
-    def breathe(self) -> None:
+    def yield_cpu(self) -> None:
         """Pause briefly if an append is in progress, so that it can reacquire the GIL after its write."""
-        if self._home.appending:
-            self._wait(PAUSE_S)
-        elif self._wake.is_set():
-            raise Interrupted("the log cleaner is shutting down")
+        if self._log_dir.appending:
+            self._wait(YIELD_S)
+        elif self._stopped.is_set():
+            raise CompactionAborted("the log cleaner is shutting down")
 
     def throttle(self, size: int) -> None:
         """Record `size` bytes of I/O, and sleep if the rate limit is exceeded."""
@@ -61,8 +70,8 @@ class Pace:
                 self._wait(ahead)
 
     def _wait(self, seconds: float) -> None:
-        if self._wake.wait(seconds):
-            raise Interrupted("the log cleaner is shutting down")
+        if self._stopped.wait(seconds):
+            raise CompactionAborted("the log cleaner is shutting down")
 
 
 class LogCleaner:
@@ -74,14 +83,14 @@ class LogCleaner:
         """Whether `checkpoints` has changed since it was last written. The writer resets this flag."""
         self.uncleanable: dict[tuple[str, int], str] = {}
         """The logs that failed to compact, with their error messages."""
-        self.last_result: Result | None = None
+        self.last_result: CompactionResult | None = None
         self._clock = clock
         self._submit = submit
-        self._pace: Pace | None = None
-        self._steps: Generator[Step, None, Result] | None = None
+        self._throttle: CleanerThrottle | None = None
+        self._steps: Generator[Step, None, CompactionResult] | None = None
         self._log: Log | None = None
         self._step: Future[object] | None = None
-        self._next_look_ms = 0
+        self._next_check_ms = 0
         self.update_config(config)
 
     def update_config(self, config: Config) -> None:
@@ -98,45 +107,49 @@ class LogCleaner:
         """Whether a round is running. If so, `poll` should be called as soon as its current step finishes."""
         return self._steps is not None
 
-    def cleans(self, log: Log) -> bool:
+    def is_cleaning(self, log: Log) -> bool:
         """Return whether the given log is being compacted."""
         return self._log is log
 
-    def wants_turn(self, now_ms: int) -> bool:
+    def needs_poll(self, now_ms: int) -> bool:
         """Return whether a round is running or it is time to look for a log to compact."""
-        return self._steps is not None or (self._enabled and now_ms >= self._next_look_ms)
+        return self._steps is not None or (self._enabled and now_ms >= self._next_check_ms)
 
-    def turn(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None = None) -> None:
+    def poll(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None = None) -> None:
         """Continue the running round, or start one if a log needs it. `on_step` runs in the thread after each step."""
-        if not self.wants_turn(now_ms):
+        if not self.needs_poll(now_ms):
             return
         if self._steps is None:
-            due = self._filthiest(logs, now_ms)
-            if due is None:
-                self._next_look_ms = now_ms + self._backoff_ms
+            to_clean = self._filthiest(logs, now_ms)
+            if to_clean is None:
+                self._next_check_ms = now_ms + self._backoff_ms
                 return
-            self._begin(due, now_ms)
+            self._start_round(to_clean, now_ms)
         elif self._step is None or not self._step.done():
             return
         self._advance(on_step)
 
-    def _filthiest(self, logs: Iterable[Log], now_ms: int) -> Due | None:
-        best: Due | None = None
+    def _filthiest(self, logs: Iterable[Log], now_ms: int) -> LogToClean | None:
+        best: LogToClean | None = None
         for log in logs:
             name = (log.topic, log.partition)
-            if not log.config.compact or log.home.error is not None or log.deleted or name in self.uncleanable:
+            if not log.config.compact or log.log_dir.error is not None or log.deleted or name in self.uncleanable:
                 continue
-            due = assess(log, self.checkpoints.get(name, log.log_start_offset), now_ms)
-            if due is not None and is_due(due) and (best is None or due.ratio > best.ratio):
-                best = due
+            to_clean = find_cleanable_range(log, self.checkpoints.get(name, log.log_start_offset), now_ms)
+            if to_clean is not None and needs_compaction(to_clean) and (best is None or to_clean.ratio > best.ratio):
+                best = to_clean
         return best
 
-    def _begin(self, due: Due, now_ms: int) -> None:
-        _logger.debug("Compacting %s from offset %d to %d", due.log.topic_partition, due.first_dirty, due.upper)
-        self._pace = Pace(self._clock, self._rate, due.log.home)
-        limits = Limits(self._map_bytes, self._buffer_bytes, self._pace.breathe, self._pace.throttle)
-        self._log = due.log
-        self._steps = Round(due, now_ms, limits).steps()
+    def _start_round(self, to_clean: LogToClean, now_ms: int) -> None:
+        _logger.debug(
+            "Compacting %s from offset %d to %d", to_clean.log.topic_partition, to_clean.first_dirty, to_clean.upper
+        )
+        self._throttle = CleanerThrottle(self._clock, self._rate, to_clean.log.log_dir)
+        limits = CompactionLimits(
+            self._map_bytes, self._buffer_bytes, self._throttle.yield_cpu, self._throttle.throttle
+        )
+        self._log = to_clean.log
+        self._steps = CompactionRound(to_clean, now_ms, limits).steps()
 
     def _advance(self, on_step: Callable[[], None] | None) -> None:
         assert self._steps is not None
@@ -147,25 +160,25 @@ class LogCleaner:
                 self._step.result()
             step = next(self._steps)
         except StopIteration as stop:
-            self._finished(log, stop.value)
-        except Interrupted as reason:
+            self._finish_round(log, stop.value)
+        except CompactionAborted as reason:
             _logger.info("Compaction of %s was aborted: %s", log.topic_partition, reason)
-            self._end()
+            self._end_round()
         except OSError as error:
             if not log.deleted:
-                log.home.fail(error, f"compacting {log.topic_partition}")
-            self._end()
+                log.log_dir.fail(error, f"compacting {log.topic_partition}")
+            self._end_round()
         except Exception as error:  # noqa: BLE001  One bad log must not stop the compaction of others.
             _logger.error("Failed to compact %s; it is marked as uncleanable: %s", log.topic_partition, error)
             self.uncleanable[(log.topic, log.partition)] = str(error)
-            self._end()
+            self._end_round()
         else:
             self._step = self._submit(step)
             if on_step is not None:
                 self._step.add_done_callback(lambda _: on_step())
 
-    def _finished(self, log: Log, result: Result) -> None:
-        self._end()
+    def _finish_round(self, log: Log, result: CompactionResult) -> None:
+        self._end_round()
         self.last_result = result
         self.checkpoints[(log.topic, log.partition)] = result.end
         self.changed = True
@@ -179,20 +192,20 @@ class LogCleaner:
             result.bytes_read,
         )
 
-    def _end(self) -> None:
+    def _end_round(self) -> None:
         if self._steps is not None:
             self._steps.close()
-        self._steps = self._step = self._log = self._pace = None
+        self._steps = self._step = self._log = self._throttle = None
 
     # Notifications from the log manager
-    def truncated(self, topic: str, partition: int, offset: int) -> None:
+    def on_truncated(self, topic: str, partition: int, offset: int) -> None:
         """Lower a log's checkpoint to the offset at which the log was truncated."""
         name = (topic, partition)
         if self.checkpoints.get(name, -1) > offset:
             self.checkpoints[name] = offset
             self.changed = True
 
-    def forget(self, topic: str, partition: int) -> None:
+    def remove(self, topic: str, partition: int) -> None:
         """Remove the checkpoint and the uncleanable mark of a deleted log."""
         self.uncleanable.pop((topic, partition), None)
         if self.checkpoints.pop((topic, partition), None) is not None:
@@ -201,8 +214,8 @@ class LogCleaner:
     def close(self) -> None:
         """Abort the running round, wait for its current step, and disable the cleaner."""
         self._enabled = False
-        if self._pace is not None:
-            self._pace.stop()
+        if self._throttle is not None:
+            self._throttle.stop()
         if self._step is not None:
             self._step.exception()
-        self._end()
+        self._end_round()

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from hashlib import blake2b
 
-SHORT_KEY = 40
+DIGEST_BYTES = 40
 """The digest size. Shorter keys are stored unchanged."""
 _ENTRY_BYTES = 33 + 32 + 100
 """The estimated memory overhead of an entry: two objects, and a dict slot at its peak size during a resize."""
@@ -25,30 +25,30 @@ class OffsetMap:
     section that the map covers, initially -1.
     """
 
-    __slots__ = ("_left", "latest_offset", "offsets")
+    __slots__ = ("_remaining_bytes", "latest_offset", "offsets")
 
     def __init__(self, max_bytes: int) -> None:
         self.offsets: dict[bytes, int] = {}
         self.latest_offset = -1
-        self._left = max_bytes
+        self._remaining_bytes = max_bytes
 
     def __len__(self) -> int:
         return len(self.offsets)
 
     def put(self, key: bytes, offset: int) -> bool:
         """Store the offset of a key. Return False if the key is new and the map is full."""
-        if len(key) >= SHORT_KEY:
-            key = blake2b(key, digest_size=SHORT_KEY).digest()
+        if len(key) >= DIGEST_BYTES:
+            key = blake2b(key, digest_size=DIGEST_BYTES).digest()
         if key not in self.offsets:
             cost = len(key) + _ENTRY_BYTES
-            if cost > self._left:
+            if cost > self._remaining_bytes:
                 return False
-            self._left -= cost
+            self._remaining_bytes -= cost
         self.offsets[key] = offset
         return True
 
     def get(self, key: bytes) -> int:
         """Return the latest offset of a key, or -1 if the key is not in the map."""
-        if len(key) >= SHORT_KEY:
-            key = blake2b(key, digest_size=SHORT_KEY).digest()
+        if len(key) >= DIGEST_BYTES:
+            key = blake2b(key, digest_size=DIGEST_BYTES).digest()
         return self.offsets.get(key, -1)

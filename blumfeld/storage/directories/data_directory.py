@@ -52,31 +52,31 @@ class DataDirectory(LogDirectory):
     damaged: dict[TopicPartition, CorruptLog]
     """The logs that could not be opened. They keep their checkpoint entries and prevent a clean shutdown marker."""
 
-    def take(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
+    def open(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
         """Lock the directory, verify its identity and read its checkpoints. May raise `StorageError` or OSError."""
         self.written: dict[str, dict[TopicPartition, int]] = {}
         self.damaged = {}
         self.deleted_at_start: set[TopicPartition] = set()
         """Partitions with a `-delete` directory at startup. Their checkpoint lines may be outdated."""
         self.keeps_strays = not self.disk_is_memory
-        self._writing = threading.Lock()
+        self._write_lock = threading.Lock()
         self._version = 0
-        self._newest = dict.fromkeys(_CHECKPOINTS, 0)
+        self._written_versions = dict.fromkeys(_CHECKPOINTS, 0)
         """The version of the last write of each checkpoint, as issued by `next_version`."""
         make_durable_directories(self.disk, self.path)
-        self._take_lock()
+        self._acquire_lock()
         try:
-            self._identify(cluster_id, node_id, entropy)
-            self.clean_epoch = self._take_clean_shutdown()
+            self._check_meta_properties(cluster_id, node_id, entropy)
+            self.clean_epoch = self._consume_clean_shutdown()
             self.disk.sync_directory(self.path)
             for name in _CHECKPOINTS:
                 self.written[name] = self._read_checkpoint(name)
         except BaseException:
-            self.leave()
+            self.unlock()
             raise
-        self.before_truncation = self.lower
+        self.before_truncation = self.lower_checkpoints
 
-    def _take_lock(self) -> None:
+    def _acquire_lock(self) -> None:
         try:
             self._lock = self.disk.lock(f"{self.path}/{checkpoint.LOCK}")
         except DiskBusy as error:
@@ -85,7 +85,7 @@ class DataDirectory(LogDirectory):
                 "locked). Stop the other broker, or set log.dirs to a different directory"
             ) from error
 
-    def _identify(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
+    def _check_meta_properties(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
         """Verify the cluster and node IDs in `meta.properties`, and create or complete the file if necessary."""
         path = f"{self.path}/{checkpoint.META_PROPERTIES}"
         stored = checkpoint.decode_properties(self.disk.read_file(path)) if self.disk.exists(path) else {}
@@ -103,17 +103,17 @@ class DataDirectory(LogDirectory):
             self.id = uuid_from_text(stored["directory.id"]) if "directory.id" in stored else entropy.uuid()
         except ValueError as error:
             raise StorageError(f"{path}: directory.id {stored['directory.id']!r} is not a valid ID: {error}") from error
-        wanted = {**stored, **expected, "version": "1", "directory.id": uuid_to_text(self.id)}
-        if wanted != stored:
-            self.disk.write_file_atomically(path, checkpoint.encode_properties(wanted))
+        updated = {**stored, **expected, "version": "1", "directory.id": uuid_to_text(self.id)}
+        if updated != stored:
+            self.disk.write_file_atomically(path, checkpoint.encode_properties(updated))
 
-    def recall(self) -> None:
+    def try_read_id(self) -> None:
         """Try to read the ID of a directory that failed to open, so that it can be reported as offline."""
         with suppress(OSError, ValueError):
             stored = checkpoint.decode_properties(self.disk.read_file(f"{self.path}/{checkpoint.META_PROPERTIES}"))
             self.id = uuid_from_text(stored.get("directory.id", ""))
 
-    def _take_clean_shutdown(self) -> int | None:
+    def _consume_clean_shutdown(self) -> int | None:
         path = f"{self.path}/{checkpoint.CLEAN_SHUTDOWN}"
         if not self.disk.exists(path):
             return None
@@ -143,10 +143,10 @@ class DataDirectory(LogDirectory):
 
         A worker thread must pass `as_of`, the `next_version` value from when the offsets were collected.
         """
-        with self._writing:
+        with self._write_lock:
             version = self.next_version() if as_of is None else as_of
-            if version > self._newest[name]:
-                self._newest[name] = version
+            if version > self._written_versions[name]:
+                self._written_versions[name] = version
                 self._replace(name, offsets)
 
     def _replace(self, name: str, offsets: dict[TopicPartition, int]) -> None:
@@ -161,8 +161,8 @@ class DataDirectory(LogDirectory):
 
         The indexes of `closed` logs are durable, so their recovery points are exact and prove where the logs ended.
         """
-        points = self._of_damaged(checkpoint.RECOVERY_POINTS)
-        starts = self._of_damaged(checkpoint.LOG_START_OFFSETS)
+        points = self._damaged_entries(checkpoint.RECOVERY_POINTS)
+        starts = self._damaged_entries(checkpoint.LOG_START_OFFSETS)
         for log in logs:
             key = (log.topic, log.partition)
             points[key] = log.recovery_point if closed else log.checkpoint_point
@@ -172,20 +172,20 @@ class DataDirectory(LogDirectory):
 
     def checkpoint_high_watermarks(self, logs: Iterable[Log]) -> list[tuple[str, dict[TopicPartition, int]]]:
         """Collect the high watermarks for `write_checkpoint`."""
-        marks = self._of_damaged(checkpoint.HIGH_WATERMARKS)
+        marks = self._damaged_entries(checkpoint.HIGH_WATERMARKS)
         marks.update({(log.topic, log.partition): log.high_watermark for log in logs})
         return [(checkpoint.HIGH_WATERMARKS, marks)]
 
-    def _of_damaged(self, name: str) -> dict[TopicPartition, int]:
+    def _damaged_entries(self, name: str) -> dict[TopicPartition, int]:
         written = self.written[name]
         return {key: written[key] for key in self.damaged if key in written}
 
-    def lower(self, log: Log, offset: int) -> None:
+    def lower_checkpoints(self, log: Log, offset: int) -> None:
         """Lower a log's recovery point, start offset and cleaner offset on disk before it is truncated to `offset`."""
         key = (log.topic, log.partition)
         before = max(offset - 1, 0)  # Recovery must scan the truncated segment even if it ends exactly at `offset`.
-        with self._writing:
-            self._outdate()
+        with self._write_lock:
+            self._invalidate_queued_writes()
             for name, bound in (
                 (checkpoint.RECOVERY_POINTS, before),
                 (checkpoint.LOG_START_OFFSETS, offset),
@@ -216,23 +216,23 @@ class DataDirectory(LogDirectory):
         """Return the log start offset that the checkpoint on disk holds for a log."""
         return self.written[checkpoint.LOG_START_OFFSETS].get((log.topic, log.partition), 0)
 
-    def forget(self, key: TopicPartition, standing: Callable[[], Iterable[TopicPartition]]) -> None:
+    def remove_from_checkpoints(self, key: TopicPartition, existing: Callable[[], Iterable[TopicPartition]]) -> None:
         """Remove a partition's checkpoint entries before a new log with the same name is created.
 
         The entries of all other partitions that are not in `existing` are removed too, so that recreating many
         partitions needs only one write.
         """
-        with self._writing:
-            self._outdate()
+        with self._write_lock:
+            self._invalidate_queued_writes()
             outdated = [name for name in _CHECKPOINTS if key in self.written[name]]
             if outdated:
-                known = {*standing(), *self.damaged} - {key}
+                known = {*existing(), *self.damaged} - {key}
                 for name in outdated:
                     self._replace(name, {other: o for other, o in self.written[name].items() if other in known})
 
-    def _outdate(self) -> None:
+    def _invalidate_queued_writes(self) -> None:
         """Invalidate the checkpoint writes that are already queued for worker threads."""
-        self._newest = dict.fromkeys(_CHECKPOINTS, self.next_version())
+        self._written_versions = dict.fromkeys(_CHECKPOINTS, self.next_version())
         self.high_watermarks_moved = True
 
     # Shutdown
@@ -250,7 +250,7 @@ class DataDirectory(LogDirectory):
         self.disk.sync_directory(self.path)
         self.disk.write_file_atomically(path, checkpoint.encode_clean_shutdown(broker_epoch))
 
-    def leave(self) -> None:
+    def unlock(self) -> None:
         """Release the directory lock."""
         lock, self._lock = self._lock, None
         if lock is not None:

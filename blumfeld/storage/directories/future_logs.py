@@ -36,7 +36,7 @@ _logger = logging.getLogger("blumfeld.storage.future_logs")
 
 
 # Copying
-def agree(future: Log, current: Log) -> None:
+def truncate_to_match(future: Log, current: Log) -> None:
     """Truncate `future` to the records that it shares with `current` (KIP-101). May raise OSError.
 
     After a crash, `current` can start at a lower offset than before, because the log start offset is checkpointed only
@@ -44,17 +44,17 @@ def agree(future: Log, current: Log) -> None:
     """
     while current.log_start_offset >= future.segments[0].base_offset < future.log_end_offset:
         epoch, end = current.end_offset_for_epoch(min(future.latest_epoch, current.latest_epoch))
-        keep = min(end, future.end_offset_for_epoch(epoch)[1], future.log_end_offset)
-        if keep == future.log_end_offset:
+        truncation_offset = min(end, future.end_offset_for_epoch(epoch)[1], future.log_end_offset)
+        if truncation_offset == future.log_end_offset:
             return
-        if keep <= future.segments[0].base_offset:
+        if truncation_offset <= future.segments[0].base_offset:
             break
-        future.truncate_to(keep)
+        future.truncate_to(truncation_offset)
     if future.log_end_offset != current.segments[0].base_offset:
         future.truncate_and_start_at(current.segments[0].base_offset)
 
 
-def add(future: Log, current: Log, records: Records) -> None:
+def append_from(future: Log, current: Log, records: Records) -> None:
     """Append records read from `current` to `future`, skipping ahead if `current` now starts at a later offset.
 
     Raises:
@@ -80,29 +80,29 @@ def prepare(future: Log) -> None:
         OSError: The disk failed.
     """
     future.flush()
-    home = future.home
-    target = f"{home.path}/{future.topic}-{future.partition}"
+    log_dir = future.log_dir
+    target = f"{log_dir.path}/{future.topic}-{future.partition}"
     with future.flush_lock, future.files_lock:
         if future.deleted or future.directory == target:
             return
-        if home.disk.exists(target):
+        if log_dir.disk.exists(target):
             raise StorageError(f"cannot rename the future log because {target} already exists")
-        with home.lock:  # Files are opened by path under this lock.
-            home.disk.rename(future.directory, target)
-            _renamed(future, target)
-    home.disk.sync_directory(home.path)
+        with log_dir.lock:  # Files are opened by path under this lock.
+            log_dir.disk.rename(future.directory, target)
+            _update_paths(future, target)
+    log_dir.disk.sync_directory(log_dir.path)
 
 
-def _renamed(log: Log, directory: str) -> None:
+def _update_paths(log: Log, directory: str) -> None:
     old = log.directory
-    log.home.moved(old, directory)
+    log.log_dir.on_renamed(old, directory)
     log.directory = log.snapshots.directory = directory
     for segment in log.segments:
         for holder in (segment.data, segment.offset_index, segment.time_index, segment.txn_index):
             holder.path = directory + holder.path.removeprefix(old)
 
 
-def _take_over(future: Log, current: Log) -> None:
+def _transfer_state(future: Log, current: Log) -> None:
     """Transfer the in-memory state of `current`, which cannot all be derived from its records, to `future`."""
     assert future.log_end_offset == current.log_end_offset, "the future log must have caught up before the swap"
     snapshot_offset = future.producers.snapshot_offset
@@ -116,7 +116,7 @@ def _take_over(future: Log, current: Log) -> None:
     future.update_config(current.config)
 
 
-def _name(log: Log, topic_id: bytes) -> None:
+def _set_topic_id(log: Log, topic_id: bytes) -> None:
     """Set the topic ID of a log whose partition.metadata was lost in a crash, so it does not become a stray."""
     if log.topic_id is None:
         log.topic_id, log.names_changed = topic_id, True
@@ -143,12 +143,12 @@ class FutureLogs:
         dispose: Deletes a log or, if a reason is given, keeps it as a stray log.
     """
 
-    def __init__(self, current: dict[TopicPartition, Log], throw_away: Callable[[Log, str | None], None]) -> None:
+    def __init__(self, current: dict[TopicPartition, Log], dispose: Callable[[Log, str | None], None]) -> None:
         self._current = current
-        self._throw_away = throw_away
+        self._dispose = dispose
         self._futures: dict[TopicPartition, Log] = {}
         self._former: dict[TopicPartition, Log] = {}
-        self._rivals: dict[TopicPartition, list[Log]] = {}
+        self._duplicates: dict[TopicPartition, list[Log]] = {}
         """Additional logs found at startup under the same `topic-N` name as a current log."""
 
     def __iter__(self) -> Iterator[Log]:
@@ -163,15 +163,15 @@ class FutureLogs:
 
     def all(self) -> Iterable[Log]:
         """Return all future, former and duplicate logs."""
-        if not (self._futures or self._former or self._rivals):
+        if not (self._futures or self._former or self._duplicates):
             return ()
-        rivals = [log for logs in self._rivals.values() for log in logs]
-        return [*self._futures.values(), *self._former.values(), *rivals]
+        duplicates = [log for logs in self._duplicates.values() for log in logs]
+        return [*self._futures.values(), *self._former.values(), *duplicates]
 
     def of(self, key: TopicPartition) -> list[Log]:
         """Return the future, former and duplicate logs of one partition."""
         logs = [table[key] for table in (self._futures, self._former) if key in table]
-        return [*logs, *self._rivals.get(key, ())]
+        return [*logs, *self._duplicates.get(key, ())]
 
     def detach(self, log: Log) -> None:
         """Stop tracking a log. If the partition then has no current log, a duplicate becomes the current one."""
@@ -179,11 +179,11 @@ class FutureLogs:
         for table in (self._futures, self._former):
             if table.get(key) is log:
                 del table[key]
-        rivals = [rival for rival in self._rivals.pop(key, ()) if rival is not log]
-        if rivals and key not in self._current:
-            self._current[key] = rivals.pop()
-        if rivals:
-            self._rivals[key] = rivals
+        duplicates = [duplicate for duplicate in self._duplicates.pop(key, ()) if duplicate is not log]
+        if duplicates and key not in self._current:
+            self._current[key] = duplicates.pop()
+        if duplicates:
+            self._duplicates[key] = duplicates
 
     @staticmethod
     def name(topic: str, partition: int, unique: str) -> str:
@@ -191,13 +191,13 @@ class FutureLogs:
         return f"{topic}-{partition}.{unique}{FUTURE}"
 
     # Startup
-    def found(self, log: Log) -> None:
+    def register_loaded(self, log: Log) -> None:
         """Register a log found at startup that is a future log or duplicates a current log."""
         key = (log.topic, log.partition)
         if not log.directory.endswith(FUTURE):
-            self._rivals.setdefault(key, []).append(log)
+            self._duplicates.setdefault(key, []).append(log)
         elif key in self._futures:
-            self._throw_away(log, f"{self._futures[key].directory} is a future log of the same partition")
+            self._dispose(log, f"{self._futures[key].directory} is a future log of the same partition")
         else:
             self._futures[key] = log
 
@@ -213,27 +213,29 @@ class FutureLogs:
         if future is not None:
             if future.topic_id not in (None, topic_id):
                 self.drop(topic, partition)
-            _name(future, topic_id)
-        rivals = self._rivals.pop(key, None)
-        if rivals is None:
+            _set_topic_id(future, topic_id)
+        duplicates = self._duplicates.pop(key, None)
+        if duplicates is None:
             return
-        found = [self._current.pop(key), *rivals]
-        ours = [log for log in found if log.topic_id in (None, topic_id) and log.home.error is None]
+        register_loaded = [self._current.pop(key), *duplicates]
+        candidates = [log for log in register_loaded if log.topic_id in (None, topic_id) and log.log_dir.error is None]
         best = None
-        if ours:
-            best = max(ours, key=lambda log: (_newest_epoch(log), log.log_end_offset, log.home.id == directory_id))
+        if candidates:
+            best = max(
+                candidates, key=lambda log: (_newest_epoch(log), log.log_end_offset, log.log_dir.id == directory_id)
+            )
             self._current[key] = best
-            found.remove(best)
+            register_loaded.remove(best)
             _logger.info("Using %s as the log of %s-%d", best.directory, topic, partition)
             best.flush()
-        for log in found:
-            if best is None or log not in ours or not _contains(best, log):
-                self._throw_away(log, "another log directory has a newer log of the same partition")
-            elif log.home.id == directory_id and key not in self._futures:
+        for log in register_loaded:
+            if best is None or log not in candidates or not _contains(best, log):
+                self._dispose(log, "another log directory has a newer log of the same partition")
+            elif log.log_dir.id == directory_id and key not in self._futures:
                 self._futures[key] = log
-                _name(log, topic_id)
+                _set_topic_id(log, topic_id)
             else:
-                self._throw_away(log, None)
+                self._dispose(log, None)
 
     # Normal operation
     def add(self, log: Log) -> None:
@@ -244,13 +246,13 @@ class FutureLogs:
         """Delete the future log of a partition, if there is one."""
         log = self._futures.pop((topic, partition), None)
         if log is not None:
-            self._throw_away(log, None)
+            self._dispose(log, None)
 
-    def exchange(self, topic: str, partition: int) -> Log:
+    def swap(self, topic: str, partition: int) -> Log:
         """Make the future log the partition's current log and return it (step 2)."""
         key = (topic, partition)
         future, current = self._futures.pop(key), self._current[key]
-        _take_over(future, current)
+        _transfer_state(future, current)
         self._current[key], self._former[key] = future, current
         _logger.info("Future log %s has replaced %s", future.directory, current.directory)
         return future
@@ -259,7 +261,7 @@ class FutureLogs:
         """Truncate a partition's future and former logs, so that neither is longer than the current log."""
         for others in (self._futures, self._former):
             log = others.get((topic, partition))
-            if log is not None and log.home.error is None and log.log_end_offset > offset:
+            if log is not None and log.log_dir.error is None and log.log_end_offset > offset:
                 with suppress(OSError):  # The error has taken that log directory offline.
                     log.truncate_to(offset)
 
@@ -267,9 +269,9 @@ class FutureLogs:
         """Delete the log that a swap has replaced (step 3)."""
         log = self._former.pop((topic, partition), None)
         if log is not None:
-            self._throw_away(log, None)
+            self._dispose(log, None)
 
-    def take(self, topic: str, partition: int) -> Log | None:
+    def promote(self, topic: str, partition: int) -> Log | None:
         """Promote the future log of a partition that has no current log. Raises the same errors as `prepare`."""
         future = self._futures.get((topic, partition))
         if future is not None:

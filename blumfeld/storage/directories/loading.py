@@ -30,23 +30,23 @@ _logger = logging.getLogger("blumfeld.storage.loading")
 
 METADATA_TOPIC = "__cluster_metadata"
 _DELETED = "-delete"
-_LONGEST_NAME = 255
-_SHORT_S = 0.005
+_MAX_NAME_LENGTH = 255
+_SLOW_LOG_S = 0.005
 """The average recovery time per log above which a thread pool is used."""
-_WAITS = 0.5
+_MAX_DISK_WAITS_PER_LOG = 0.5
 """The average number of disk waits per log above which a thread pool is used."""
-_HEAD_START = 20
+_GRACE_LOGS = 20
 """The number of extra logs included in both averages, so that a few slow logs at the start are tolerated."""
-_SHARES = 16
+_BATCHES_PER_THREAD = 16
 """The number of batches per thread. Several batches even out differences in log size and allow progress reports."""
-_AT_ONCE = 50
+_MAX_BATCH_SIZE = 50
 """The maximum number of logs in a batch. Batching helps because a wakeup costs as much as opening a small log."""
 
 
 def deleted_name(topic: str, partition: int, unique: str) -> str:
     """Return the `topic-N.<unique>-delete` name of a deleted log's directory, shortened to 255 characters."""
     suffix = f"-{partition}.{unique}{_DELETED}"
-    return topic[: _LONGEST_NAME - len(suffix)] + suffix
+    return topic[: _MAX_NAME_LENGTH - len(suffix)] + suffix
 
 
 def load_directory(directory: DataDirectory, config: LogConfig, threads: Threads, count: int) -> list[Log]:
@@ -57,7 +57,7 @@ def load_directory(directory: DataDirectory, config: LogConfig, threads: Threads
     try:
         names = _partitions(directory)
         if directory.clean_epoch is not None:
-            logs = _load_here(directory, names, config)
+            logs = _load_sequentially(directory, names, config)
         else:
             logs = _recover(directory, names, config, threads, count)
         upgrade_time_indexes(directory, logs, has_all_logs=not directory.damaged)
@@ -74,20 +74,20 @@ def _partitions(directory: DataDirectory) -> list[str]:
         try:
             topic, _ = parse_name(name)
         except ValueError:
-            _leave_alone_or_delete(directory, name, now_ms)
+            _handle_other_entry(directory, name, now_ms)
             continue
         if topic != METADATA_TOPIC:
             names.append(name)
     return names
 
 
-def _leave_alone_or_delete(directory: DataDirectory, name: str, now_ms: int) -> None:
+def _handle_other_entry(directory: DataDirectory, name: str, now_ms: int) -> None:
     """Handle an entry that is not named like a partition: delete a `-delete` directory and warn about others."""
     path = f"{directory.path}/{name}"
     if not directory.disk.is_directory(path):
         return
     if name.endswith(_DELETED):
-        directory.throw_away(path, now_ms)
+        directory.schedule_deletion(path, now_ms)
         with suppress(ValueError):
             directory.deleted_at_start.add(parse_name(name.rpartition(".")[0]))
     elif (stray := _stray(directory, name)) is not None:
@@ -103,14 +103,14 @@ def _stray(directory: DataDirectory, name: str) -> strays.StrayLog | None:
         return None
 
 
-def note_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None:
+def mark_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None:
     """Mark as damaged each partition that has records according to a checkpoint but has no directory."""
     present = {(log.topic, log.partition) for log in logs if not log.directory.endswith(FUTURE)}
     present.update(key for directory in directories for key in directory.damaged)
     for directory in directories:
-        here = {(log.topic, log.partition) for log in logs if log.home is directory}
+        local = {(log.topic, log.partition) for log in logs if log.log_dir is directory}
         for key in directory.expected_logs():
-            if key not in present and key not in here and key[0] != METADATA_TOPIC:
+            if key not in present and key not in local and key[0] != METADATA_TOPIC:
                 directory.damaged[key] = IncompleteLog(
                     f"{directory.path}/{key[0]}-{key[1]} is missing, but had records up to offset "
                     f"{directory.checkpointed_end(key) - 1}"
@@ -130,7 +130,7 @@ def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: Cor
         recovery_point=damage.intact_offset,
         log_start_offset=directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0),
         high_watermark=directory.checkpointed_end(key),
-        home=directory,
+        log_dir=directory,
     )
 
 
@@ -158,17 +158,17 @@ def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
             recovery_point=written[checkpoint.RECOVERY_POINTS].get(key, 0),
             log_start_offset=_start_offset(directory, key),
             high_watermark=written[checkpoint.HIGH_WATERMARKS].get(key, 0),
-            home=directory,
+            log_dir=directory,
         )
     except CorruptLog as error:
         if not name.endswith(FUTURE):
             raise
         _logger.warning("Restarting the copy of a damaged future log: %s", error)
         strays.rename_to_stray(directory, path, *key, "it is a damaged copy from an unfinished move")
-        return Log.open(path, config, directory.disk, directory.clock, home=directory)
+        return Log.open(path, config, directory.disk, directory.clock, log_dir=directory)
 
 
-def _load_here(directory: DataDirectory, names: list[str], config: LogConfig) -> list[Log]:
+def _load_sequentially(directory: DataDirectory, names: list[str], config: LogConfig) -> list[Log]:
     logs: list[Log] = []
     for name in names:
         try:
@@ -187,37 +187,39 @@ def _recover(directory: DataDirectory, names: list[str], config: LogConfig, thre
         return logs
     _logger.info("%s was not closed cleanly; recovering %d logs", directory.path, len(names))
     clock = directory.clock
-    begun = reported = clock.monotonic()
+    started_at = reported = clock.monotonic()
     recovered = 0
-    for count_of_share, opened in _recover_shares(directory, names, config, threads, count):
-        recovered += count_of_share
+    for batch_size, opened in _recover_batches(directory, names, config, threads, count):
+        recovered += batch_size
         logs += opened
         now = clock.monotonic()
         if now - reported >= REPORT_SECONDS:
             reported = now
             _logger.info("%s: %d of %d logs recovered", directory.path, recovered, len(names))
-    _logger.info("%s: %d logs recovered in %.1f s", directory.path, len(logs), clock.monotonic() - begun)
+    _logger.info("%s: %d logs recovered in %.1f s", directory.path, len(logs), clock.monotonic() - started_at)
     return logs
 
 
-def _recover_shares(
+def _recover_batches(
     directory: DataDirectory, names: list[str], config: LogConfig, threads: Threads, count: int
 ) -> Iterator[tuple[int, list[Log]]]:
     """Recover the logs, first sequentially and then in threads. Yield each batch's size and its opened logs."""
     clock = directory.clock
-    done, began, waits = 0, clock.monotonic(), threads.waits()
+    done, started_at, waits = 0, clock.monotonic(), threads.voluntary_switches()
     while (
         done < len(names)
-        and clock.monotonic() - began <= (done + _HEAD_START) * _SHORT_S
-        and threads.waits() - waits <= (done + _HEAD_START) * _WAITS
+        and clock.monotonic() - started_at <= (done + _GRACE_LOGS) * _SLOW_LOG_S
+        and threads.voluntary_switches() - waits <= (done + _GRACE_LOGS) * _MAX_DISK_WAITS_PER_LOG
     ):
-        yield 1, _load_here(directory, names[done : done + 1], config)
+        yield 1, _load_sequentially(directory, names[done : done + 1], config)
         done += 1
     names = names[done:]
     if names:
         count = min(count, directory.open_files.capacity)  # Each thread holds one file that must not be evicted.
-        at_once = min(max(len(names) // (count * _SHARES), 1), _AT_ONCE)
+        batch_size = min(max(len(names) // (count * _BATCHES_PER_THREAD), 1), _MAX_BATCH_SIZE)
         with threads.pool(count, "recovery") as pool:
-            shares = [names[first : first + at_once] for first in range(0, len(names), at_once)]
-            for share, opening in [(share, pool.submit(_load_here, directory, share, config)) for share in shares]:
-                yield len(share), opening.result()
+            batches = [names[first : first + batch_size] for first in range(0, len(names), batch_size)]
+            for batch, future in [
+                (batch, pool.submit(_load_sequentially, directory, batch, config)) for batch in batches
+            ]:
+                yield len(batch), future.result()

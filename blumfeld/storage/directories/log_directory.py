@@ -77,17 +77,17 @@ class LogDirectory:
         """Called with a log and its new segment's base offset, so that the earlier segments can be flushed."""
         self.before_truncation: Callable[[Log, int], None] | None = None
         """Called with a log and an offset before truncation, so that checkpoints above the offset can be lowered."""
-        self.before_making: Callable[[Log], None] | None = None
+        self.before_create: Callable[[Log], None] | None = None
         """Called with a new log before its directory is created, so that stale checkpoint entries can be removed."""
-        self._trash: list[tuple[int, int, str]] = []
-        self._trashed = 0
+        self._deletions: list[tuple[int, int, str]] = []
+        self._deletion_count = 0
 
     @property
     def offline(self) -> bool:
         """Whether a disk error has taken the directory offline."""
         return self.error is not None
 
-    def fail(self, error: OSError, doing: str) -> None:
+    def fail(self, error: OSError, action: str) -> None:
         """Take the directory offline, keeping only the first error. This can be called from any thread."""
         with self.lock:
             if self.error is not None:
@@ -98,7 +98,7 @@ class LogDirectory:
             "disk is repaired and the broker is restarted.%s",
             self.path,
             error,
-            doing,
+            action,
             f" {full_disk_advice(self.path)}." if error.errno in DISK_FULL else "",
         )
         if self.on_failure is not None:
@@ -108,7 +108,7 @@ class LogDirectory:
         """Return the log start offset that would survive a crash. This base class has no checkpoint to consult."""
         return log.log_start_offset
 
-    def throw_away(self, path: str, due_ms: int) -> None:
+    def schedule_deletion(self, path: str, due_ms: int) -> None:
         """Schedule a file or directory for deletion at `due_ms`.
 
         An in-memory disk ignores the delay, because readers keep their data anyway and the memory is needed.
@@ -116,29 +116,29 @@ class LogDirectory:
         if self.disk_is_memory:
             due_ms = 0
         with self.lock:
-            self._trashed += 1
-            heapq.heappush(self._trash, (due_ms, self._trashed, path))
+            self._deletion_count += 1
+            heapq.heappush(self._deletions, (due_ms, self._deletion_count, path))
 
-    def moved(self, old: str, new: str) -> None:
+    def on_renamed(self, old: str, new: str) -> None:
         """Update the scheduled deletions after a log's directory was renamed. The caller must hold `lock`."""
         inside = f"{old}/"
-        self._trash = [
+        self._deletions = [
             (due_ms, number, new + path.removeprefix(old) if path.startswith(inside) else path)
-            for due_ms, number, path in self._trash
+            for due_ms, number, path in self._deletions
         ]  # The heap order is unchanged, because unique numbers precede the paths.
 
     def next_due_ms(self) -> int | None:
         """Return the time of the next scheduled deletion, or None."""
-        return self._trash[0][0] if self._trash else None
+        return self._deletions[0][0] if self._deletions else None
 
-    def empty_trash(self, now_ms: int) -> int:
+    def delete_due_files(self, now_ms: int) -> int:
         """Delete the files that are due and return their number. This blocks, so call it in a worker thread."""
         count = 0
         while True:
             with self.lock:
-                if not self._trash or self._trash[0][0] > now_ms or self.error is not None:
+                if not self._deletions or self._deletions[0][0] > now_ms or self.error is not None:
                     return count
-                path = heapq.heappop(self._trash)[2]
+                path = heapq.heappop(self._deletions)[2]
             try:
                 if self.disk.is_directory(path):
                     self.disk.remove_tree(path)

@@ -15,9 +15,9 @@ from typing import Final
 
 _logger = logging.getLogger("blumfeld.storage.memory_bound")
 
-_RESERVE: Final = 8
+_RESERVE_DIVISOR: Final = 8
 """Coordinators may exceed the limit by `max_bytes` divided by this number."""
-_ROOM_AGAIN: Final = 0.9
+_WARNING_RESET_RATIO: Final = 0.9
 """The fraction of the limit below which usage must fall before the warning is logged again."""
 
 
@@ -27,22 +27,22 @@ class MemoryBound:
     def __init__(self, max_bytes: int, used_bytes: Callable[[], int]) -> None:
         self.max_bytes = max_bytes
         self._used_bytes = used_bytes
-        self._told = False
+        self._warned = False
 
-    def refuses(self, size: int, *, reserve: bool = False) -> bool:
+    def rejects(self, size: int, *, reserve: bool = False) -> bool:
         """Return whether an append of `size` bytes exceeds the limit. `reserve` grants the coordinators' allowance."""
         used = self._used_bytes()
         if used + size <= self.max_bytes:
-            if self._told and used < self.max_bytes * _ROOM_AGAIN:
-                self._told = False
+            if self._warned and used < self.max_bytes * _WARNING_RESET_RATIO:
+                self._warned = False
             return False
-        if not self._told:
-            self._told = True
-            _logger.warning("%s", self.why)
-        return not (reserve and used + size <= self.max_bytes + self.max_bytes // _RESERVE)
+        if not self._warned:
+            self._warned = True
+            _logger.warning("%s", self.error_message)
+        return not (reserve and used + size <= self.max_bytes + self.max_bytes // _RESERVE_DIVISOR)
 
     @property
-    def why(self) -> str:
+    def error_message(self) -> str:
         """The error message for the broker log and for producers."""
         return (
             "This broker keeps all data in memory and has reached "

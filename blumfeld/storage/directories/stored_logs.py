@@ -21,4 +21,4 @@ class StoredLog(NamedTuple):
     @classmethod
     def of(cls, log: Log) -> StoredLog:
         """Describe an open log."""
-        return cls(log.topic, log.partition, log.topic_id, log.latest_epoch, log.home.id, log)
+        return cls(log.topic, log.partition, log.topic_id, log.latest_epoch, log.log_dir.id, log)

@@ -31,7 +31,7 @@ _logger = logging.getLogger("blumfeld.storage.strays")
 
 STRAY: Final = "-stray"
 ADVICE: Final = "Restore it with `blumfeld recover strays`, or delete the directory if its records are not needed"
-_LONGEST_NAME: Final = 255
+_MAX_NAME_LENGTH: Final = 255
 
 
 class StrayLog(NamedTuple):
@@ -48,7 +48,7 @@ class StrayLog(NamedTuple):
 def stray_name(topic: str, partition: int, unique: str) -> str:
     """Return the directory name of a stray log. A long topic name is shortened to fit 255 characters."""
     suffix = f"-{partition}.{unique}{STRAY}"
-    return topic[: _LONGEST_NAME - len(suffix)] + suffix
+    return topic[: _MAX_NAME_LENGTH - len(suffix)] + suffix
 
 
 def read_topic_id(disk: Disk, directory: str) -> bytes | None:
@@ -77,22 +77,22 @@ def describe(disk: Disk, log_dir: str, name: str) -> StrayLog | None:
     return StrayLog(path, topic, int(partition), read_topic_id(disk, path), size_bytes, first_offset)
 
 
-def rename_to_stray(home: LogDirectory, path: str, topic: str, partition: int, reason: str) -> None:
+def rename_to_stray(log_dir: LogDirectory, path: str, topic: str, partition: int, reason: str) -> None:
     """Rename the closed log at `path` to a stray log and log a warning. Raises OSError."""
-    name = _unused_name(home, topic, partition)
-    target = f"{home.path}/{name}"
-    with home.lock:
-        home.disk.rename(path, target)
-        home.moved(path, target)
-    stray = describe(home.disk, home.path, name)
+    name = _unused_name(log_dir, topic, partition)
+    target = f"{log_dir.path}/{name}"
+    with log_dir.lock:
+        log_dir.disk.rename(path, target)
+        log_dir.on_renamed(path, target)
+    stray = describe(log_dir.disk, log_dir.path, name)
     assert stray is not None
     _logger.warning("Renamed %s to %s (%d bytes) because %s. %s", path, target, stray.size_bytes, reason, ADVICE)
 
 
-def _unused_name(home: LogDirectory, topic: str, partition: int) -> str:
+def _unused_name(log_dir: LogDirectory, topic: str, partition: int) -> str:
     """Return an unused stray log name. It is based on the time, so that a partition's strays sort by age."""
-    number = home.clock.time_ms() << 64
-    while home.disk.exists(f"{home.path}/{stray_name(topic, partition, f'{number:032x}')}"):
+    number = log_dir.clock.time_ms() << 64
+    while log_dir.disk.exists(f"{log_dir.path}/{stray_name(topic, partition, f'{number:032x}')}"):
         number += 1
     return stray_name(topic, partition, f"{number:032x}")
 
@@ -101,13 +101,13 @@ class SavedTail:
     """A new stray log that receives the records truncated from the end of `log`. All methods raise OSError."""
 
     def __init__(self, log: Log) -> None:
-        home = log.home
-        self._disk = disk = home.disk
-        self.path = f"{home.path}/{_unused_name(home, log.topic, log.partition)}"
+        log_dir = log.log_dir
+        self._disk = disk = log_dir.disk
+        self.path = f"{log_dir.path}/{_unused_name(log_dir, log.topic, log.partition)}"
         disk.make_directories(self.path)
         if log.topic_id is not None:
             disk.write_file_atomically(f"{self.path}/{PARTITION_METADATA}", encode_partition_metadata(log.topic_id))
-        disk.sync_directory(home.path)
+        disk.sync_directory(log_dir.path)
 
     def copy(self, segment: Segment, start: int, end: int, base_offset: int, suffix: str = "") -> None:
         """Durably copy the bytes from `start` to `end` of a segment into a segment file named after `base_offset`."""

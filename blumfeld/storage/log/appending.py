@@ -23,9 +23,9 @@ from blumfeld.protocol.batch import (
 )
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log import log_validator, max_timestamps, new_logs
-from blumfeld.storage.log.log_validator import Origin, Refused
+from blumfeld.storage.log.log_validator import AppendRejected, Origin
 from blumfeld.storage.log.results import AbortedTransaction, AppendResult, Buffer
-from blumfeld.storage.producer_state.batch_recovery import recall
+from blumfeld.storage.producer_state.batch_recovery import recover_batches
 from blumfeld.storage.producer_state.state_manager import (
     MAX_SEQUENCE,
     CompletedTransaction,
@@ -48,10 +48,10 @@ _logger = logging.getLogger("blumfeld.storage.appending")
 class _Staged:
     """The state changes that an append will apply once its bytes are written."""
 
-    __slots__ = ("completed", "noted", "producers")
+    __slots__ = ("batch_infos", "completed", "producers")
 
     def __init__(self) -> None:
-        self.noted: list[tuple[int, int, int]] = []  # (size, last offset, max timestamp) of each batch
+        self.batch_infos: list[tuple[int, int, int]] = []  # (size, last offset, max timestamp) of each batch
         self.producers: dict[int, Producer] = {}
         self.completed: list[CompletedTransaction] = []
 
@@ -66,7 +66,7 @@ def append_as_leader(
     transaction_version: int,
 ) -> AppendResult:
     """Implement `Log.append_as_leader` for all cases that its fast path does not handle."""
-    if log.home.error is not None:
+    if log.log_dir.error is not None:
         return storage_error(log)
     try:
         batches = log_validator.split(records)
@@ -76,7 +76,7 @@ def append_as_leader(
             return duplicate
         if origin == "raft":
             if batches[0].base_offset < log.log_end_offset:
-                raise Refused(
+                raise AppendRejected(
                     ErrorCode.OFFSET_OUT_OF_RANGE,
                     f"the batch's base offset {batches[0].base_offset} is below the log end offset "
                     f"{log.log_end_offset}",
@@ -84,21 +84,21 @@ def append_as_leader(
             data: Buffer = records
         else:
             data, batches = _prepare(log, batches, records, leader_epoch, now_ms)
-        bound = log.home.memory
-        if bound is not None and origin != "raft" and bound.refuses(len(data), reserve=origin == "coordinator"):
-            return no_room(log, bound)
+        bound = log.log_dir.memory
+        if bound is not None and origin != "raft" and bound.rejects(len(data), reserve=origin == "coordinator"):
+            return memory_limit_error(log, bound)
         if len(data) > log.config.segment_bytes:
-            raise Refused(
+            raise AppendRejected(
                 ErrorCode.RECORD_LIST_TOO_LARGE,
                 f"the append of {len(data)} bytes exceeds segment.bytes={log.config.segment_bytes}",
             )
         staged = _stage(log, batches, origin, verification, transaction_version)
-    except Refused as refused:
+    except AppendRejected as rejection:
         return AppendResult(
-            refused.error,
+            rejection.error,
             log_start_offset=log.log_start_offset,
-            message=f"{log.topic_partition}: {refused.message}",
-            record_errors=refused.record_errors,
+            message=f"{log.topic_partition}: {rejection.message}",
+            record_errors=rejection.record_errors,
         )
     result = _write(log, data, batches, staged, now_ms)
     if result.error is ErrorCode.NONE and log.config.log_append_time and origin != "raft":
@@ -111,7 +111,7 @@ def _find_duplicate(log: Log, batches: list[RecordBatch]) -> AppendResult | None
     for batch in batches:
         if batch.producer_id < 0:
             continue
-        written = _written_before(log, batch)
+        written = _find_original_batch(log, batch)
         if written is not None:
             return AppendResult(
                 ErrorCode.NONE,
@@ -124,7 +124,7 @@ def _find_duplicate(log: Log, batches: list[RecordBatch]) -> AppendResult | None
     return None
 
 
-def _written_before(log: Log, batch: RecordBatch) -> WrittenBatch | None:
+def _find_original_batch(log: Log, batch: RecordBatch) -> WrittenBatch | None:
     """Return the batch among the producer's last five that `batch` duplicates, or None.
 
     After a restart, those batches may first have to be recovered from the log.
@@ -137,11 +137,11 @@ def _written_before(log: Log, batch: RecordBatch) -> WrittenBatch | None:
     producer = log.producers.by_id.get(batch.producer_id)
     if producer is None or producer.epoch != batch.producer_epoch:
         return None
-    if not producer.recalled and batch.base_sequence != (producer.last_sequence + 1) & MAX_SEQUENCE:
-        recall(log, producer)
+    if not producer.has_all_batches and batch.base_sequence != (producer.last_sequence + 1) & MAX_SEQUENCE:
+        recover_batches(log, producer)
     written = producer.duplicate_of(batch.producer_epoch, batch.base_sequence, batch.last_sequence)
     if written is not None and batch.is_transactional and not 0 <= producer.txn_first_offset <= written.first_offset:
-        raise Refused(
+        raise AppendRejected(
             ErrorCode.INVALID_TXN_STATE,
             f"producer {batch.producer_id} sent sequence {batch.base_sequence} in a transaction that has ended",
         )
@@ -194,7 +194,7 @@ def _stage(
     staged = _Staged()
     states = log.producers
     for batch in batches:
-        staged.noted.append((batch.length, batch.last_offset, batch.max_timestamp))
+        staged.batch_infos.append((batch.length, batch.last_offset, batch.max_timestamp))
         if batch.producer_id < 0:
             continue
         transactional = batch.attributes & TRANSACTIONAL_FLAG != 0
@@ -215,7 +215,7 @@ def _stage(
                 verification=states.verifications.get(batch.producer_id),
             )
         if outcome is not None:
-            raise Refused(*outcome)
+            raise AppendRejected(*outcome)
     return staged
 
 
@@ -225,7 +225,7 @@ def _check_verified(log: Log, batch: RecordBatch, verification: Verification | N
         return  # A fenced epoch is rejected later, with its own error code.
     expected = states.verifications.get(producer_id)
     if verification is None or verification is not expected:
-        raise Refused(
+        raise AppendRejected(
             ErrorCode.INVALID_TXN_STATE,
             f"the transaction of producer {producer_id} has not been verified with its coordinator",
         )
@@ -236,17 +236,17 @@ def _write(log: Log, data: Buffer, batches: list[RecordBatch], staged: _Staged, 
     first, last = batches[0].base_offset, batches[-1].last_offset
     segment = log.segments[-1]
     before = segment.size
-    log.home.appending = True
+    log.log_dir.appending = True
     try:
-        latest = max([noted[2] for noted in staged.noted])
+        latest = max([batch_infos[2] for batch_infos in staged.batch_infos])
         if segment.should_roll(len(data), last, latest, now_ms):
             segment = roll(log, first)
             before = 0
-        segment.append_batches(data, staged.noted)
+        segment.append_batches(data, staged.batch_infos)
     except OSError as error:
-        return undo(log, segment, before, error)
+        return roll_back(log, segment, before, error)
     finally:
-        log.home.appending = False
+        log.log_dir.appending = False
     for batch in batches:
         if batch.leader_epoch >= 0 and batch.leader_epoch != log.latest_epoch:
             log.assign_epoch(batch.leader_epoch, batch.base_offset)
@@ -255,17 +255,17 @@ def _write(log: Log, data: Buffer, batches: list[RecordBatch], staged: _Staged, 
         log.mark_unflushed(now_ms)
     try:
         if staged.producers:
-            _let_producers_know(log, segment, batches, staged)
+            _update_producer_state(log, segment, batches, staged)
     except OSError as error:
         # The batches stay, because they may already have been read, but the transaction index lacks an abort. Take the
         # directory offline; recovery rebuilds the index from the markers.
-        log.home.fail(error, f"writing the transaction index of {log.topic_partition}")
+        log.log_dir.fail(error, f"writing the transaction index of {log.topic_partition}")
         return storage_error(log)
     must_flush = last + 1 - log.recovery_point >= log.config.flush_messages
     return AppendResult(ErrorCode.NONE, first, last, -1, log.log_start_offset, must_flush=must_flush)
 
 
-def _let_producers_know(log: Log, segment: Segment, batches: list[RecordBatch], staged: _Staged) -> None:
+def _update_producer_state(log: Log, segment: Segment, batches: list[RecordBatch], staged: _Staged) -> None:
     states = log.producers
     states.adopt(staged.producers, staged.completed)
     for completed in staged.completed:
@@ -285,16 +285,16 @@ def _let_producers_know(log: Log, segment: Segment, batches: list[RecordBatch], 
 
 def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
     """Implement `Log.append_as_follower`."""
-    if log.home.error is not None:
+    if log.log_dir.error is not None:
         return storage_error(log)
     try:
         batches, size = _split_fetched(log, records)
         if not batches:
             return AppendResult(ErrorCode.NONE, log_start_offset=log.log_start_offset)
         staged = _stage_fetched(log, batches)
-    except Refused as refused:
-        message = f"{log.topic_partition}: {refused.message}"
-        return AppendResult(refused.error, log_start_offset=log.log_start_offset, message=message)
+    except AppendRejected as rejection:
+        message = f"{log.topic_partition}: {rejection.message}"
+        return AppendResult(rejection.error, log_start_offset=log.log_start_offset, message=message)
     if size <= log.config.segment_bytes or len(batches) == 1:
         return _write(log, memoryview(records)[:size], batches, staged, now_ms)
     result = AppendResult()
@@ -316,13 +316,13 @@ def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:
         except CorruptBatch as error:
             if is_torn(records, position):
                 break
-            raise Refused(
+            raise AppendRejected(
                 ErrorCode.CORRUPT_MESSAGE, f"invalid batch at byte {position} of the fetched records: {error}"
             ) from None
         if not batch.is_valid_crc():
-            raise Refused(ErrorCode.CORRUPT_MESSAGE, f"the CRC of the fetched {batch} does not match")
+            raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, f"the CRC of the fetched {batch} does not match")
         if batch.base_offset < expected or batch.last_offset_delta < 0:
-            raise Refused(
+            raise AppendRejected(
                 ErrorCode.OFFSET_OUT_OF_RANGE, f"fetched {batch}, but expected an offset of at least {expected}"
             )
         batches.append(batch)
@@ -335,7 +335,7 @@ def _stage_fetched(log: Log, batches: list[RecordBatch]) -> _Staged:
     """Stage the producer state changes of fetched batches, without repeating the leader's validation."""
     staged = _Staged()
     for batch in batches:
-        staged.noted.append((batch.length, batch.last_offset, max_timestamps.of_batch(batch, log.config)))
+        staged.batch_infos.append((batch.length, batch.last_offset, max_timestamps.of_batch(batch, log.config)))
         if batch.producer_id < 0:
             continue
         producer = log.producers.stage(batch.producer_id, staged.producers)
@@ -360,51 +360,51 @@ def roll(log: Log, base_offset: int) -> Segment:
     if previous.base_offset == base_offset:
         assert previous.size == 0, f"{previous} already begins at {base_offset}"
         return previous
-    new_logs.make(log)
+    new_logs.create_on_disk(log)
     previous.seal()
-    if log.cut:  # A crash must not bring back truncated batches that overlap the new segment.
+    if log.has_unsynced_truncation:  # A crash must not bring back truncated batches that overlap the new segment.
         with previous.data.pinned() as file:
             file.sync()
-        log.cut = False
+        log.has_unsynced_truncation = False
     if log.names_changed:  # A crash must not keep the new segment but lose an earlier one.
-        log.home.disk.sync_directory(log.directory)
-    segment = Segment(log.home, log.directory, base_offset, log.config)
+        log.log_dir.disk.sync_directory(log.directory)
+    segment = Segment(log.log_dir, log.directory, base_offset, log.config)
     segment.create()
     log.names_changed = True
     log.segments.append(segment)
     log.producers.end_offset = base_offset
     log.snapshots.write(log.producers)
-    if log.home.on_roll is not None:
-        log.home.on_roll(log, base_offset)
+    if log.log_dir.on_roll is not None:
+        log.log_dir.on_roll(log, base_offset)
     return segment
 
 
-def undo(log: Log, segment: Segment, size: int, error: OSError) -> AppendResult:
+def roll_back(log: Log, segment: Segment, size: int, error: OSError) -> AppendResult:
     """Take the directory offline, truncate the failed write, and return KAFKA_STORAGE_ERROR."""
-    log.home.fail(error, f"appending to {log.topic_partition}")
+    log.log_dir.fail(error, f"appending to {log.topic_partition}")
     segment.size = min(segment.size, size)
     try:
         if segment.data.file is not None:
             segment.data.file.truncate(size)
-    except OSError as second:
-        _logger.error("Failed to roll back an incomplete write to %s: %s", log.topic_partition, second)
+    except OSError as truncate_error:
+        _logger.error("Failed to roll back an incomplete write to %s: %s", log.topic_partition, truncate_error)
     return storage_error(log)
 
 
-def no_room(log: Log, bound: MemoryBound) -> AppendResult:
+def memory_limit_error(log: Log, bound: MemoryBound) -> AppendResult:
     """Return the result of an append that exceeds the memory limit. It has the same error code as a full disk."""
     return AppendResult(
         ErrorCode.KAFKA_STORAGE_ERROR,
         log_start_offset=log.log_start_offset,
-        message=f"{log.topic_partition}: {bound.why}",
+        message=f"{log.topic_partition}: {bound.error_message}",
     )
 
 
 def storage_error(log: Log) -> AppendResult:
     """Return the result of an append to an offline log."""
-    error = log.home.error or OSError(errno.EIO, "the log is offline")
+    error = log.log_dir.error or OSError(errno.EIO, "the log is offline")
     return AppendResult(
         ErrorCode.KAFKA_STORAGE_ERROR,
         log_start_offset=log.log_start_offset,
-        message=f"{log.topic_partition}: log directory {log.home.path} is offline ({error})",
+        message=f"{log.topic_partition}: log directory {log.log_dir.path} is offline ({error})",
     )

@@ -29,40 +29,42 @@ if TYPE_CHECKING:
 def flush(log: Log, up_to: int | None = None) -> int:
     """Implement `Log.flush`."""
     with log.flush_lock:
-        if not log.is_made:
+        if not log.is_on_disk:
             return log.recovery_point
         generation = log.generation
         end = log.log_end_offset if up_to is None else min(up_to, log.log_end_offset)
-        if end <= log.recovery_point and not (_unsynced(log, end) or log.names_changed or log.parent_changed):
+        if end <= log.recovery_point and not (
+            _has_unsynced_indexes(log, end) or log.names_changed or log.parent_changed
+        ):
             return log.recovery_point
-        if log.home.error is not None:
-            raise log.home.error
+        if log.log_dir.error is not None:
+            raise log.log_dir.error
         try:
             sealed_to = _sync(log, end)
         except OSError as error:
             if log.deleted:
                 return log.recovery_point
-            log.home.fail(error, f"flushing {log.topic_partition}")
+            log.log_dir.fail(error, f"flushing {log.topic_partition}")
             raise
-        with log.home.lock:
+        with log.log_dir.lock:
             if generation == log.generation:
                 log.recovery_point = max(log.recovery_point, end)
                 log.sealed_to = max(log.sealed_to, sealed_to)
-                log.cut = log.cut and end <= log.active.base_offset
+                log.has_unsynced_truncation = log.has_unsynced_truncation and end <= log.active.base_offset
             return log.recovery_point
 
 
-def _unsynced(log: Log, end: int) -> bool:
+def _has_unsynced_indexes(log: Log, end: int) -> bool:
     """Return whether a segment below `end` was sealed after its last sync, so that its indexes need syncing."""
     return log.segments[-1].base_offset > log.sealed_to < end
 
 
 def _sync(log: Log, end: int) -> int:
     """Sync all data below `end`, and return the new value for `log.sealed_to`."""
-    disk = log.home.disk
+    disk = log.log_dir.disk
     segments = list(log.segments)
     sealed_to = log.sealed_to
-    _write_small_files(log)
+    _write_metadata_files(log)
     names_changed, log.names_changed = log.names_changed, False
     parent_changed, log.parent_changed = log.parent_changed, False
     try:
@@ -99,7 +101,7 @@ def _sync_segment(log: Log, segment: Segment, following: int | None) -> None:
 
 def _sync_snapshot(log: Log, offset: int) -> None:
     try:
-        file = log.home.disk.open(log.snapshots.path(offset))
+        file = log.log_dir.disk.open(log.snapshots.path(offset))
     except FileNotFoundError:
         if offset in log.snapshots.offsets and not log.deleted:
             raise  # Otherwise a truncation or compaction has removed the snapshot.
@@ -110,7 +112,7 @@ def _sync_snapshot(log: Log, offset: int) -> None:
         file.close()
 
 
-def _write_small_files(log: Log) -> None:
+def _write_metadata_files(log: Log) -> None:
     """Write the leader epoch file and `partition.metadata` if they are outdated. The caller syncs the directory."""
     changes, entries = log.epochs.changes, log.epochs.entries
     is_topic_id_behind = log.topic_id is not None and not log.topic_id_written
@@ -128,7 +130,7 @@ def _write_small_files(log: Log) -> None:
 
 
 def _replace_file(log: Log, name: str, data: bytes) -> None:
-    disk = log.home.disk
+    disk = log.log_dir.disk
     path = f"{log.directory}/{name}"
     file = disk.open(f"{path}.tmp", create=True)
     try:
@@ -143,7 +145,7 @@ def _replace_file(log: Log, name: str, data: bytes) -> None:
 
 def close(log: Log) -> None:
     """Implement `Log.close`."""
-    if log.home.error is not None or not log.is_made:
+    if log.log_dir.error is not None or not log.is_on_disk:
         abandon(log)
         return
     try:
@@ -156,10 +158,10 @@ def close(log: Log) -> None:
                 log.names_changed = True
         if log.log_end_offset > 0:  # A log that never had a record needs no flush.
             flush(log)
-        log.home.dirty.pop(log, None)
+        log.log_dir.dirty.pop(log, None)
         log.unflushed = False
     except OSError as error:
-        log.home.fail(error, f"closing {log.topic_partition}")
+        log.log_dir.fail(error, f"closing {log.topic_partition}")
         raise
     finally:
         abandon(log)
@@ -169,11 +171,11 @@ def abandon(log: Log) -> None:
     """Implement `Log.abandon`."""
     for segment in log.segments:
         segment.data.close()
-        segment.data.make_way = None
+        segment.data.create_directory = None
         segment.offset_index.release()
         segment.time_index.release()
     log.hints = {}
-    log.home.dirty.pop(log, None)
+    log.log_dir.dirty.pop(log, None)
 
 
 class GroupCommit:
@@ -202,7 +204,7 @@ class GroupCommit:
     def _run(self, log: Log) -> None:
         while True:
             with self._lock:
-                asked = [each for each in self._waiting[log] if each[1].set_running_or_notify_cancel()]
+                requests = [request for request in self._waiting[log] if request[1].set_running_or_notify_cancel()]
                 self._waiting[log] = []
             error: BaseException | None = None
             recovery_point = -1
@@ -210,7 +212,7 @@ class GroupCommit:
                 recovery_point = log.flush()
             except BaseException as failure:  # noqa: BLE001  Every error is passed to the waiting futures.
                 error = failure
-            for _, future in asked:
+            for _, future in requests:
                 if error is not None:
                     future.set_exception(error)
                 else:  # This also covers offsets that were truncated after the request.

@@ -28,7 +28,7 @@ from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.storage.log.log_config import FOREVER
-from blumfeld.storage.log.max_timestamps import MAX_OPENED_RECORDS, NO_TIMESTAMP, from_records
+from blumfeld.storage.log.max_timestamps import MAX_DECODED_RECORDS, NO_TIMESTAMP, from_records
 
 if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
@@ -45,7 +45,7 @@ _ATTRIBUTES_AT = 21
 _unpack_header = HEADER.unpack_from
 
 
-class Refused(Exception):
+class AppendRejected(Exception):
     """An append failed validation. The exception carries the error code and any per-record errors."""
 
     def __init__(self, error: ErrorCode, message: str, record_errors: tuple[tuple[int, str], ...] = ()) -> None:
@@ -87,7 +87,7 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
 def split(records: Buffer) -> list[RecordBatch]:
     """Split a buffer into batches. Raise `AppendRejected` unless it consists of one or more complete batches."""
     if not len(records):
-        raise Refused(ErrorCode.INVALID_RECORD, "the request contains no record batch")
+        raise AppendRejected(ErrorCode.INVALID_RECORD, "the request contains no record batch")
     batches = []
     position = 0
     while position < len(records):
@@ -96,9 +96,9 @@ def split(records: Buffer) -> list[RecordBatch]:
         except UnsupportedMagic as error:
             old = len(records) - position > _MAGIC_AT and records[position + _MAGIC_AT] < 2
             code = ErrorCode.INVALID_RECORD if old else ErrorCode.CORRUPT_MESSAGE
-            raise Refused(code, str(error)) from None
+            raise AppendRejected(code, str(error)) from None
         except CorruptBatch as error:
-            raise Refused(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
+            raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
         batches.append(batch)
         position += batch.length
     return batches
@@ -112,23 +112,27 @@ def check(batches: list[RecordBatch], config: LogConfig, *, origin: Origin, lead
         if origin == "client":
             _check_client(batch)
         if batch.codec > _MAX_CODEC:
-            raise Refused(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {batch.codec} is unknown")
+            raise AppendRejected(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {batch.codec} is unknown")
         if origin != "raft":
             _check_records(batch, config, origin, now_ms)
 
 
 def _check_bytes(batch: RecordBatch, config: LogConfig, origin: Origin, leader_epoch: int) -> None:
     if origin == "raft" and batch.leader_epoch != leader_epoch:
-        raise Refused(ErrorCode.INVALID_RECORD, f"the batch has leader epoch {batch.leader_epoch}, not {leader_epoch}")
+        raise AppendRejected(
+            ErrorCode.INVALID_RECORD, f"the batch has leader epoch {batch.leader_epoch}, not {leader_epoch}"
+        )
     if origin == "client" and batch.base_offset != 0:
-        raise Refused(ErrorCode.INVALID_RECORD, f"the base offset of a batch should be 0, but is {batch.base_offset}")
+        raise AppendRejected(
+            ErrorCode.INVALID_RECORD, f"the base offset of a batch should be 0, but is {batch.base_offset}"
+        )
     if batch.length > config.max_message_bytes:
-        raise Refused(
+        raise AppendRejected(
             ErrorCode.MESSAGE_TOO_LARGE,
             f"the batch has {batch.length} bytes, which exceeds max.message.bytes={config.max_message_bytes}",
         )
     if not batch.is_valid_crc():
-        raise Refused(
+        raise AppendRejected(
             ErrorCode.CORRUPT_MESSAGE, f"the batch's CRC does not match its contents (stored CRC: {batch.crc})"
         )
 
@@ -136,18 +140,20 @@ def _check_bytes(batch: RecordBatch, config: LogConfig, origin: Origin, leader_e
 def _check_client(batch: RecordBatch) -> None:
     count = batch.record_count
     if batch.last_offset_delta < 0:
-        why = f"the batch's last offset is {-batch.last_offset_delta} below its base offset"
+        message = f"the batch's last offset is {-batch.last_offset_delta} below its base offset"
     elif count <= 0:
-        why = f"the batch has an invalid record count of {count}"
+        message = f"the batch has an invalid record count of {count}"
     elif batch.last_offset_delta + 1 != count:
-        why = f"the batch's offset range covers {batch.last_offset_delta + 1} records, but its record count is {count}"
+        message = (
+            f"the batch's offset range covers {batch.last_offset_delta + 1} records, but its record count is {count}"
+        )
     elif batch.is_control:
-        why = "clients may not write control records"
+        message = "clients may not write control records"
     elif batch.producer_id >= 0 and batch.base_sequence < 0:
-        why = f"the batch of producer {batch.producer_id} has an invalid sequence number {batch.base_sequence}"
+        message = f"the batch of producer {batch.producer_id} has an invalid sequence number {batch.base_sequence}"
     else:
         return
-    raise Refused(ErrorCode.INVALID_RECORD, why)
+    raise AppendRejected(ErrorCode.INVALID_RECORD, message)
 
 
 def _check_records(batch: RecordBatch, config: LogConfig, origin: Origin, now_ms: int) -> None:
@@ -155,7 +161,7 @@ def _check_records(batch: RecordBatch, config: LogConfig, origin: Origin, now_ms
     if config.log_append_time:
         if batch.attributes & APPEND_TIME_FLAG:
             errors = ((0, "the producer must not set the timestamp type to LogAppendTime"),)
-            raise Refused(ErrorCode.INVALID_TIMESTAMP, errors[0][1], errors)
+            raise AppendRejected(ErrorCode.INVALID_TIMESTAMP, errors[0][1], errors)
         suspect = False
     else:
         earliest = now_ms - config.message_timestamp_before_max_ms
@@ -163,38 +169,40 @@ def _check_records(batch: RecordBatch, config: LogConfig, origin: Origin, now_ms
         suspect = not earliest <= batch.base_timestamp <= latest or not earliest <= batch.max_timestamp <= latest
     keyed = config.compact and origin == "client"
     if suspect or keyed:
-        _open_and_check(batch, config, keyed=keyed, now_ms=now_ms)
+        _check_decoded_records(batch, config, keyed=keyed, now_ms=now_ms)
 
 
-def _open_and_check(batch: RecordBatch, config: LogConfig, *, keyed: bool, now_ms: int) -> None:
+def _check_decoded_records(batch: RecordBatch, config: LogConfig, *, keyed: bool, now_ms: int) -> None:
     from blumfeld.protocol.records import read_records
 
     earliest = now_ms - config.message_timestamp_before_max_ms
     latest = min(now_ms + config.message_timestamp_after_max_ms, FOREVER)
     timed = not config.log_append_time
     errors: list[tuple[int, str]] = []
-    late = False
+    has_invalid_timestamp = False
     try:
-        for index, record in enumerate(read_records(batch, config.max_decompressed_bytes, MAX_OPENED_RECORDS)):
+        for index, record in enumerate(read_records(batch, config.max_decompressed_bytes, MAX_DECODED_RECORDS)):
             if keyed and record.key is None:
                 error = "a compacted topic cannot accept a record without a key"
             elif timed and record.timestamp != NO_TIMESTAMP and not earliest <= record.timestamp <= latest:
-                late = True
+                has_invalid_timestamp = True
                 error = f"timestamp {record.timestamp} is outside the allowed range [{earliest}, {latest}]"
             else:
                 continue
             if len(errors) < _MAX_RECORD_ERRORS:
                 errors.append((index, error))
     except ProtocolError as error:
-        raise Refused(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
-    if late:
-        raise Refused(
+        raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
+    if has_invalid_timestamp:
+        raise AppendRejected(
             ErrorCode.INVALID_TIMESTAMP,
             "one or more records have a timestamp that the topic does not allow",
             tuple(errors),
         )
     if errors:
-        raise Refused(ErrorCode.INVALID_RECORD, "one or more records were rejected: " + errors[0][1], tuple(errors))
+        raise AppendRejected(
+            ErrorCode.INVALID_RECORD, "one or more records were rejected: " + errors[0][1], tuple(errors)
+        )
 
 
 def derive_max_timestamp(batch: RecordBatch, config: LogConfig, now_ms: int) -> int:
@@ -205,9 +213,9 @@ def derive_max_timestamp(batch: RecordBatch, config: LogConfig, now_ms: int) -> 
     try:
         largest = from_records(batch, config)
     except ProtocolError as error:
-        raise Refused(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
+        raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
     if largest > now_ms + config.message_timestamp_after_max_ms:
-        _open_and_check(batch, config, keyed=False, now_ms=now_ms)
+        _check_decoded_records(batch, config, keyed=False, now_ms=now_ms)
     return largest
 
 
@@ -220,14 +228,14 @@ def target_codec(config: LogConfig, batch: RecordBatch) -> int:
 
 def recompress(batch: RecordBatch, codec: int, config: LogConfig) -> bytes:
     """Recompress a batch with another codec. Raise `AppendRejected` if it is corrupt or becomes too large."""
-    from blumfeld.protocol.records import repack
+    from blumfeld.protocol.records import recompress
 
     try:
-        rebuilt = repack(batch, codec, config.max_decompressed_bytes, level=config.compression_level(codec))
+        rebuilt = recompress(batch, codec, config.max_decompressed_bytes, level=config.compression_level(codec))
     except CorruptBatch as error:
-        raise Refused(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
+        raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
     if len(rebuilt) > config.max_message_bytes:
-        raise Refused(
+        raise AppendRejected(
             ErrorCode.MESSAGE_TOO_LARGE,
             f"after recompression the batch has {len(rebuilt)} bytes, which exceeds "
             f"max.message.bytes={config.max_message_bytes}",

@@ -37,7 +37,7 @@ _logger = logging.getLogger("blumfeld.storage.max_timestamps")
 
 MARKER: Final = ".time-indexes-checked"
 """The name of an empty marker file in a log directory. Apache Kafka and earlier releases ignore it."""
-MAX_OPENED_RECORDS: Final = 1 << 20
+MAX_DECODED_RECORDS: Final = 1 << 20
 """The maximum number of records that the broker decodes from one batch, to avoid stalling other requests."""
 NO_TIMESTAMP: Final = -1
 
@@ -58,7 +58,7 @@ def from_records(batch: RecordBatch, config: LogConfig) -> int:
     """Return the largest timestamp of the batch's records. Raises ProtocolError if they cannot be decoded."""
     from blumfeld.protocol.records import read_times
 
-    times = read_times(batch, config.max_decompressed_bytes, MAX_OPENED_RECORDS)
+    times = read_times(batch, config.max_decompressed_bytes, MAX_DECODED_RECORDS)
     return max((timestamp for _, timestamp in times if 0 <= timestamp <= FOREVER), default=NO_TIMESTAMP)
 
 
@@ -98,7 +98,7 @@ def upgrade_time_indexes(directory: LogDirectory, logs: list[Log], *, has_all_lo
             if segment.size and _has_unset_timestamps(segment):
                 segment.rebuild_indexes("some batch headers have no max timestamp")
                 segment.sync()
-            segment.let_go()
+            segment.close_handles()
     if has_all_logs:
         with suppress(OSError):  # a full disk must not prevent the start; the check is then repeated
             directory.disk.write_file_atomically(marker, b"", sync=False)

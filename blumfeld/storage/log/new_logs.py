@@ -19,31 +19,31 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
 
 
-def begin(log: Log) -> None:
+def init_empty(log: Log) -> None:
     """Initialize `log` as an empty log at offset 0, without touching the disk."""
-    segment = Segment(log.home, log.directory, 0, log.config)
-    segment.data.make_way = lambda: _make_directory(log)
+    segment = Segment(log.log_dir, log.directory, 0, log.config)
+    segment.data.create_directory = lambda: _create_directory(log)
     log.segments.append(segment)
-    log.is_made = False
+    log.is_on_disk = False
 
 
-def make(log: Log) -> None:
+def create_on_disk(log: Log) -> None:
     """Create the log's directory and first segment file if they do not exist yet. Raises OSError."""
-    if not log.is_made:
+    if not log.is_on_disk:
         log.active.data.use()
 
 
-def _make_directory(log: Log) -> None:
+def _create_directory(log: Log) -> None:
     """Create the log's directory with `partition.metadata`, so that records are never stored without a topic ID."""
-    disk = log.home.disk
+    disk = log.log_dir.disk
     if disk.exists(log.directory):  # It did not exist at startup.
         raise FileExistsError(errno.EEXIST, "the partition directory was created by another process", log.directory)
-    if log.home.before_making is not None:
-        log.home.before_making(log)
+    if log.log_dir.before_create is not None:
+        log.log_dir.before_create(log)
     disk.make_directories(log.directory)
-    log.names_changed = log.parent_changed = log.is_made = True
+    log.names_changed = log.parent_changed = log.is_on_disk = True
     if log.topic_id is not None:
-        file = log.home.open_files.open_other(f"{log.directory}/{PARTITION_METADATA}")
+        file = log.log_dir.open_files.open_other(f"{log.directory}/{PARTITION_METADATA}")
         try:
             file.append(encode_partition_metadata(log.topic_id))
         finally:

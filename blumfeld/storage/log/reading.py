@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, cast
 
 from blumfeld.protocol.batch import HEADER_SIZE, PREFIX_SIZE
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.errors import WouldWait
+from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.results import AbortedTransaction, Buffer, ReadResult
 from blumfeld.storage.segment.file_slice import FileSlice
 from blumfeld.storage.segment.index import CorruptIndex, OffsetIndex
@@ -35,7 +35,7 @@ _MAX_HINTS = 16
 _SLACK_BYTES = 8192
 IN_FILE_FROM_BYTES = 64 << 10
 """The size above which a read may return a file slice. Copying is cheaper for smaller reads."""
-_INDEX_BYTES_AT_ONCE = 10 << 20
+_MAX_INLINE_INDEX_BYTES = 10 << 20
 """The size of the largest index that is loaded on the event loop, provided that it is in the page cache."""
 _base_and_length = Struct(">qi").unpack_from
 _int32 = Struct(">i").unpack_from
@@ -50,7 +50,7 @@ def read(
     end = log.log_end_offset
     if upper is None or upper > end:
         upper = end
-    if log.home.error is not None:
+    if log.log_dir.error is not None:
         return ReadResult(next_offset=offset, error=ErrorCode.KAFKA_STORAGE_ERROR)
     if offset >= upper:
         too_far = offset > end
@@ -71,14 +71,14 @@ def read(
             index = _index_of(segments, offset)
         segment, start = segments[index], -1
     while True:
-        request = _Request(log, index, start, offset, max_bytes, upper, at_least_one, in_file)
+        request = _SegmentRead(log, index, start, offset, max_bytes, upper, at_least_one, in_file)
         data = segment.data
         data.recent = True
         try:
             file = data.file if data.file is not None else data.use()
             result = request.run(file.read_cached)
-        except WouldWait:
-            return _cold(log, request)
+        except WouldBlock:
+            return _defer_to_thread(log, request)
         except OSError as error:
             return _failed(log, offset, error)
         except BadBatch as error:
@@ -91,7 +91,7 @@ def read(
         segment, start = segments[index], 0  # compaction left a gap at the end of the segment
 
 
-def _cold(log: Log, request: _Request) -> ReadResult:
+def _defer_to_thread(log: Log, request: _SegmentRead) -> ReadResult:
     """Return a result whose `blocking_read` performs the read in a worker thread.
 
     If the log is truncated or the segment is removed in the meantime, the read returns no records and the caller
@@ -100,9 +100,9 @@ def _cold(log: Log, request: _Request) -> ReadResult:
     segment = request.segment
     request.copy = segment.offset_index.copy()
     generation = request.generation
-    again = ReadResult(next_offset=request.offset)
+    retry_result = ReadResult(next_offset=request.offset)
 
-    def is_overtaken() -> bool:
+    def is_stale() -> bool:
         return generation != log.generation or log.deleted or segment not in log.segments
 
     def in_thread() -> ReadResult:
@@ -110,27 +110,27 @@ def _cold(log: Log, request: _Request) -> ReadResult:
             with segment.data.pinned() as file:
                 result = request.run(file.read_at)
         except OSError as error:
-            gone = isinstance(error, FileNotFoundError) and is_overtaken()
-            return again if gone else _failed(log, request.offset, error)
+            is_removed = isinstance(error, FileNotFoundError) and is_stale()
+            return retry_result if is_removed else _failed(log, request.offset, error)
         except BadBatch as error:
-            return again if is_overtaken() else _damaged(request, error)
-        if is_overtaken():
-            return again
+            return retry_result if is_stale() else _damaged(request, error)
+        if is_stale():
+            return retry_result
         if result is None:
             if request.following is not None:  # Skip the gap: retry in the next segment.
                 request.hints[request.offset] = (request.following, 0)
-            return again
+            return retry_result
         return result
 
-    return ReadResult(next_offset=request.offset, cold=in_thread)
+    return ReadResult(next_offset=request.offset, blocking_read=in_thread)
 
 
 def _failed(log: Log, offset: int, error: OSError) -> ReadResult:
-    log.home.fail(error, f"reading {log.topic_partition}")
+    log.log_dir.fail(error, f"reading {log.topic_partition}")
     return ReadResult(next_offset=offset, error=ErrorCode.KAFKA_STORAGE_ERROR)
 
 
-def _damaged(request: _Request, error: BadBatch) -> ReadResult:
+def _damaged(request: _SegmentRead, error: BadBatch) -> ReadResult:
     _logger.error("%s is damaged: %s", request.segment.data.path, error)
     return ReadResult(next_offset=request.offset, error=ErrorCode.CORRUPT_MESSAGE)
 
@@ -150,7 +150,7 @@ def _base_offset(segment: Segment) -> int:
     return segment.base_offset
 
 
-class _Request:
+class _SegmentRead:
     """A read from one segment. It can be run again in a worker thread if the first attempt would block."""
 
     __slots__ = (
@@ -221,7 +221,7 @@ class _Request:
             raise BadBatch(position, f"incomplete batch: expected {size} bytes but found {self.file_end - position}")
         if size >= self.max_bytes:
             return self._result(start, data, position, position + size, last + 1)
-        end, next_offset = self._cut(start, data, position)
+        end, next_offset = self._find_end(start, data, position)
         return self._result(start, data, position, end, next_offset)
 
     def _result(self, start: int, data: Buffer, position: int, end: int, next_offset: int) -> ReadResult:
@@ -244,30 +244,30 @@ class _Request:
             raise BadBatch(position, f"short read: expected {size} bytes but found {len(data)}")
         return ReadResult(data, next_offset)
 
-    def _at_once(self, size: int, headers: int) -> int:
+    def _read_size(self, size: int, headers: int) -> int:
         """Return the number of bytes to read: only `headers` if the result will be a file slice, else `size`."""
         return min(size, headers) if self.in_file and size > IN_FILE_FROM_BYTES else size
 
     def _find(self) -> tuple[int, int, Buffer]:
         """Find the requested batch. Return (file position of the data, batch position in the data or -1, data)."""
         offset, file_end, read = self.offset, self.file_end, self._read
-        wanted = min(self.max_bytes, file_end)
+        max_size = min(self.max_bytes, file_end)
         start = self.start
         if start >= 0:
-            size = min(wanted + HEADER_SIZE, file_end - start)
-            return start, 0, _bytes(read, start, self._at_once(size, HEADER_SIZE))
+            size = min(max_size + HEADER_SIZE, file_end - start)
+            return start, 0, _bytes(read, start, self._read_size(size, HEADER_SIZE))
         start, bound = self._start()
         bound = bound if bound >= 0 else start + _SLACK_BYTES
-        size = min(bound + wanted + HEADER_SIZE, file_end) - start
-        data = _bytes(read, start, self._at_once(size, _SLACK_BYTES))
+        size = min(bound + max_size + HEADER_SIZE, file_end) - start
+        data = _bytes(read, start, self._read_size(size, _SLACK_BYTES))
         at = 0
         while True:
             if at + HEADER_SIZE > len(data):
                 if start + at >= file_end:
                     return start, -1, data
                 start, at = start + at, 0
-                size = min(wanted + _SLACK_BYTES, file_end - start)
-                data = _bytes(read, start, self._at_once(size, _SLACK_BYTES))
+                size = min(max_size + _SLACK_BYTES, file_end - start)
+                data = _bytes(read, start, self._read_size(size, _SLACK_BYTES))
                 if len(data) < HEADER_SIZE:
                     raise BadBatch(start, f"incomplete batch header ({len(data)} bytes)")
             base, length = _base_and_length(data, at)
@@ -282,7 +282,7 @@ class _Request:
         if self.file_end <= _SLACK_BYTES:
             return 0, -1  # Reading a small file is cheaper than loading its index.
         if self.copy is None:
-            return self.segment.start_position(self.offset, _INDEX_BYTES_AT_ONCE)
+            return self.segment.start_position(self.offset, _MAX_INLINE_INDEX_BYTES)
         try:
             return self.copy.position_for(self.offset)
         except CorruptIndex as error:  # The event loop rebuilds the index on its next use.
@@ -291,32 +291,34 @@ class _Request:
             )
             return 0, -1
 
-    def _cut(self, start: int, data: Buffer, position: int) -> tuple[int, int]:
+    def _find_end(self, start: int, data: Buffer, position: int) -> tuple[int, int]:
         """Return the end position and next offset of the batches within the limits. The first batch must fit."""
         limit = min(self.file_end, position + self.max_bytes)
         all_of_file = limit == self.file_end
         if all_of_file and self.end_offset <= self.upper:
             return limit, self.end_offset
         upper, copy = self.upper, self.copy
-        index, at_once = (copy, None) if copy is not None else (self.segment.offset_index, _INDEX_BYTES_AT_ONCE)
+        index, nonblocking_bytes = (
+            (copy, None) if copy is not None else (self.segment.offset_index, _MAX_INLINE_INDEX_BYTES)
+        )
         at, next_offset = position, -1
         try:  # Start scanning at the lower of the index entries for the size limit and the offset limit.
-            starts = [] if all_of_file else [index.boundary_before(limit - 1, at_once)]
+            starts = [] if all_of_file else [index.boundary_before(limit - 1, nonblocking_bytes)]
             if self.end_offset > upper:
-                starts.append(index.position_for(upper, at_once)[0])
+                starts.append(index.position_for(upper, nonblocking_bytes)[0])
             at = max(position, min(starts))
         except CorruptIndex as error:
             _logger.warning(
                 "Reading %s without its index because the index is corrupt: %s", self.segment.data.path, error
             )
         while at < limit:
-            place = at - start
-            if place + HEADER_SIZE > len(data):
-                start, place, data = at, 0, _bytes(self._read, at, min(_SLACK_BYTES, self.file_end - at))
+            data_position = at - start
+            if data_position + HEADER_SIZE > len(data):
+                start, data_position, data = at, 0, _bytes(self._read, at, min(_SLACK_BYTES, self.file_end - at))
                 if len(data) < HEADER_SIZE:
                     raise BadBatch(at, f"incomplete batch header ({len(data)} bytes)")
-            base, length = _base_and_length(data, place)
-            last = base + _int32(data, place + _LAST_OFFSET_DELTA_AT)[0]
+            base, length = _base_and_length(data, data_position)
+            last = base + _int32(data, data_position + _LAST_OFFSET_DELTA_AT)[0]
             following = at + length + PREFIX_SIZE
             if last >= upper or following > limit or length <= 0:
                 if next_offset < 0:  # The scan began at the first excluded batch.
@@ -329,7 +331,7 @@ class _Request:
 def _bytes(read: _Read, position: int, size: int) -> Buffer:
     data = read(position, size)
     if data is None:
-        raise WouldWait
+        raise WouldBlock
     return data
 
 
@@ -342,10 +344,10 @@ def aborted_transactions(log: Log, start: int, end: int) -> list[AbortedTransact
     return found
 
 
-def ask_for_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
+def preload_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
     """Implement `Log.preload_aborted`."""
-    read = result.cold
-    if read is None and (not len(result.records) or not _has_cold_index(log, start, result.next_offset)):
+    read = result.blocking_read
+    if read is None and (not len(result.records) or not _has_unloaded_index(log, start, result.next_offset)):
         return None
 
     def in_thread() -> ReadResult:
@@ -353,7 +355,7 @@ def ask_for_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], Re
         if len(found.records):
             with suppress(OSError):  # The event loop will hit the same error and handle it.
                 for index in _transaction_indexes(log, start):
-                    index.warm()
+                    index.preload()
                     if index.reaches(found.next_offset):
                         break
         return found
@@ -361,9 +363,9 @@ def ask_for_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], Re
     return in_thread
 
 
-def _has_cold_index(log: Log, start: int, end: int) -> bool:
+def _has_unloaded_index(log: Log, start: int, end: int) -> bool:
     for index in _transaction_indexes(log, start):
-        if index.is_cold:
+        if index.needs_load:
             return True
         if index.reaches(end):
             break

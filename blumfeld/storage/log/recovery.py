@@ -58,13 +58,13 @@ _logger = logging.getLogger("blumfeld.storage.recovery")
 DELETED = ".deleted"
 CLEANED = ".cleaned"
 SWAP = ".swap"
-_BESIDE_DATA = (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
-_LEFT_OVER = (DELETED, CLEANED, SWAP, ".tmp")
+_INDEX_SUFFIXES = (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
+_TEMPORARY_SUFFIXES = (DELETED, CLEANED, SWAP, ".tmp")
 _RAFT_SNAPSHOT_DELETED = ".checkpoint.deleted"
 _DAMAGED = ".damaged"
 _OVERLAPPING = ".overlapping"
 _ATTRIBUTES_AT = 21
-_NEVER_BEGUN = 2**63 - 1
+_MAX_OFFSET = 2**63 - 1
 REPORT_SECONDS = 5.0
 
 
@@ -79,7 +79,7 @@ def open_log(log: Log, *, clean: bool, recovery_point: int, log_start_offset: in
 
 
 def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, high_watermark: int) -> None:
-    disk = log.home.disk
+    disk = log.log_dir.disk
     try:
         names = disk.list(log.directory)
     except FileNotFoundError:
@@ -90,7 +90,7 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
         names = _finish_interrupted(log, names)
     _load_topic_id(log, names)
     expected_end = max(recovery_point, high_watermark) if clean else recovery_point
-    is_partition = bool(log.home.id)  # the metadata log can restart from its snapshot without any segment
+    is_partition = bool(log.log_dir.id)  # the metadata log can restart from its snapshot without any segment
     if is_partition and expected_end > log_start_offset and not _offsets_of(names, LOG_SUFFIX):
         raise IncompleteLog(f"{log.directory} has no segment files, but had records up to offset {expected_end - 1}")
     without_index = _load_segments(log, names)
@@ -100,7 +100,7 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
         log.found_epoch = log.epochs.latest
         log.found_start_offset = max(log_start_offset, (stored_epochs or [(-1, log.segments[0].base_offset)])[0][1])
     log.snapshots.offsets = _offsets_of(names, snapshots.SUFFIX)
-    log.snapshots.remove_below(log.segments[0].base_offset if log.segments else _NEVER_BEGUN)
+    log.snapshots.remove_below(log.segments[0].base_offset if log.segments else _MAX_OFFSET)
     log.recovery_point = recovery_point
     first = len(log.segments) if clean else _first_to_scan(log, recovery_point)
     for segment in log.segments[:first]:
@@ -111,8 +111,8 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
         log.sealed_to = log.segments[first].base_offset
         _recover(log, first, recovery_point, log_start_offset, high_watermark)
     elif log.segments:
-        _trust(log, expected_end)
-    _start_and_end(log, clean, log_start_offset)
+        _load_clean_end_offset(log, expected_end)
+    _set_offsets(log, clean, log_start_offset)
     if stored_epochs is None and first and log.segments[0].size:  # Otherwise the scan has rebuilt them.
         _rebuild_epochs(log)
     log.epochs.truncate_from_end(log.log_end_offset)
@@ -120,11 +120,11 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
     log.epochs_written = log.epochs.changes if stored_epochs == log.epochs.entries else -1
     log.epochs_changed()
     _load_producers(log)
-    log.active.txn_index.warm()  # Avoid a blocking read at the next abort.
+    log.active.txn_index.preload()  # Avoid a blocking read at the next abort.
     log.update_high_watermark(high_watermark)
     for segment in log.segments[:-1]:
         segment.release()
-    log.active.let_go()
+    log.active.close_handles()
 
 
 # 1. Interrupted operations
@@ -133,18 +133,20 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
 
     `removal.py` describes the protocol.
     """
-    left_over = [name for name in names if name.endswith(_LEFT_OVER) and not name.endswith(_RAFT_SNAPSHOT_DELETED)]
-    if not left_over:
+    temporary = [
+        name for name in names if name.endswith(_TEMPORARY_SUFFIXES) and not name.endswith(_RAFT_SNAPSHOT_DELETED)
+    ]
+    if not temporary:
         return names
-    disk, directory = log.home.disk, log.directory
-    gone = [name for name in left_over if name.endswith((DELETED, ".tmp"))]
-    cleaned = [name for name in left_over if name.endswith(CLEANED)]
-    swaps = [name for name in left_over if name.endswith(SWAP)]
-    lowest_cleaned = min((_offset_of(name) for name in cleaned), default=_NEVER_BEGUN)
-    gone += cleaned + [name for name in swaps if _offset_of(name) >= lowest_cleaned]
-    for name in gone:
+    disk, directory = log.log_dir.disk, log.directory
+    removed = [name for name in temporary if name.endswith((DELETED, ".tmp"))]
+    cleaned = [name for name in temporary if name.endswith(CLEANED)]
+    swaps = [name for name in temporary if name.endswith(SWAP)]
+    lowest_cleaned = min((_offset_of(name) for name in cleaned), default=_MAX_OFFSET)
+    removed += cleaned + [name for name in swaps if _offset_of(name) >= lowest_cleaned]
+    for name in removed:
         disk.remove(f"{directory}/{name}")
-    kept = [name for name in names if name not in gone]
+    kept = [name for name in names if name not in removed]
     swaps = [name for name in swaps if name in kept]
     for name in _replaced_by(log, swaps, kept):
         _logger.info(
@@ -160,11 +162,11 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
 
 def _replaced_by(log: Log, swaps: list[str], names: list[str]) -> list[str]:
     """Return the names of the segment files whose base offset lies in the range that the `.swap` files cover."""
-    lowest, end = _NEVER_BEGUN, -1
+    lowest, end = _MAX_OFFSET, -1
     for name in swaps:
         if name.endswith(LOG_SUFFIX + SWAP):
             path = f"{log.directory}/{name}"
-            file = log.home.disk.open(path, read_only=True)
+            file = log.log_dir.disk.open(path, read_only=True)
             try:
                 for _, header, _ in scan(file, 0, file.size):
                     end = max(end, header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1)
@@ -178,7 +180,7 @@ def _replaced_by(log: Log, swaps: list[str], names: list[str]) -> list[str]:
 
 def _offset_of(name: str) -> int:
     prefix = name.partition(".")[0]
-    return int(prefix) if prefix.isdigit() else _NEVER_BEGUN
+    return int(prefix) if prefix.isdigit() else _MAX_OFFSET
 
 
 def _offsets_of(names: list[str], suffix: str) -> list[int]:
@@ -191,7 +193,7 @@ def _load_topic_id(log: Log, names: list[str]) -> None:
     stored = None
     if PARTITION_METADATA in names:
         try:
-            stored = decode_partition_metadata(log.home.disk.read_file(path))
+            stored = decode_partition_metadata(log.log_dir.disk.read_file(path))
         except MalformedCheckpoint as error:
             _logger.warning("Discarding malformed %s: %s", path, error)
     if stored is not None and log.topic_id is not None and stored != log.topic_id:
@@ -201,16 +203,16 @@ def _load_topic_id(log: Log, names: list[str]) -> None:
     log.topic_id_written = stored is not None
     log.topic_id = stored if stored is not None else log.topic_id
     if log.topic_id is not None and stored is None:
-        log.home.disk.write_file_atomically(path, encode_partition_metadata(log.topic_id), sync=False)
+        log.log_dir.disk.write_file_atomically(path, encode_partition_metadata(log.topic_id), sync=False)
 
 
 def _load_segments(log: Log, names: list[str]) -> list[Segment]:
     """Load the log's segments, and return those that have no offset index."""
-    disk = log.home.disk
+    disk = log.log_dir.disk
     present = set(names)
     bases = _offsets_of(names, LOG_SUFFIX)
     for name in names:
-        if name.endswith(_BESIDE_DATA) and _offset_of(name) not in bases:
+        if name.endswith(_INDEX_SUFFIXES) and _offset_of(name) not in bases:
             _logger.warning(
                 "%s: deleting the orphaned index file %s, which has no segment file", log.topic_partition, name
             )
@@ -220,7 +222,7 @@ def _load_segments(log: Log, names: list[str]) -> list[Segment]:
         stem = f"{base:020}"
         size = disk.size(f"{log.directory}/{stem}{LOG_SUFFIX}")
         segment = Segment(
-            log.home,
+            log.log_dir,
             log.directory,
             base,
             log.config,
@@ -238,12 +240,12 @@ def _drop_below(log: Log, start_offset: int) -> None:
     """Delete the segments below the log start offset. A crash can restore them, possibly with unflushed data."""
     while len(log.segments) > 1 and log.segments[1].base_offset <= start_offset:
         for path in log.segments.pop(0).paths():
-            if log.home.disk.exists(path):
-                log.home.disk.remove(path)
+            if log.log_dir.disk.exists(path):
+                log.log_dir.disk.remove(path)
         log.names_changed = True
 
 
-def _trust(log: Log, expected_end: int) -> None:
+def _load_clean_end_offset(log: Log, expected_end: int) -> None:
     """Find the log end offset after a clean shutdown, reading only the tail of the active segment."""
     try:
         log.log_end_offset = log.segments[-1].next_offset()
@@ -282,7 +284,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
         if index > first:
             if segment.base_offset < end_offset:
                 damage = BadBatch(0, f"the segment starts below offset {end_offset}, where the previous segment ends")
-                _cut_at_damage(log, index, damage, end_offset, flushed, high_watermark)
+                _truncate_at_damage(log, index, damage, end_offset, flushed, high_watermark)
                 break
             if recovery_point <= end_offset < segment.base_offset <= end_offset + MAX_RELATIVE_OFFSET:
                 previous = log.segments[index - 1]  # Its tail is lost, since segments have no gaps between them.
@@ -290,7 +292,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
                     previous.size,
                     f"the segment ends at offset {end_offset}, but the next one starts at {segment.base_offset}",
                 )
-                _cut_at_damage(log, index - 1, damage, end_offset, flushed, high_watermark)
+                _truncate_at_damage(log, index - 1, damage, end_offset, flushed, high_watermark)
                 break
             log.producers.end_offset = end_offset = segment.base_offset
             log.snapshots.write(log.producers)
@@ -299,7 +301,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
         if segment is not log.active:
             segment.seal_indexes()
         if damage is not None:
-            _cut_at_damage(log, index, damage, end_offset, flushed, high_watermark)
+            _truncate_at_damage(log, index, damage, end_offset, flushed, high_watermark)
             break
     if end_offset < flushed:
         raise CorruptLog(
@@ -309,7 +311,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
     log.log_end_offset = end_offset
     log.unsealed = True  # The index files were rewritten but not synced.
     log.names_changed = log.parent_changed = True  # The previous process may not have synced the directories.
-    log.cut = True  # The previous process may not have synced a truncation.
+    log.has_unsynced_truncation = True  # The previous process may not have synced a truncation.
 
 
 class _Progress:
@@ -318,13 +320,13 @@ class _Progress:
     def __init__(self, log: Log, first: int) -> None:
         self._log = log
         self._first = first
-        self._told = log.home.clock.monotonic()
+        self._last_report = log.log_dir.clock.monotonic()
 
     def reached(self, index: int, offset: int) -> None:
         """Log the progress if it is due. The segments before `index` have been recovered, up to `offset`."""
-        now = self._log.home.clock.monotonic()
-        if now - self._told >= REPORT_SECONDS:
-            self._told = now
+        now = self._log.log_dir.clock.monotonic()
+        if now - self._last_report >= REPORT_SECONDS:
+            self._last_report = now
             count = len(self._log.segments) - self._first
             _logger.info(
                 "%s: %d of %d segments recovered, up to offset %d",
@@ -352,14 +354,14 @@ def _recover_segment(
     `stored_starts` has the epoch start offsets from the leader epoch file. They are used for epochs whose first batches
     were removed by compaction.
     """
-    segment.start_over()
+    segment.reset_indexes()
     base_offset = segment.base_offset
     states = log.producers
     epochs = log.epochs
     latest_epoch = epochs.latest
     good_end = 0
     damage: BadBatch | None = None
-    file = log.home.disk.open(segment.data.path, read_only=True)
+    file = log.log_dir.disk.open(segment.data.path, read_only=True)
     try:
         for position, header, data in scan(file, 0, segment.size):
             first, _, epoch, _, crc, _, delta, _, _, producer_id, _, _, _ = header
@@ -372,7 +374,7 @@ def _recover_segment(
                 )
             if first > expected and _next_base_offset(log, segment, file, position + len(data)) == expected + delta + 1:
                 raise BadBatch(position, f"the base offset is {first} instead of {expected}")  # not covered by the CRC
-            segment.note(position, len(data), last, max_timestamps.of_scanned(header, data, log.config))
+            segment.index_batch(position, len(data), last, max_timestamps.of_scanned(header, data, log.config))
             if epoch > latest_epoch:
                 for stored, start in stored_starts.items():
                     if latest_epoch < stored <= epoch and expected <= start < first:
@@ -408,7 +410,9 @@ def _replay(log: Log, segment: Segment, batch: RecordBatch) -> None:
         )
 
 
-def _cut_at_damage(log: Log, index: int, damage: BadBatch, end_offset: int, flushed: int, high_watermark: int) -> None:
+def _truncate_at_damage(
+    log: Log, index: int, damage: BadBatch, end_offset: int, flushed: int, high_watermark: int
+) -> None:
     segment = log.segments[index]
     if end_offset < flushed:
         raise CorruptLog(
@@ -439,25 +443,25 @@ def _cut_at_damage(log: Log, index: int, damage: BadBatch, end_offset: int, flus
             saved.path,
         )
     kept = index if segment.base_offset < end_offset and not damage.position else index + 1
-    for gone in reversed(log.segments[kept:]):
-        for path in gone.paths():
-            if log.home.disk.exists(path):
-                log.home.disk.remove(path)
-        log.home.disk.sync_directory(log.directory)  # Delete from the end, so that a crash leaves no hole.
+    for removed in reversed(log.segments[kept:]):
+        for path in removed.paths():
+            if log.log_dir.disk.exists(path):
+                log.log_dir.disk.remove(path)
+        log.log_dir.disk.sync_directory(log.directory)  # Delete from the end, so that a crash leaves no hole.
     del log.segments[kept:]
     if kept > index:
         segment.data.use().truncate(damage.position)
         segment.size = damage.position
         if not segment.size:
-            segment.start_over()
+            segment.reset_indexes()
         segment.data.close()
 
 
 def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_committed: bool) -> SavedTail | None:
     """Save the data from `position` in segment `index` on as a stray log, unless it is only a torn last write."""
-    if not log.home.keeps_strays:
+    if not log.log_dir.keeps_strays:
         return None
-    segment, later = log.segments[index], [each for each in log.segments[index + 1 :] if each.size]
+    segment, later = log.segments[index], [other for other in log.segments[index + 1 :] if other.size]
     intact = find_intact_batch(segment, position + 1)
     if intact is None and not later and (not is_committed or _has_only_zeros(segment, position)):
         segment.data.close()
@@ -465,11 +469,11 @@ def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_commi
     saved = SavedTail(log)
     intact_position, intact_offset = intact or (segment.size, end_offset)
     saved.copy(segment, position, intact_position, end_offset, _DAMAGED)
-    overlaps = any(each.base_offset == intact_offset for each in later)
+    overlaps = any(other.base_offset == intact_offset for other in later)
     saved.copy(segment, intact_position, segment.size, intact_offset, _OVERLAPPING if overlaps else "")
     segment.data.close()
-    for each in reversed(later):
-        saved.move(each.data.path, each.base_offset)
+    for other in reversed(later):
+        saved.move(other.data.path, other.base_offset)
     return saved
 
 
@@ -479,9 +483,9 @@ def _has_only_zeros(segment: Segment, start: int) -> bool:
     return all(chunk.count(0) == len(chunk) for chunk in chunks)
 
 
-def _start_and_end(log: Log, clean: bool, log_start_offset: int) -> None:
+def _set_offsets(log: Log, clean: bool, log_start_offset: int) -> None:
     """Set the log's start offset, end offset and recovery point, creating an empty segment if there is none."""
-    disk = log.home.disk
+    disk = log.log_dir.disk
     if log.segments and log.log_end_offset < log_start_offset:
         _logger.warning(
             "%s ends at offset %d, below its log start offset %d; deleting all its segments",
@@ -498,18 +502,18 @@ def _start_and_end(log: Log, clean: bool, log_start_offset: int) -> None:
         log.snapshots.remove_above(-1)
         log.producers.clear(log_start_offset)
     if not log.segments:
-        segment = Segment(log.home, log.directory, log_start_offset, log.config)
+        segment = Segment(log.log_dir, log.directory, log_start_offset, log.config)
         segment.create()
         log.segments.append(segment)
         log.log_end_offset = log_start_offset
         log.names_changed = True
     log.log_start_offset = max(log_start_offset, log.segments[0].base_offset)
-    if log.recovery_point > log.log_end_offset and log.home.before_truncation is not None:
-        log.home.before_truncation(log, log.log_end_offset)  # The log was reset, so lower its checkpoints.
+    if log.recovery_point > log.log_end_offset and log.log_dir.before_truncation is not None:
+        log.log_dir.before_truncation(log, log.log_end_offset)  # The log was reset, so lower its checkpoints.
     log.recovery_point = log.log_end_offset if clean else min(log.recovery_point, log.log_end_offset)
     log.sealed_to = log.active.base_offset if clean else min(log.sealed_to, log.active.base_offset)
     if log.recovery_point < log.log_end_offset:
-        log.mark_unflushed(log.home.clock.time_ms())
+        log.mark_unflushed(log.log_dir.clock.time_ms())
 
 
 # 3. Leader epochs and producer state
@@ -519,7 +523,7 @@ def _load_epochs(log: Log, names: list[str]) -> list[tuple[int, int]] | None:
         return None
     path = f"{log.directory}/{epoch_file.FILE_NAME}"
     try:
-        entries = epoch_file.decode(log.home.disk.read_file(path))
+        entries = epoch_file.decode(log.log_dir.disk.read_file(path))
     except MalformedCheckpoint as error:
         _logger.warning("Rebuilding malformed %s from the log: %s", path, error)
         return None
@@ -557,7 +561,7 @@ def _replay_to(log: Log, end: int) -> None:
     states = log.producers
     position = 0
     for index, segment in enumerate(log.segments):
-        following = log.segments[index + 1].base_offset if index + 1 < len(log.segments) else _NEVER_BEGUN
+        following = log.segments[index + 1].base_offset if index + 1 < len(log.segments) else _MAX_OFFSET
         if states.end_offset >= end:
             break
         if following <= states.end_offset or segment.base_offset >= end or not segment.size:

@@ -32,7 +32,7 @@ _logger = logging.getLogger("blumfeld.storage.removal")
 
 def advance_log_start_offset(log: Log, offset: int) -> ErrorCode:
     """Implement `Log.advance_log_start_offset`."""
-    if log.home.error is not None:
+    if log.log_dir.error is not None:
         return ErrorCode.KAFKA_STORAGE_ERROR
     if offset > log.high_watermark:
         return ErrorCode.OFFSET_OUT_OF_RANGE
@@ -76,7 +76,7 @@ def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None],
                 truncation.drop_segment(log, 0)
                 log.snapshots.remove(base_offset)
     except OSError as error:
-        log.home.fail(error, f"deleting old segments of {log.topic_partition}")
+        log.log_dir.fail(error, f"deleting old segments of {log.topic_partition}")
         raise
     return count
 
@@ -85,7 +85,7 @@ def prepare_replacement(log: Log, new: list[Segment]) -> None:
     """Sync the cleaned segments (step 1, in a thread). After an OSError, the next startup deletes them."""
     for segment in new:
         segment.sync()
-    log.home.disk.sync_directory(log.directory)
+    log.log_dir.disk.sync_directory(log.directory)
 
 
 def adopt_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
@@ -99,8 +99,8 @@ def adopt_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
 
 def finish_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
     """Swap the files on disk (step 3, in a thread), skipping new segments that have since left the log."""
-    disk = log.home.disk
-    due_ms = log.home.clock.time_ms() + log.config.file_delete_delay_ms
+    disk = log.log_dir.disk
+    due_ms = log.log_dir.clock.time_ms() + log.config.file_delete_delay_ms
     try:
         with log.files_lock:
             if log.deleted:
@@ -110,9 +110,9 @@ def finish_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None
                     segment.rename(CLEANED, SWAP)
                     disk.sync_directory(log.directory)
             for segment in old:
-                _let_go(segment)
+                _close_segment(segment)
                 for path in segment.rename("", DELETED):
-                    log.home.throw_away(path, due_ms)
+                    log.log_dir.schedule_deletion(path, due_ms)
             disk.sync_directory(log.directory)
             for segment in new:
                 if segment in log.segments:
@@ -123,14 +123,14 @@ def finish_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None
                 if segment.base_offset not in bases:
                     log.snapshots.remove(segment.base_offset)
     except OSError as error:
-        log.home.fail(error, f"replacing segments of {log.topic_partition}")
+        log.log_dir.fail(error, f"replacing segments of {log.topic_partition}")
         raise
     finally:
         for segment in old:  # They have left the log, so no other code will close them.
-            _let_go(segment)
+            _close_segment(segment)
 
 
-def _let_go(segment: Segment) -> None:
+def _close_segment(segment: Segment) -> None:
     segment.data.close()
     segment.offset_index.release()
     segment.time_index.release()

@@ -75,24 +75,24 @@ class ReadResult:
             result.
     """
 
-    __slots__ = ("cold", "error", "next_offset", "records")
+    __slots__ = ("blocking_read", "error", "next_offset", "records")
 
     def __init__(
         self,
         records: Buffer = b"",
         next_offset: int = -1,
         error: ErrorCode = _NONE,
-        cold: Callable[[], ReadResult] | None = None,
+        blocking_read: Callable[[], ReadResult] | None = None,
     ) -> None:
         self.records = records
         self.next_offset = next_offset
         self.error = error
-        self.cold = cold
+        self.blocking_read = blocking_read
 
     def __repr__(self) -> str:
         return (
             f"ReadResult({len(self.records)} bytes, next_offset={self.next_offset}, error={self.error!r}, "
-            f"cold={self.cold is not None})"
+            f"cold={self.blocking_read is not None})"
         )
 
 
@@ -135,7 +135,7 @@ class TimestampOffset:
         return f"TimestampOffset(timestamp={self.timestamp}, offset={self.offset}, leader_epoch={self.leader_epoch})"
 
 
-class LookUpResult:
+class LookupResult:
     """The result of a timestamp lookup.
 
     Attributes:
@@ -145,17 +145,17 @@ class LookUpResult:
             result.
     """
 
-    __slots__ = ("cold", "error", "found")
+    __slots__ = ("blocking_read", "error", "found")
 
     def __init__(
         self,
         found: TimestampOffset | None = None,
         error: ErrorCode = _NONE,
-        cold: Callable[[], LookUpResult] | None = None,
+        blocking_read: Callable[[], LookupResult] | None = None,
     ) -> None:
         self.found = found
         self.error = error
-        self.cold = cold
+        self.blocking_read = blocking_read
 
     def __repr__(self) -> str:
-        return f"LookUpResult({self.found}, error={self.error!r}, cold={self.cold is not None})"
+        return f"LookUpResult({self.found}, error={self.error!r}, cold={self.blocking_read is not None})"

@@ -26,7 +26,7 @@ def apply(log: Log, now_ms: int) -> int:
     If `has_pending_deletions` is true afterwards, call `remove` once the offset is checkpointed. May raise OSError.
     """
     if log.config.delete:
-        start = max(_first_within_size(log), _first_young(log, now_ms))
+        start = max(_start_offset_by_size(log), _start_offset_by_time(log, now_ms))
         if start > log.log_start_offset:
             if start == log.log_end_offset:
                 log.roll()  # New records must not go into a segment that will be deleted.
@@ -34,48 +34,48 @@ def apply(log: Log, now_ms: int) -> int:
     return remove(log)
 
 
-def pending(log: Log) -> bool:
+def has_pending_deletions(log: Log) -> bool:
     """Return whether any segment lies entirely below the log start offset."""
     return len(log.segments) > 1 and log.segments[1].base_offset <= log.log_start_offset
 
 
 def remove(log: Log) -> int:
     """Delete a batch of segments below the checkpointed log start offset and return their number. May raise OSError."""
-    if not pending(log):
+    if not has_pending_deletions(log):
         return 0
-    start = min(log.log_start_offset, log.home.durable_start(log))
+    start = min(log.log_start_offset, log.log_dir.durable_start(log))
     last = log.segments[min(budgets.RETENTION_SEGMENTS, len(log.segments) - 1)].base_offset
     return log.delete_old_segments(
         lambda _, following: following is not None and following.base_offset <= min(start, last), "retention"
     )
 
 
-def _first_within_size(log: Log) -> int:
+def _start_offset_by_size(log: Log) -> int:
     """Return the log start offset that retention.bytes requires."""
     limit = log.config.retention_bytes
     excess = log.size - limit
     if limit < 0:
         return 0
 
-    def goes(segment: Segment) -> bool:
+    def should_delete(segment: Segment) -> bool:
         nonlocal excess
         excess -= segment.size
         return excess >= 0
 
-    return _first_kept(log, goes)
+    return _first_retained_offset(log, should_delete)
 
 
-def _first_young(log: Log, now_ms: int) -> int:
+def _start_offset_by_time(log: Log, now_ms: int) -> int:
     """Return the log start offset that retention.ms requires."""
     limit = log.config.retention_ms
-    return 0 if limit < 0 else _first_kept(log, lambda segment: now_ms - segment.largest_timestamp > limit)
+    return 0 if limit < 0 else _first_retained_offset(log, lambda segment: now_ms - segment.largest_timestamp > limit)
 
 
-def _first_kept(log: Log, goes: Callable[[Segment], bool]) -> int:
+def _first_retained_offset(log: Log, should_delete: Callable[[Segment], bool]) -> int:
     segments = log.segments
     for index, segment in enumerate(segments):
         end = segments[index + 1].base_offset if index + 1 < len(segments) else log.log_end_offset
         is_new = segment is log.active and not segment.size
-        if is_new or end > log.high_watermark or not goes(segment):
+        if is_new or end > log.high_watermark or not should_delete(segment):
             return segment.base_offset
     return log.log_end_offset

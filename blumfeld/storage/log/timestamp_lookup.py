@@ -28,10 +28,10 @@ from blumfeld.protocol.batch import (
     RecordBatch,
 )
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.storage.errors import WouldWait
+from blumfeld.storage.errors import WouldBlock
 from blumfeld.storage.log.log_config import FOREVER
-from blumfeld.storage.log.max_timestamps import MAX_OPENED_RECORDS, is_unset_in, of_scanned
-from blumfeld.storage.log.results import LookUpResult, TimestampOffset
+from blumfeld.storage.log.max_timestamps import MAX_DECODED_RECORDS, is_unset_in, of_scanned
+from blumfeld.storage.log.results import LookupResult, TimestampOffset
 from blumfeld.storage.segment.index import CorruptIndex
 from blumfeld.storage.segment.scan import BadBatch, HeaderFields, Readable, scan
 
@@ -44,9 +44,9 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.looking_up")
 
 _CHUNK_BYTES = 65_536
-_AT_ONCE_BYTES = _CHUNK_BYTES
-_AT_ONCE_INDEX_BYTES = 2 << 20
-_AT_ONCE_RECORDS = 1_000
+_MAX_INLINE_BYTES = _CHUNK_BYTES
+_MAX_INLINE_INDEX_BYTES = 2 << 20
+_MAX_INLINE_RECORDS = 1_000
 
 
 class _View(Protocol):
@@ -61,24 +61,24 @@ class _View(Protocol):
         ...
 
 
-def offset_for_timestamp(log: Log, timestamp: int) -> LookUpResult:
+def offset_for_timestamp(log: Log, timestamp: int) -> LookupResult:
     """Implement `Log.offset_for_timestamp`."""
-    return _at_once(log, timestamp)
+    return _look_up(log, timestamp)
 
 
-def offset_of_max_timestamp(log: Log) -> LookUpResult:
+def offset_of_max_timestamp(log: Log) -> LookupResult:
     """Implement `Log.offset_of_max_timestamp`."""
-    return _at_once(log, None)
+    return _look_up(log, None)
 
 
-def _at_once(log: Log, timestamp: int | None) -> LookUpResult:
+def _look_up(log: Log, timestamp: int | None) -> LookupResult:
     """Run a lookup on the event loop, or defer it to a thread. A `timestamp` of None finds the largest one."""
-    if log.home.error is not None:
-        return LookUpResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
+    if log.log_dir.error is not None:
+        return LookupResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
     try:
-        return LookUpResult(_find(log.segments, _Loop(log), timestamp))
-    except WouldWait:
-        return LookUpResult(cold=_Thread(log, timestamp).run)
+        return LookupResult(_find(log.segments, _InlineView(log), timestamp))
+    except WouldBlock:
+        return LookupResult(blocking_read=_ThreadLookup(log, timestamp).run)
     except OSError as error:
         return _failed(log, error)
     except BadBatch as error:
@@ -95,9 +95,9 @@ def _find(segments: Iterable[Segment], view: _View, timestamp: int | None) -> Ti
         return None
     best, largest = None, -1
     for segment in segments:
-        its = view.max_timestamp(segment)
-        if its > largest:
-            best, largest = segment, its
+        segment_max = view.max_timestamp(segment)
+        if segment_max > largest:
+            best, largest = segment, segment_max
     return None if best is None else view.search(best, largest)
 
 
@@ -123,31 +123,31 @@ def _search(
         admit(header)
         batch = RecordBatch(data)
         try:
-            for offset, written in read_times(batch, log.config.max_decompressed_bytes, MAX_OPENED_RECORDS):
-                if timestamp <= written <= FOREVER and offset >= earliest:
-                    return TimestampOffset(written, offset, batch.leader_epoch)
+            for offset, record_timestamp in read_times(batch, log.config.max_decompressed_bytes, MAX_DECODED_RECORDS):
+                if timestamp <= record_timestamp <= FOREVER and offset >= earliest:
+                    return TimestampOffset(record_timestamp, offset, batch.leader_epoch)
         except ProtocolError as error:
             _logger.error("%s: cannot decode the batch at byte %d: %s", log.topic_partition, position, error)
     return None
 
 
-def _failed(log: Log, error: OSError) -> LookUpResult:
-    log.home.fail(error, f"looking up a timestamp in {log.topic_partition}")
-    return LookUpResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
+def _failed(log: Log, error: OSError) -> LookupResult:
+    log.log_dir.fail(error, f"looking up a timestamp in {log.topic_partition}")
+    return LookupResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
 
 
-def _damaged(log: Log, error: BadBatch) -> LookUpResult:
+def _damaged(log: Log, error: BadBatch) -> LookupResult:
     _logger.error("%s is damaged: %s", log.topic_partition, error)
-    return LookUpResult(error=ErrorCode.CORRUPT_MESSAGE)
+    return LookupResult(error=ErrorCode.CORRUPT_MESSAGE)
 
 
-class _Loop:
+class _InlineView:
     """The event loop's view of the segments. It raises `WouldBlock` for data that is not cached or is too large."""
 
     def __init__(self, log: Log) -> None:
         self._log = log
-        self._left = _AT_ONCE_BYTES
-        self._index_left = _AT_ONCE_INDEX_BYTES
+        self._remaining_bytes = _MAX_INLINE_BYTES
+        self._remaining_index_bytes = _MAX_INLINE_INDEX_BYTES
         self._file: File
 
     def max_timestamp(self, segment: Segment) -> int:
@@ -157,9 +157,9 @@ class _Loop:
 
     def _load(self, index: Index) -> None:
         try:
-            self._index_left -= index.load_at_once(self._index_left)
+            self._remaining_index_bytes -= index.load_nonblocking(self._remaining_index_bytes)
         except CorruptIndex:
-            raise WouldWait from None  # A worker thread can search without the index.
+            raise WouldBlock from None  # A worker thread can search without the index.
 
     def search(self, segment: Segment, timestamp: int) -> TimestampOffset | None:
         earliest = self._log.log_start_offset
@@ -168,23 +168,23 @@ class _Loop:
         self._load(segment.offset_index)
         start, _ = segment.offset_index.position_for(offset)
         self._file = segment.data.use()
-        return _search(self._log, self, start, segment.size, timestamp, earliest, _refuse_long_work)
+        return _search(self._log, self, start, segment.size, timestamp, earliest, _reject_expensive_batch)
 
     def read_at(self, position: int, size: int) -> Buffer:
         """Read from the page cache within the lookup's byte budget, or raise `WouldBlock`."""
-        data = self._file.read_cached(position, size) if size <= self._left else None
+        data = self._file.read_cached(position, size) if size <= self._remaining_bytes else None
         if data is None:
-            raise WouldWait
-        self._left -= size
+            raise WouldBlock
+        self._remaining_bytes -= size
         return data
 
 
-def _refuse_long_work(header: HeaderFields) -> None:
-    if header[ATTRIBUTES] & CODEC_MASK or header[RECORD_COUNT] > _AT_ONCE_RECORDS:
-        raise WouldWait
+def _reject_expensive_batch(header: HeaderFields) -> None:
+    if header[ATTRIBUTES] & CODEC_MASK or header[RECORD_COUNT] > _MAX_INLINE_RECORDS:
+        raise WouldBlock
 
 
-def _take_any(header: HeaderFields) -> None:
+def _allow_any_batch(header: HeaderFields) -> None:
     """Allow any batch to be decoded, as a worker thread can."""
 
 
@@ -200,7 +200,7 @@ class _Snapshot:
         self.offset_index = segment.offset_index.copy()
 
 
-class _Thread:
+class _ThreadLookup:
     """A lookup that is created on the event loop and runs in a worker thread."""
 
     def __init__(self, log: Log, timestamp: int | None) -> None:
@@ -211,21 +211,21 @@ class _Thread:
         self._earliest, self._end = log.log_start_offset, log.log_end_offset
         self._generation = log.generation
 
-    def run(self) -> LookUpResult:
+    def run(self) -> LookupResult:
         """Run the lookup and return its result."""
         log = self._log
         try:
             found = _find(self._segments, self, self._timestamp)
         except OSError as error:
-            gone = isinstance(error, FileNotFoundError) and self._is_overtaken()
-            return _again() if gone else _failed(log, error)
+            is_removed = isinstance(error, FileNotFoundError) and self._is_stale()
+            return _retry_result() if is_removed else _failed(log, error)
         except BadBatch as error:
-            return _again() if self._is_overtaken() else _damaged(log, error)
-        if self._is_overtaken() or (found is not None and found.offset < log.log_start_offset):
-            return _again()
-        return LookUpResult(found)
+            return _retry_result() if self._is_stale() else _damaged(log, error)
+        if self._is_stale() or (found is not None and found.offset < log.log_start_offset):
+            return _retry_result()
+        return LookupResult(found)
 
-    def _is_overtaken(self) -> bool:
+    def _is_stale(self) -> bool:
         """Return whether the log was truncated, was deleted or lost a segment, which invalidates the data read."""
         log = self._log
         return log.generation != self._generation or log.deleted or not set(self._segments) <= set(log.segments)
@@ -249,13 +249,13 @@ class _Thread:
         if segment is self._segments[-1]:
             snapshot.max_timestamp = timestamp
         else:
-            self._tell(segment, timestamp, offset)
+            self._cache_max_timestamp(segment, timestamp, offset)
         return timestamp
 
-    def _tell(self, segment: Segment, timestamp: int, offset: int) -> None:
+    def _cache_max_timestamp(self, segment: Segment, timestamp: int, offset: int) -> None:
         """Cache a segment's max timestamp for later lookups."""
-        with self._log.home.lock:  # Prevents a truncation from starting.
-            is_wanted = segment.known_max_timestamp is None and not segment.time_index.held
+        with self._log.log_dir.lock:  # Prevents a truncation from starting.
+            is_wanted = segment.known_max_timestamp is None and not segment.time_index.is_rebuilding
             if is_wanted and self._log.generation == self._generation:
                 segment.set_max_timestamp(timestamp, offset)
 
@@ -271,8 +271,8 @@ class _Thread:
             )
             start = 0
         with segment.data.pinned() as file:
-            return _search(self._log, file, start, snapshot.size, timestamp, earliest, _take_any)
+            return _search(self._log, file, start, snapshot.size, timestamp, earliest, _allow_any_batch)
 
 
-def _again() -> LookUpResult:
-    return LookUpResult(error=ErrorCode.OFFSET_NOT_AVAILABLE)
+def _retry_result() -> LookupResult:
+    return LookupResult(error=ErrorCode.OFFSET_NOT_AVAILABLE)

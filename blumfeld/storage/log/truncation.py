@@ -30,14 +30,18 @@ def truncate_and_save(log: Log, offset: int) -> str:
     keeps_nothing = offset <= log.segments[0].base_offset
     try:
         saved = SavedTail(log)
-        holder = None if keeps_nothing else next(each for each in reversed(log.segments) if each.base_offset <= offset)
+        holder = (
+            None
+            if keeps_nothing
+            else next(segment for segment in reversed(log.segments) if segment.base_offset <= offset)
+        )
         found = None if holder is None else holder.find(offset)
         if holder is not None and found is not None:
             position, header = found
             saved.copy(holder, position, holder.size, header[BASE_OFFSET])
     except (OSError, BadBatch) as error:
         failure = error if isinstance(error, OSError) else OSError(str(error))
-        log.home.fail(failure, f"saving the committed records of {log.topic_partition}")
+        log.log_dir.fail(failure, f"saving the committed records of {log.topic_partition}")
         raise failure from error
     if keeps_nothing:
         truncate_and_start_at(log, offset, saved)
@@ -60,16 +64,16 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
     _logger.info("Truncating %s from offset %d to %d", log.topic_partition, log.log_end_offset, offset)
     try:
         with log.files_lock:
-            _begin(log, _end_before(log, offset))
+            _begin_truncation(log, _end_before(log, offset))
             while log.segments[-1].base_offset > offset:
                 drop_segment(log, len(log.segments) - 1, saved)
-                log.home.disk.sync_directory(log.directory)  # Make each deletion durable before the next one.
+                log.log_dir.disk.sync_directory(log.directory)  # Make each deletion durable before the next one.
             log.log_end_offset = log.segments[-1].truncate_to(offset)
-            log.cut = True
-            _settle(log)
+            log.has_unsynced_truncation = True
+            _finish_truncation(log)
     except (OSError, BadBatch) as error:
         failure = error if isinstance(error, OSError) else OSError(str(error))
-        log.home.fail(failure, f"truncating {log.topic_partition}")
+        log.log_dir.fail(failure, f"truncating {log.topic_partition}")
         raise failure from error
     return True
 
@@ -78,29 +82,29 @@ def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None)
     """Implement `Log.truncate_and_start_at`."""
     _logger.info("Truncating %s fully and restarting it at offset %d", log.topic_partition, offset)
     try:
-        new_logs.make(log)
+        new_logs.create_on_disk(log)
         with log.files_lock:
-            _begin(log, min(offset, log.segments[0].base_offset))
+            _begin_truncation(log, min(offset, log.segments[0].base_offset))
             while len(log.segments) > 1 or (log.segments and (log.segments[0].base_offset != offset or saved)):
                 drop_segment(log, len(log.segments) - 1, saved)
-                log.home.disk.sync_directory(log.directory)
+                log.log_dir.disk.sync_directory(log.directory)
             if log.segments:
                 log.segments[0].truncate_to(offset)
-                log.cut = True
+                log.has_unsynced_truncation = True
                 assert not log.segments[0].size, f"{log.segments[0]} should be empty"
             else:
-                segment = Segment(log.home, log.directory, offset, log.config)
+                segment = Segment(log.log_dir, log.directory, offset, log.config)
                 segment.create()
                 log.segments.append(segment)
             log.snapshots.remove_above(-1)
-            log.home.disk.sync_directory(log.directory)  # The segment's name is the only record of the start offset.
+            log.log_dir.disk.sync_directory(log.directory)  # The segment's name is the only record of the start offset.
             log.log_start_offset = log.log_end_offset = offset
             log.epochs.clear()
             log.producers.clear(offset)
-            _settle(log)
+            _finish_truncation(log)
             log.high_watermark = offset
     except OSError as error:
-        log.home.fail(error, f"truncating {log.topic_partition}")
+        log.log_dir.fail(error, f"truncating {log.topic_partition}")
         raise
 
 
@@ -110,19 +114,19 @@ def _end_before(log: Log, offset: int) -> int:
     return holder.end_below(offset)
 
 
-def _begin(log: Log, offset: int) -> None:
+def _begin_truncation(log: Log, offset: int) -> None:
     """Invalidate the operations running in threads, and lower the recovery point and checkpoints to `offset`."""
-    with log.home.lock:
+    with log.log_dir.lock:
         log.generation += 1
         log.recovery_point = min(log.recovery_point, offset)
     log.hints = {}
-    if log.home.before_truncation is not None:
-        log.home.before_truncation(log, offset)
+    if log.log_dir.before_truncation is not None:
+        log.log_dir.before_truncation(log, offset)
 
 
-def _settle(log: Log) -> None:
+def _finish_truncation(log: Log) -> None:
     end = log.log_end_offset
-    with log.home.lock:
+    with log.log_dir.lock:
         log.generation += 1  # Also invalidate operations that started during the truncation.
         log.recovery_point = min(log.recovery_point, end)
         log.sealed_to = min(log.sealed_to, log.active.base_offset)
@@ -133,7 +137,7 @@ def _settle(log: Log) -> None:
         rebuild_producers(log, end)
     log.high_watermark = min(log.high_watermark, end)
     log.producers.high_watermark_moved(log.high_watermark)  # the replay has marked old transactions as unreplicated
-    log.mark_unflushed(log.home.clock.time_ms())
+    log.mark_unflushed(log.log_dir.clock.time_ms())
 
 
 def drop_segment(log: Log, index: int, saved: SavedTail | None = None) -> None:
@@ -148,6 +152,6 @@ def drop_segment(log: Log, index: int, saved: SavedTail | None = None) -> None:
     log.names_changed = True
     if segment.base_offset in log.snapshots.offsets and index:
         log.snapshots.remove(segment.base_offset)
-    due_ms = log.home.clock.time_ms() + log.config.file_delete_delay_ms
+    due_ms = log.log_dir.clock.time_ms() + log.config.file_delete_delay_ms
     for path in paths:
-        log.home.throw_away(path, due_ms)
+        log.log_dir.schedule_deletion(path, due_ms)

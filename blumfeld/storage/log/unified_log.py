@@ -51,7 +51,7 @@ from blumfeld.storage.log.results import (
     AbortedTransaction,
     AppendResult,
     Buffer,
-    LookUpResult,
+    LookupResult,
     ReadResult,
     TimestampOffset,
 )
@@ -78,12 +78,11 @@ class Log:
 
     __slots__ = (
         "__weakref__",
+        "_client_fast_path",
+        "_coordinator_fast_path",
         "_flush_messages",
         "_latest_epoch",
-        "_plain",
-        "_plain_inside",
         "config",
-        "cut",
         "deleted",
         "directory",
         "epochs",
@@ -93,10 +92,11 @@ class Log:
         "found_epoch",
         "found_start_offset",
         "generation",
+        "has_unsynced_truncation",
         "high_watermark",
         "hints",
-        "home",
-        "is_made",
+        "is_on_disk",
+        "log_dir",
         "log_end_offset",
         "log_start_offset",
         "names_changed",
@@ -114,9 +114,9 @@ class Log:
         "unsealed",
     )
 
-    def __init__(self, home: LogDirectory, directory: str, config: LogConfig, topic_id: bytes | None) -> None:
+    def __init__(self, log_dir: LogDirectory, directory: str, config: LogConfig, topic_id: bytes | None) -> None:
         """Initialize a log that has no segments yet. Callers should use `Log.open`."""
-        self.home = home
+        self.log_dir = log_dir
         self.directory = directory
         self.topic, self.partition = parse_name(directory.rpartition("/")[2])
         self.topic_id = topic_id
@@ -136,7 +136,7 @@ class Log:
         self.found_start_offset = 0
         """The offset at which the checkpoints and the leader epoch file expected the log to start."""
         self.producers = ProducerStates()
-        self.snapshots = Snapshots(home.disk, directory, [])
+        self.snapshots = Snapshots(log_dir.disk, directory, [])
         self.hints: dict[int, tuple[Segment, int]] = {}
         """A cache that maps the next offset of recent reads to a segment and file position.
 
@@ -146,7 +146,7 @@ class Log:
         self.generation = 0
         """A counter that truncations increase. Threads compare it to detect that their results are stale."""
         self.unflushed = False
-        self.cut = False
+        self.has_unsynced_truncation = False
         """Whether the active segment was truncated since its last sync, so that a crash could undo the truncation."""
         self.unsealed = False
         """Whether the active segment may have changes that must be sealed when the log is closed."""
@@ -154,11 +154,11 @@ class Log:
         """Whether files were created, renamed or deleted since the log's directory was last synced."""
         self.parent_changed = False
         self.deleted = False
-        self.is_made = True
+        self.is_on_disk = True
         """Whether the log's directory exists. It is created with the first record (`new_logs.py`)."""
         self.flush_lock = threading.Lock()
         self.files_lock = threading.Lock()
-        self._obey(config)
+        self._apply_config(config)
 
     @classmethod
     def open(
@@ -173,7 +173,7 @@ class Log:
         log_start_offset: int = 0,
         high_watermark: int = 0,
         topic_id: bytes | None = None,
-        home: LogDirectory | None = None,
+        log_dir: LogDirectory | None = None,
     ) -> Log:
         """Open the log in `directory`, creating it if needed. This blocks, so open large logs in a thread.
 
@@ -185,9 +185,9 @@ class Log:
             CorruptLog: Data below `recovery_point` is damaged.
             OSError: The disk failed.
         """
-        if home is None:
-            home = LogDirectory(directory.rpartition("/")[0] or ".", disk, clock)
-        log = cls(home, directory, config, topic_id)
+        if log_dir is None:
+            log_dir = LogDirectory(directory.rpartition("/")[0] or ".", disk, clock)
+        log = cls(log_dir, directory, config, topic_id)
         recovery.open_log(
             log,
             clean=clean,
@@ -198,10 +198,10 @@ class Log:
         return log
 
     @classmethod
-    def begin(cls, directory: str, config: LogConfig, topic_id: bytes, home: LogDirectory) -> Log:
+    def create_empty(cls, directory: str, config: LogConfig, topic_id: bytes, log_dir: LogDirectory) -> Log:
         """Return a new, empty log. Its directory is not created until the first write."""
-        log = cls(home, directory, config, topic_id)
-        new_logs.begin(log)
+        log = cls(log_dir, directory, config, topic_id)
+        new_logs.init_empty(log)
         return log
 
     def __repr__(self) -> str:
@@ -256,21 +256,25 @@ class Log:
     @property
     def offline(self) -> bool:
         """Whether a disk error has taken the log's directory offline."""
-        return self.home.error is not None
+        return self.log_dir.error is not None
 
     def update_config(self, config: LogConfig) -> None:
         """Apply a new configuration to the log and its segments."""
         if config is not self.config:
-            self._obey(config)
+            self._apply_config(config)
 
-    def _obey(self, config: LogConfig) -> None:
+    def _apply_config(self, config: LogConfig) -> None:
         self.config = config
         if config.flush_ms == FOREVER:
-            self.home.dirty.pop(self, None)
+            self.log_dir.dirty.pop(self, None)
         elif self.unflushed:
-            self.home.dirty.setdefault(self, self.home.clock.time_ms())
-        self._plain = not config.compact and config.compression_type == "producer" and not config.log_append_time
-        self._plain_inside = config.compression_type in ("producer", "uncompressed") and not config.log_append_time
+            self.log_dir.dirty.setdefault(self, self.log_dir.clock.time_ms())
+        self._client_fast_path = (
+            not config.compact and config.compression_type == "producer" and not config.log_append_time
+        )
+        self._coordinator_fast_path = (
+            config.compression_type in ("producer", "uncompressed") and not config.log_append_time
+        )
         self._flush_messages = config.flush_messages
         for segment in self.segments:
             segment.config = config
@@ -298,7 +302,7 @@ class Log:
             transaction_version: The version of any transaction markers. From version 2, markers bump the producer
                 epoch.
         """
-        if origin == "client" and self._plain and self.home.error is None:
+        if origin == "client" and self._client_fast_path and self.log_dir.error is None:
             view = records if type(records) is memoryview else memoryview(records)
             header = log_validator.plain_header(view, self.config, now_ms)
             if header is not None:
@@ -316,15 +320,15 @@ class Log:
                 if plain:
                     return self._append_plain(view, header, producer, leader_epoch, now_ms)
                 if verification is not None and header[ATTRIBUTES] >= TRANSACTIONAL_FLAG:
-                    producer = self.producers.who_begins(
+                    producer = self.producers.producer_starting_transaction(
                         producer_id, header[PRODUCER_EPOCH], header[BASE_SEQUENCE], verification
                     )
                     if producer is not None:
                         result = self._append_plain(view, header, producer, leader_epoch, now_ms)
                         if result.error is _NONE:
-                            self.producers.begin(producer, result.base_offset)
+                            self.producers.begin_transaction(producer, result.base_offset)
                         return result
-        elif origin == "coordinator" and self._plain_inside and self.home.error is None:
+        elif origin == "coordinator" and self._coordinator_fast_path and self.log_dir.error is None:
             view = memoryview(records)
             header = log_validator.plain_header(view, self.config, now_ms)
             if header is not None and header[ATTRIBUTES] == 0 and header[PRODUCER_ID] < 0:
@@ -349,16 +353,16 @@ class Log:
         allowance.
         """
         size = len(view)
-        bound = self.home.memory
-        if bound is not None and bound.refuses(size, reserve=reserve):
-            return appending.no_room(self, bound)
+        bound = self.log_dir.memory
+        if bound is not None and bound.rejects(size, reserve=reserve):
+            return appending.memory_limit_error(self, bound)
         base = self.log_end_offset
         delta, max_timestamp = header[LAST_OFFSET_DELTA], header[MAX_TIMESTAMP]
         last = base + delta
         segment = self.segments[-1]
         before = segment.size
-        home = self.home
-        home.appending = True
+        log_dir = self.log_dir
+        log_dir.appending = True
         try:
             if segment.should_roll(size, last, max_timestamp, now_ms):
                 segment = self.roll()
@@ -373,9 +377,9 @@ class Log:
                 _pack_epoch(view, _EPOCH_AT, leader_epoch)
                 segment.append(view, size, last, max_timestamp)
         except OSError as error:
-            return appending.undo(self, segment, before, error)
+            return appending.roll_back(self, segment, before, error)
         finally:
-            home.appending = False
+            log_dir.appending = False
         if leader_epoch != self._latest_epoch:
             self.assign_epoch(leader_epoch, base)
         self.log_end_offset = self.producers.end_offset = end = last + 1
@@ -388,9 +392,9 @@ class Log:
         must_flush = end - self.recovery_point >= self._flush_messages
         return AppendResult(_NONE, base, last, -1, self.log_start_offset, None, False, must_flush)
 
-    def expect_records(self) -> None:
+    def prefetch_tail(self) -> None:
         """Prefetch the last page of the active segment, so that the next append does not wait for the disk."""
-        if self.is_made and self.active.size and self.home.error is None:
+        if self.is_on_disk and self.active.size and self.log_dir.error is None:
             with suppress(OSError):  # The next append reports the error.
                 self.active.data.use().is_cached(self.active.size - 1, 1)
 
@@ -399,7 +403,7 @@ class Log:
 
         The result is OFFSET_OUT_OF_RANGE if they start below the log end offset.
         """
-        return appending.append_as_follower(self, records, self.home.clock.time_ms())
+        return appending.append_as_follower(self, records, self.log_dir.clock.time_ms())
 
     def assign_epoch(self, leader_epoch: int, start_offset: int) -> None:
         """Record that `leader_epoch` starts at `start_offset`."""
@@ -415,7 +419,7 @@ class Log:
         self.unflushed = True
         self.unsealed = True
         if self.config.flush_ms != FOREVER:
-            self.home.dirty[self] = now_ms
+            self.log_dir.dirty[self] = now_ms
 
     # Reads
     def read(
@@ -446,19 +450,19 @@ class Log:
         """Return the aborted transactions that overlap the offsets from `start` up to `end` (exclusive)."""
         return reading.aborted_transactions(self, start, end)
 
-    def ask_for_aborted(self, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
+    def preload_aborted(self, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
         """Return a function that finishes a read in a thread and loads the transaction indexes for its range.
 
         It replaces the result's `blocking_read`, and ensures that `aborted_transactions` will not block. Return None if
         no blocking work is needed.
         """
-        return reading.ask_for_aborted(self, start, result)
+        return reading.preload_aborted(self, start, result)
 
-    def offset_for_timestamp(self, timestamp: int) -> LookUpResult:
+    def offset_for_timestamp(self, timestamp: int) -> LookupResult:
         """Find the first record whose timestamp is at least `timestamp`, which must not be negative."""
         return timestamp_lookup.offset_for_timestamp(self, timestamp)
 
-    def offset_of_max_timestamp(self) -> LookUpResult:
+    def offset_of_max_timestamp(self) -> LookupResult:
         """Find the record with the largest timestamp."""
         return timestamp_lookup.offset_of_max_timestamp(self)
 
@@ -484,7 +488,7 @@ class Log:
         if offset == self.high_watermark:
             return False
         self.high_watermark = offset
-        self.home.high_watermarks_moved = True
+        self.log_dir.high_watermarks_moved = True
         if self.producers.unreplicated:
             self.producers.high_watermark_moved(offset)
         return True

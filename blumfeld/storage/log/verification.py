@@ -60,7 +60,7 @@ def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
         except BadBatch as error:
             raise _damaged(segment, error) from error
         finally:
-            segment.let_go()
+            segment.close_handles()
         if end > following.base_offset:
             raise _damaged(
                 segment, BadBatch(segment.size, f"the segment ends at offset {end}, inside the next segment")
@@ -95,7 +95,7 @@ def check_last_batch(log: Log, leader_epoch: int, *, is_compacted: bool) -> None
     except BadBatch as error:
         raise _damaged(segment, error) from error
     finally:
-        segment.let_go()
+        segment.close_handles()
 
 
 def check_batches(log: Log, max_bytes: int) -> None:
@@ -114,7 +114,9 @@ def check_batches(log: Log, max_bytes: int) -> None:
 
 def find_damage_after(log: Log, offset: int, max_bytes: int) -> CorruptLog | None:
     """Return the first damage in about `max_bytes` of the segment that contains `offset`, starting at that offset."""
-    segment = next((each for each in reversed(log.segments) if each.base_offset <= offset), log.segments[0])
+    segment = next(
+        (candidate for candidate in reversed(log.segments) if candidate.base_offset <= offset), log.segments[0]
+    )
     try:
         _check_segment(log, segment, segment.start_position(offset)[0], max_bytes + log.config.index_interval_bytes)
     except BadBatch as error:

@@ -24,7 +24,7 @@ from blumfeld.protocol.batch import (
     PRODUCER_ID,
 )
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.log.log_validator import Refused
+from blumfeld.storage.log.log_validator import AppendRejected
 from blumfeld.storage.producer_state.state_manager import BATCHES_KEPT, MAX_SEQUENCE, Producer, WrittenBatch
 from blumfeld.storage.segment.index import CorruptIndex
 from blumfeld.storage.segment.scan import BadBatch
@@ -36,32 +36,38 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("blumfeld.storage.recalling")
 
-REACH_BYTES = 4 << 20
+MAX_SEARCH_BYTES = 4 << 20
 """The number of bytes searched backwards. Requests that were in flight at shutdown are near the end of the log."""
 
 
-def recall(log: Log, producer: Producer) -> None:
+def recover_batches(log: Log, producer: Producer) -> None:
     """Prepend a producer's earlier batches from the log to its state. Raise `AppendRejected` on a disk error."""
-    producer.recalled = True
+    producer.has_all_batches = True
     known = producer.batches
     if not known or known[0].last_sequence < 0:
         return
     found: list[WrittenBatch] = []
     try:
-        left, offset = REACH_BYTES, known[0].first_offset
+        remaining_bytes, offset = MAX_SEARCH_BYTES, known[0].first_offset
         for segment in reversed(log.segments):
             if segment.base_offset >= offset or not segment.size:
                 continue
             end = _position_of(segment, offset)
-            start = segment.offset_index.boundary_before(max(end - left, 0))
-            here = [_written(header) for _, header, _ in segment.batches(start, end) if _is_of(header, producer)]
-            found = [*here, *found]
-            left -= end - start
-            if left <= 0 or len(known) + len(found) >= BATCHES_KEPT:
+            start = segment.offset_index.boundary_before(max(end - remaining_bytes, 0))
+            in_segment = [
+                _to_written_batch(header)
+                for _, header, _ in segment.batches(start, end)
+                if _belongs_to(header, producer)
+            ]
+            found = [*in_segment, *found]
+            remaining_bytes -= end - start
+            if remaining_bytes <= 0 or len(known) + len(found) >= BATCHES_KEPT:
                 break
     except OSError as error:
-        log.home.fail(error, f"reading {log.topic_partition}")
-        raise Refused(ErrorCode.KAFKA_STORAGE_ERROR, f"log directory {log.home.path} is offline ({error})") from error
+        log.log_dir.fail(error, f"reading {log.topic_partition}")
+        raise AppendRejected(
+            ErrorCode.KAFKA_STORAGE_ERROR, f"log directory {log.log_dir.path} is offline ({error})"
+        ) from error
     except (BadBatch, CorruptIndex) as error:
         _log.warning(
             "%s: failed to recover the recent batches of producer %d: %s",
@@ -78,7 +84,7 @@ def _position_of(segment: Segment, offset: int) -> int:
     return segment.size if found is None else found[0]
 
 
-def _is_of(header: HeaderFields, producer: Producer) -> bool:
+def _belongs_to(header: HeaderFields, producer: Producer) -> bool:
     return (
         header[PRODUCER_ID] == producer.producer_id
         and header[PRODUCER_EPOCH] == producer.epoch
@@ -86,7 +92,7 @@ def _is_of(header: HeaderFields, producer: Producer) -> bool:
     )
 
 
-def _written(header: HeaderFields) -> WrittenBatch:
+def _to_written_batch(header: HeaderFields) -> WrittenBatch:
     delta, sequence = header[LAST_OFFSET_DELTA], header[BASE_SEQUENCE]
     return WrittenBatch(
         sequence, (sequence + delta) & MAX_SEQUENCE, header[BASE_OFFSET] + delta, delta, header[MAX_TIMESTAMP]

@@ -127,10 +127,10 @@ class Snapshots:
 
     def remove_above(self, offset: int) -> bool:
         """Delete the snapshots above `offset`, and return whether there were any."""
-        gone = [other for other in self.offsets if other > offset]
-        for other in gone:
+        removed = [other for other in self.offsets if other > offset]
+        for other in removed:
             self.remove(other)
-        return bool(gone)
+        return bool(removed)
 
     def remove_below(self, offset: int) -> None:
         """Delete the snapshots below `offset`, from which the log can no longer be replayed."""

@@ -26,11 +26,11 @@ BATCHES_KEPT = 5
 MAX_SEQUENCE = 0x7FFFFFFF
 MAX_EPOCH = 0x7FFF
 _marker_value = Struct(">hi")
-_usual_marker = Struct(">61x5s2xhB2xiB").unpack_from
+_unpack_standard_marker = Struct(">61x5s2xhB2xiB").unpack_from
 """Unpacks a standard marker's leading lengths, control type, value length, coordinator epoch and header count."""
-USUAL_MARKER_SIZE = 78
+STANDARD_MARKER_SIZE = 78
 
-Refusal = tuple[ErrorCode, str]
+Rejection = tuple[ErrorCode, str]
 
 
 class WrittenBatch:
@@ -63,9 +63,9 @@ class Producer:
         "batches",
         "coordinator_epoch",
         "epoch",
+        "has_all_batches",
         "last_timestamp",
         "producer_id",
-        "recalled",
         "txn_first_offset",
     )
 
@@ -75,7 +75,7 @@ class Producer:
         self.coordinator_epoch = -1
         self.last_timestamp = -1
         self.txn_first_offset = -1
-        self.recalled = True
+        self.has_all_batches = True
         self.batches: deque[WrittenBatch] = deque(maxlen=BATCHES_KEPT)
 
     @property
@@ -97,7 +97,7 @@ class Producer:
         other.coordinator_epoch = self.coordinator_epoch
         other.last_timestamp = self.last_timestamp
         other.txn_first_offset = self.txn_first_offset
-        other.recalled = self.recalled
+        other.has_all_batches = self.has_all_batches
         other.batches.extend(self.batches)
         return other
 
@@ -217,17 +217,17 @@ class ProducerStates:
         for producer in self.by_id.values():
             if producer.last_timestamp < 0:  # its batch header had no max timestamp: count from now
                 producer.last_timestamp = now_ms
-        gone = [
+        expired = [
             producer_id
             for producer_id, producer in self.by_id.items()
             if producer.txn_first_offset < 0 and now_ms - producer.last_timestamp >= after_ms
         ]
-        for producer_id in gone:
+        for producer_id in expired:
             del self.by_id[producer_id]
         for producer_id, verification in list(self.verifications.items()):
             if now_ms - verification.since_ms >= after_ms:
                 del self.verifications[producer_id]
-        return len(gone)
+        return len(expired)
 
     def clear(self, end_offset: int) -> None:
         """Reset the state to that of an empty log that ends at `end_offset`."""
@@ -241,10 +241,10 @@ class ProducerStates:
         """Replace the state with the producers from a snapshot."""
         self.clear(end_offset)
         for producer in producers:
-            producer.recalled = False
+            producer.has_all_batches = False
             self.by_id[producer.producer_id] = producer
-        open_ones = [(p.txn_first_offset, p.producer_id) for p in producers if p.txn_first_offset >= 0]
-        self.ongoing = dict(sorted(open_ones))
+        open_transactions = [(p.txn_first_offset, p.producer_id) for p in producers if p.txn_first_offset >= 0]
+        self.ongoing = dict(sorted(open_transactions))
 
     # Verification of transactional writes (KIP-890).
     def has_ongoing_transaction(self, producer_id: int, epoch: int) -> bool:
@@ -273,7 +273,9 @@ class ProducerStates:
             verification.lowest_sequence = sequence
         return verification
 
-    def who_begins(self, producer_id: int, epoch: int, sequence: int, verification: Verification) -> Producer | None:
+    def producer_starting_transaction(
+        self, producer_id: int, epoch: int, sequence: int, verification: Verification
+    ) -> Producer | None:
         """Return the producer if the batch is next in sequence and starts a verified transaction in the same epoch."""
         producer = self.by_id.get(producer_id)
         if (
@@ -288,7 +290,7 @@ class ProducerStates:
             return producer
         return None
 
-    def begin(self, producer: Producer, first_offset: int) -> None:
+    def begin_transaction(self, producer: Producer, first_offset: int) -> None:
         """Record that the first batch of a verified transaction was written at `first_offset`."""
         producer.txn_first_offset = first_offset
         self.ongoing[first_offset] = producer.producer_id
@@ -352,7 +354,7 @@ def stage_data(
     sequences: bool,
     fenced: bool = True,
     verification: Verification | None = None,
-) -> Refusal | None:
+) -> Rejection | None:
     """Apply a data batch to a staged producer, or return the error code and message that reject it.
 
     `sequences` enables the sequence checks, for client batches. `fenced` enables the epoch and transaction checks,
@@ -364,9 +366,9 @@ def stage_data(
             f"producer {batch.producer_id} sent epoch {epoch}, which is lower than its current epoch {producer.epoch}"
         )
     if sequences:
-        refusal = _check_sequence(producer, batch, verification)
-        if refusal is not None:
-            return refusal
+        rejection = _check_sequence(producer, batch, verification)
+        if rejection is not None:
+            return rejection
     transactional = batch.attributes & TRANSACTIONAL_FLAG != 0
     if producer.txn_first_offset >= 0 and not transactional:
         if fenced:
@@ -381,29 +383,29 @@ def stage_data(
     return None
 
 
-def _check_sequence(producer: Producer, batch: RecordBatch, verification: Verification | None) -> Refusal | None:
+def _check_sequence(producer: Producer, batch: RecordBatch, verification: Verification | None) -> Rejection | None:
     sequence, epoch = batch.base_sequence, batch.producer_epoch
     if verification is not None and verification.bumped and sequence > 0 and not producer.batches:
-        last = "its first batch in this partition and epoch must have sequence 0"
+        reason = "its first batch in this partition and epoch must have sequence 0"
     elif verification is not None and sequence > verification.lowest_sequence:
-        last = f"the transaction's first batch has sequence {verification.lowest_sequence}"
+        reason = f"the transaction's first batch has sequence {verification.lowest_sequence}"
     elif epoch != producer.epoch:
         if sequence == 0 or producer.epoch < 0:  # An unknown producer may start at any sequence.
             return None
-        last = f"the new epoch {epoch} (after {producer.epoch}) must start at sequence 0"
+        reason = f"the new epoch {epoch} (after {producer.epoch}) must start at sequence 0"
     else:
         last_sequence = producer.last_sequence
         if sequence == last_sequence + 1 or (sequence == 0 and last_sequence == MAX_SEQUENCE):
             return None
-        last = f"its last sequence was {last_sequence}"
+        reason = f"its last sequence was {last_sequence}"
     return ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, (
-        f"producer {batch.producer_id} (epoch {epoch}) sent sequence {sequence}, but {last}"
+        f"producer {batch.producer_id} (epoch {epoch}) sent sequence {sequence}, but {reason}"
     )
 
 
 def stage_marker(
     producer: Producer, batch: RecordBatch, offset: int, *, fenced: bool = True, bumped: bool = False
-) -> CompletedTransaction | Refusal | None:
+) -> CompletedTransaction | Rejection | None:
     """Apply a transaction marker to a staged producer. Return the completed transaction or an error.
 
     Return None if the transaction has no data in this log or compaction has emptied the batch. `bumped` is true if
@@ -439,9 +441,9 @@ def stage_marker(
 
 def read_marker(batch: RecordBatch) -> tuple[bool, int, int] | None:
     """Return (aborted, coordinator epoch, timestamp) for a transaction marker, or None for other control batches."""
-    is_odd = batch.attributes & (CODEC_MASK | APPEND_TIME_FLAG)
-    if batch.length == USUAL_MARKER_SIZE and batch.record_count == 1 and not is_odd:
-        lengths, kind, value_length, coordinator_epoch, headers = _usual_marker(batch.buffer, batch.position)
+    is_nonstandard = batch.attributes & (CODEC_MASK | APPEND_TIME_FLAG)
+    if batch.length == STANDARD_MARKER_SIZE and batch.record_count == 1 and not is_nonstandard:
+        lengths, kind, value_length, coordinator_epoch, headers = _unpack_standard_marker(batch.buffer, batch.position)
         if lengths == b"\x20\0\0\0\x08" and value_length == 12 and kind in (0, 1) and not headers:
             return kind == 0, coordinator_epoch, batch.base_timestamp
     from blumfeld.protocol.records import ControlType, read_control_records

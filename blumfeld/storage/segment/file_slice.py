@@ -67,7 +67,7 @@ class FileSlice:
         except FileNotFoundError as error:
             raise SliceLost(f"{self._segment.data.path} was deleted while it was being read") from error
         except OSError as error:
-            self._log.home.fail(error, f"reading {self._log.topic_partition}")
+            self._log.log_dir.fail(error, f"reading {self._log.topic_partition}")
             raise SliceLost(f"{self._segment.data.path} cannot be read") from error
         if len(data) < size:
             raise SliceLost(f"{self._segment.data.path} was truncated while it was being read")
@@ -80,7 +80,7 @@ class FileSlice:
             if log.generation != self._generation or self._segment not in log.segments:
                 raise SliceLost(f"{data.path} was truncated or is no longer part of its log")
             self._hints = log.hints
-        if log.deleted or log.home.error is not None:
+        if log.deleted or log.log_dir.error is not None:
             raise SliceLost(f"{log.topic_partition} is no longer served")
 
     def _file(self) -> File:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from blumfeld.env.disk import Disk, File
 
 
-NONE_LEFT = (errno.EMFILE, errno.ENFILE)
+TOO_MANY_OPEN_FILES = (errno.EMFILE, errno.ENFILE)
 """The error numbers for too many open files in the process or in the system."""
 
 
@@ -31,7 +31,7 @@ class DataFile:
     Hot paths access `file` directly and set `recent`, which protects the file from the next eviction.
     """
 
-    __slots__ = ("_open_files", "closing", "file", "make_way", "path", "pins", "recent")
+    __slots__ = ("_open_files", "closing", "create_directory", "file", "path", "pins", "recent")
 
     def __init__(self, open_files: OpenFiles, path: str) -> None:
         self._open_files = open_files
@@ -40,7 +40,7 @@ class DataFile:
         self.pins = 0
         self.recent = False
         self.closing = False
-        self.make_way: Callable[[], None] | None = None
+        self.create_directory: Callable[[], None] | None = None
         """Creates the log's directory on first use, if neither it nor the file exists yet."""
 
     def use(self, *, create: bool = False) -> File:
@@ -48,9 +48,9 @@ class DataFile:
         self.recent = True
         if self.file is not None:
             return self.file
-        if self.make_way is not None:
-            self.make_way()
-            self.make_way, create = None, True
+        if self.create_directory is not None:
+            self.create_directory()
+            self.create_directory, create = None, True
         return self._open_files.open(self, create=create)
 
     @contextmanager
@@ -96,18 +96,18 @@ class OpenFiles:
             if data_file.file is not None:
                 return data_file.file
             self._evict(len(self._queue) + 1 - self.capacity)
-            return self._with_room(lambda: self._open(data_file, create))
+            return self._open_with_eviction(lambda: self._open(data_file, create))
 
     def open_other(self, path: str) -> File:
         """Create and open a short-lived file that does not count toward the limit."""
         with self._lock:
-            return self._with_room(lambda: self._disk.open(path, create=True))
+            return self._open_with_eviction(lambda: self._disk.open(path, create=True))
 
-    def _with_room(self, open_one: Callable[[], File]) -> File:
+    def _open_with_eviction(self, open_one: Callable[[], File]) -> File:
         try:
             return open_one()
         except OSError as error:
-            if error.errno not in NONE_LEFT:
+            if error.errno not in TOO_MANY_OPEN_FILES:
                 raise
             self._evict(len(self._queue) // 2 + 1)  # Other parts of the process hold the descriptors.
             return open_one()
@@ -119,9 +119,9 @@ class OpenFiles:
         return file
 
     def _evict(self, excess: int) -> None:
-        chances = 2 * len(self._queue)
-        while excess > 0 and chances > 0:
-            chances -= 1
+        attempts = 2 * len(self._queue)
+        while excess > 0 and attempts > 0:
+            attempts -= 1
             candidate = next(iter(self._queue))
             if candidate.recent or candidate.pins:
                 candidate.recent = False

@@ -22,7 +22,7 @@ from collections.abc import Callable
 from struct import Struct
 from typing import TYPE_CHECKING, Self
 
-from blumfeld.storage.errors import WouldWait
+from blumfeld.storage.errors import WouldBlock
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Buffer, Disk, File
@@ -63,17 +63,17 @@ class LoadedIndexes:
         with self.lock:
             self._queue.append(index)
             self._bytes += size
-            chances = 2 * len(self._queue)
-            while self._bytes > self._max_bytes and chances > 0:
-                chances -= 1
+            attempts = 2 * len(self._queue)
+            while self._bytes > self._max_bytes and attempts > 0:
+                attempts -= 1
                 candidate = self._queue.popleft()
                 if candidate is index or candidate.recent:
                     candidate.recent = candidate is index
                     self._queue.append(candidate)
                 else:
-                    self._bytes -= candidate.forget()
+                    self._bytes -= candidate.unload()
 
-    def grown(self, size: int) -> None:
+    def adjust_size(self, size: int) -> None:
         """Account for a change of `size` bytes, which may be negative, in a loaded index."""
         with self.lock:
             self._bytes += size
@@ -85,7 +85,7 @@ class LoadedIndexes:
         with self.lock:
             if index.loaded:
                 self._queue.remove(index)
-                self._bytes -= index.forget()
+                self._bytes -= index.unload()
 
 
 class Index:
@@ -93,9 +93,9 @@ class Index:
 
     __slots__ = (
         "_body",
-        "_held",
         "_loaded",
         "_original",
+        "_rebuilding",
         "_size",
         "_tail",
         "base_offset",
@@ -117,7 +117,7 @@ class Index:
         self._size = 0 if new else -1
         """The size of the entries in the file, in bytes, or -1 if the file has not been read yet."""
         self._tail = bytearray()
-        self._held = False
+        self._rebuilding = False
         """Whether the index is being rebuilt, in which case nothing is written until `finish_rebuild`."""
 
     @property
@@ -131,9 +131,9 @@ class Index:
         return self._known_size() + len(self._tail) >= self.max_bytes
 
     @property
-    def held(self) -> bool:
+    def is_rebuilding(self) -> bool:
         """Whether the index is being rebuilt."""
-        return self._held
+        return self._rebuilding
 
     @property
     def loaded(self) -> bool:
@@ -145,10 +145,10 @@ class Index:
         copy = type(self)(self._loaded, self.path, self.base_offset, self.max_bytes, new=False)
         copy._original = self
         copy._size, copy._tail = self._size, bytearray(self._tail)
-        copy._held = self._held  # Copy this last, to detect a rebuild that started during the copy.
+        copy._rebuilding = self._rebuilding  # Copy this last, to detect a rebuild that started during the copy.
         return copy
 
-    def load_at_once(self, max_bytes: int) -> int:
+    def load_nonblocking(self, max_bytes: int) -> int:
         """Load the index without blocking, and return the number of bytes read.
 
         Raises:
@@ -160,7 +160,7 @@ class Index:
         def read(file: File, size: int) -> Buffer:
             data = file.read_cached(0, size) if size <= max_bytes else None
             if data is None:
-                raise WouldWait
+                raise WouldBlock
             return data
 
         return len(self._load(read))
@@ -170,25 +170,25 @@ class Index:
             self._load()
         return self._size
 
-    def forget(self) -> int:
+    def unload(self) -> int:
         """Drop the cached entries and return their size in bytes."""
         body, self._body = self._body, None
         return 0 if body is None else len(body)
 
-    def _content(self, at_once: int | None = None) -> bytearray:
+    def _content(self, nonblocking_bytes: int | None = None) -> bytearray:
         """Return the entries in the file. If `nonblocking_bytes` is set, load them with `load_nonblocking`."""
-        if self._held and self._original is not None:
+        if self._rebuilding and self._original is not None:
             raise CorruptIndex(f"{self.path} is being rebuilt")
         self.recent = True
-        if self._body is None and at_once is not None and self._size:
-            self.load_at_once(at_once)
+        if self._body is None and nonblocking_bytes is not None and self._size:
+            self.load_nonblocking(nonblocking_bytes)
         body = self._body
         return body if body is not None else self._load()
 
     def _load(self, read: Callable[[File, int], Buffer] | None = None) -> bytearray:
         if self._size == 0:
             return bytearray()
-        body = self._read(read if read is not None else _read_waiting)
+        body = self._read(read if read is not None else _read_blocking)
         self._check(body)
         self._size = len(body)
         self._body = body
@@ -225,7 +225,7 @@ class Index:
 
     def write(self) -> None:
         """Write the buffered entries to the file, creating and preallocating it if necessary."""
-        if not self._tail or self._held:
+        if not self._tail or self._rebuilding:
             return
         size = self._known_size()
         file = self._loaded.open(self, create=True)
@@ -239,17 +239,17 @@ class Index:
         body = self._body
         if body is not None:
             body += self._tail
-            self._loaded.grown(len(self._tail))
+            self._loaded.adjust_size(len(self._tail))
         self._size = size + len(self._tail)
         self._tail = bytearray()
 
-    def replace(self) -> None:
+    def finish_rebuild(self) -> None:
         """Atomically replace the file with the entries that were added since `start_rebuild`."""
         with self._loaded.lock:
             self._loaded.disk.write_file_atomically(self.path, self._tail)
         self._size = len(self._tail)
         self._tail = bytearray()
-        self._held = False
+        self._rebuilding = False
 
     def seal(self, *, sync: bool = False) -> None:
         """Write all entries and trim the file to their size, creating an empty file if there are none."""
@@ -275,24 +275,24 @@ class Index:
 
     def reset(self) -> None:
         """Remove all entries. The file is truncated at the next write."""
-        self._forget_all()
-        self._held = False
+        self._clear()
+        self._rebuilding = False
 
-    def _forget_all(self) -> None:
+    def _clear(self) -> None:
         self._loaded.discard(self)
         self._tail = bytearray()
         self._size = 0
 
-    def hold(self) -> None:
+    def start_rebuild(self) -> None:
         """Remove all entries from memory, and leave the file unchanged until `finish_rebuild`."""
-        self._held = True  # Set this first, so that a concurrent copy is marked as invalid.
-        self._forget_all()
+        self._rebuilding = True  # Set this first, so that a concurrent copy is marked as invalid.
+        self._clear()
 
     def release(self) -> None:
         """Drop the cached contents of the file. Unwritten entries are kept."""
         self._loaded.discard(self)
 
-    def _cut(self, size: int) -> None:
+    def _truncate_bytes(self, size: int) -> None:
         """Truncate the index to its first `size` bytes of entries."""
         written = self._known_size()
         if size >= written:
@@ -307,7 +307,7 @@ class Index:
         body = self._body
         if body is not None:
             del body[size:]
-            self._loaded.grown(size - written)
+            self._loaded.adjust_size(size - written)
         self._size = size
 
 
@@ -323,7 +323,7 @@ class OffsetIndex(Index):
         if len(self._tail) >= _TAIL_BYTES:
             self.write()
 
-    def position_for(self, offset: int, at_once: int | None = None) -> tuple[int, int]:
+    def position_for(self, offset: int, nonblocking_bytes: int | None = None) -> tuple[int, int]:
         """Return the lowest and highest file position at which the batch containing or following `offset` can start.
 
         The highest position is -1 if no later entry bounds it. If `nonblocking_bytes` is set, the index is loaded with
@@ -336,7 +336,7 @@ class OffsetIndex(Index):
             start = _unpack_int32(tail, (entry << 3) + 4)[0]
             following = (entry + 1) << 3
             return start, _unpack_int32(tail, following + 4)[0] if following < len(tail) else -1
-        body = self._content(at_once)
+        body = self._content(nonblocking_bytes)
         entry = _floor_int32(body, len(body) >> 3, 0, relative)
         following = (entry + 1) << 3
         if following < len(body):
@@ -345,13 +345,13 @@ class OffsetIndex(Index):
             end = _unpack_int32(tail, 4)[0] if tail else -1
         return (_unpack_int32(body, (entry << 3) + 4)[0] if entry >= 0 else 0), end
 
-    def boundary_before(self, position: int, at_once: int | None = None) -> int:
+    def boundary_before(self, position: int, nonblocking_bytes: int | None = None) -> int:
         """Return the last indexed batch position at or before `position`, or 0 if there is none."""
         tail = self._tail
         if tail and _unpack_int32(tail, 4)[0] <= position:
             entry = _floor_int32(tail, len(tail) >> 3, 4, position)
             return int(_unpack_int32(tail, (entry << 3) + 4)[0])
-        body = self._content(at_once)
+        body = self._content(nonblocking_bytes)
         entry = _floor_int32(body, len(body) >> 3, 4, position)
         return int(_unpack_int32(body, (entry << 3) + 4)[0]) if entry >= 0 else 0
 
@@ -366,7 +366,7 @@ class OffsetIndex(Index):
         body, tail = self._content(), self._tail
         kept = _floor_int32(body, len(body) >> 3, 0, relative) + 1
         kept += _floor_int32(tail, len(tail) >> 3, 0, relative) + 1
-        self._cut(kept << 3)
+        self._truncate_bytes(kept << 3)
 
     def all(self) -> list[tuple[int, int]]:
         """Return all entries as (last offset, position) pairs, for tests and tools."""
@@ -434,7 +434,7 @@ class TimeIndex(Index):
 
     def truncate(self, offset: int) -> None:
         """Remove the entries at or above `offset`."""
-        self._cut(self._kept_below(self._content() + self._tail, offset))
+        self._truncate_bytes(self._kept_below(self._content() + self._tail, offset))
 
     def _kept_below(self, data: bytearray, offset: int) -> int:
         relative = offset - self.base_offset
@@ -456,7 +456,7 @@ class TimeIndex(Index):
             raise CorruptIndex(f"{self.path} has invalid entries: the first is {first} and the last is {last}")
 
 
-def _read_waiting(file: File, size: int) -> Buffer:
+def _read_blocking(file: File, size: int) -> Buffer:
     return file.read_at(0, size)
 
 

@@ -49,7 +49,7 @@ class Segment:
         "config",
         "data",
         "full",
-        "home",
+        "log_dir",
         "offset_index",
         "roll_jitter_ms",
         "size",
@@ -59,7 +59,7 @@ class Segment:
 
     def __init__(
         self,
-        home: LogDirectory,
+        log_dir: LogDirectory,
         directory: str,
         base_offset: int,
         config: LogConfig,
@@ -70,21 +70,21 @@ class Segment:
         suffix: str = "",
     ) -> None:
         """Initialize the segment. `new` means that its files do not exist; `suffix` is appended to their names."""
-        self.home = home
+        self.log_dir = log_dir
         self.base_offset = base_offset
         self.config = config
         self.size = size
         path = f"{directory}/{base_offset:020}"
-        self.data = DataFile(home.open_files, path + LOG_SUFFIX + suffix)
-        indexes, index_bytes = home.loaded_indexes, config.segment_index_bytes
+        self.data = DataFile(log_dir.open_files, path + LOG_SUFFIX + suffix)
+        indexes, index_bytes = log_dir.loaded_indexes, config.segment_index_bytes
         self.offset_index = OffsetIndex(indexes, path + INDEX_SUFFIX + suffix, base_offset, index_bytes, new=new)
         self.time_index = TimeIndex(indexes, path + TIME_INDEX_SUFFIX + suffix, base_offset, index_bytes, new=new)
-        self.txn_index = TransactionIndex(home.disk, path + TXN_INDEX_SUFFIX + suffix, exists=has_txn_index)
+        self.txn_index = TransactionIndex(log_dir.disk, path + TXN_INDEX_SUFFIX + suffix, exists=has_txn_index)
         self.full = False
         """Whether an index is full, so that the segment must be rolled."""
         jitter = min(config.segment_jitter_ms, config.roll_ms)
-        self.roll_jitter_ms = home.jitter(jitter) if jitter > 0 and home.jitter is not None else 0
-        self._created_ms = home.clock.time_ms()
+        self.roll_jitter_ms = log_dir.jitter(jitter) if jitter > 0 and log_dir.jitter is not None else 0
+        self._created_ms = log_dir.clock.time_ms()
         self._first_timestamp: int | None = None
         self._max_timestamp: int | None = -1 if size == 0 else None
         self._offset_of_max_timestamp = base_offset
@@ -116,7 +116,7 @@ class Segment:
     @property
     def known_max_timestamp(self) -> int | None:
         """The value of `max_timestamp` if it is available without I/O, and None otherwise."""
-        return None if self.time_index.held else self._max_timestamp
+        return None if self.time_index.is_rebuilding else self._max_timestamp
 
     @property
     def offset_of_max_timestamp(self) -> int:
@@ -144,8 +144,8 @@ class Segment:
         timestamp = self.max_timestamp
         if timestamp >= 0:
             return timestamp
-        with self.home.lock:  # Another thread may be renaming the file.
-            return self.home.disk.modified_ms(self.data.path)
+        with self.log_dir.lock:  # Another thread may be renaming the file.
+            return self.log_dir.disk.modified_ms(self.data.path)
 
     @property
     def first_timestamp(self) -> int:
@@ -166,10 +166,10 @@ class Segment:
         else:  # the rest of the file is preallocated
             file.write_at(position, b"".join(parts) if isinstance(parts, list) else parts)
         self.size = position + size
-        self.note(position, size, last_offset, max_timestamp)
+        self.index_batch(position, size, last_offset, max_timestamp)
         return position
 
-    def append_batches(self, batches: Buffer, noted: list[tuple[int, int, int]]) -> int:
+    def append_batches(self, batches: Buffer, batch_infos: list[tuple[int, int, int]]) -> int:
         """Append several batches with one write and return the position of the first.
 
         `batch_infos` has the size, last offset and max timestamp of each batch.
@@ -181,12 +181,12 @@ class Segment:
         else:
             file.write_at(position, batches)
         self.size = position + len(batches)
-        for size, last_offset, max_timestamp in noted:
-            self.note(position, size, last_offset, max_timestamp)
+        for size, last_offset, max_timestamp in batch_infos:
+            self.index_batch(position, size, last_offset, max_timestamp)
             position += size
         return first
 
-    def note(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
+    def index_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
         """Update the max timestamp for a written batch, and add index entries if they are due."""
         if position == 0:
             self._first_timestamp = max_timestamp
@@ -206,11 +206,15 @@ class Segment:
 
     def should_roll(self, size: int, last_offset: int, max_timestamp: int, now_ms: int) -> bool:
         """Return whether an append of `size` bytes that ends at `last_offset` needs a new segment."""
-        own = self.size
+        current_size = self.size
         config = self.config
-        if own == 0:
+        if current_size == 0:
             return last_offset - self.base_offset > MAX_RELATIVE_OFFSET
-        if own + size > config.segment_bytes or self.full or last_offset - self.base_offset > MAX_RELATIVE_OFFSET:
+        if (
+            current_size + size > config.segment_bytes
+            or self.full
+            or last_offset - self.base_offset > MAX_RELATIVE_OFFSET
+        ):
             return True
         first = self._first_timestamp
         if first is None:
@@ -230,10 +234,10 @@ class Segment:
         return first
 
     # Lookups
-    def start_position(self, offset: int, at_once: int | None = None) -> tuple[int, int]:
+    def start_position(self, offset: int, nonblocking_bytes: int | None = None) -> tuple[int, int]:
         """Return `OffsetIndex.position_for(offset)`, rebuilding the indexes first if they are corrupt."""
         try:
-            return self.offset_index.position_for(offset, at_once)
+            return self.offset_index.position_for(offset, nonblocking_bytes)
         except CorruptIndex as error:
             self.rebuild_indexes(error)
             return self.offset_index.position_for(offset)
@@ -298,7 +302,7 @@ class Segment:
             self.size = position
             if position == 0:
                 self._first_timestamp = None
-                self._created_ms = self.home.clock.time_ms()
+                self._created_ms = self.log_dir.clock.time_ms()
             self._find_max_timestamp()
         return self.next_offset()
 
@@ -315,21 +319,21 @@ class Segment:
     def rebuild_indexes(self, reason: object) -> None:
         """Rebuild the offset and time indexes from the data file."""
         _logger.warning("Rebuilding the indexes of %s: %s", self.data.path, reason)
-        self.offset_index.hold()
-        self.time_index.hold()
+        self.offset_index.start_rebuild()
+        self.time_index.start_rebuild()
         self.set_max_timestamp(-1, self.base_offset)
         self._since_index = 0
         try:
             for position, header, batch in scan(self.data.use(), 0, self.size):
                 largest = max_timestamps.of_scanned(header, batch, self.config)
-                self.note(position, len(batch), header[BASE_OFFSET] + header[LAST_OFFSET_DELTA], largest)
+                self.index_batch(position, len(batch), header[BASE_OFFSET] + header[LAST_OFFSET_DELTA], largest)
         except BadBatch as error:
             _logger.error("%s is damaged %s", self.data.path, error)
         self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)
-        self.offset_index.replace()
-        self.time_index.replace()
+        self.offset_index.finish_rebuild()
+        self.time_index.finish_rebuild()
 
-    def start_over(self) -> None:
+    def reset_indexes(self) -> None:
         """Clear the indexes and timestamps before a recovery scan indexes every batch again."""
         self.offset_index.reset()
         self.time_index.reset()
@@ -369,9 +373,9 @@ class Segment:
         """Write the buffered index entries, then close the data file and drop the cached indexes."""
         self.offset_index.write()
         self.time_index.write()
-        self.let_go()
+        self.close_handles()
 
-    def let_go(self) -> None:
+    def close_handles(self) -> None:
         """Close the data file and drop the cached indexes, keeping unwritten index entries."""
         self.data.close()
         self.offset_index.release()
@@ -384,9 +388,9 @@ class Segment:
 
     def rename(self, old_suffix: str, new_suffix: str) -> list[str]:
         """Change the suffix of the segment's files, data file first, and return the new paths. This is thread-safe."""
-        disk = self.home.disk
+        disk = self.log_dir.disk
         renamed = []
-        with self.home.lock:  # Files are opened by path under this lock.
+        with self.log_dir.lock:  # Files are opened by path under this lock.
             for holder in (self.data, self.offset_index, self.time_index, self.txn_index):
                 target = holder.path.removesuffix(old_suffix) + new_suffix
                 try:

@@ -29,25 +29,25 @@ _last_stable_offset_at = Struct(">26xq").unpack_from
 class TransactionIndex:
     """The aborted transactions whose markers are in one segment."""
 
-    __slots__ = ("_content", "_disk", "_warmed", "exists", "path")
+    __slots__ = ("_content", "_disk", "_preloaded", "exists", "path")
 
     def __init__(self, disk: Disk, path: str, *, exists: bool) -> None:
         self._disk = disk
         self.path = path
         self.exists = exists
         self._content: bytearray | None = None
-        self._warmed: bytes | None = None
+        self._preloaded: bytes | None = None
         """The file contents preloaded by a worker thread. They are ignored once `_content` is set."""
 
     @property
-    def is_cold(self) -> bool:
+    def needs_load(self) -> bool:
         """Whether the next access would read the file from disk."""
-        return self.exists and self._content is None and self._warmed is None
+        return self.exists and self._content is None and self._preloaded is None
 
-    def warm(self) -> None:
+    def preload(self) -> None:
         """Read the file into memory ahead of its use. This is thread-safe and may raise OSError."""
-        if self.is_cold:
-            self._warmed = self._disk.read_file(self.path)
+        if self.needs_load:
+            self._preloaded = self._disk.read_file(self.path)
 
     def append(self, aborted: AbortedTransaction) -> None:
         """Append an aborted transaction, whose marker must follow those of all existing entries."""
@@ -65,12 +65,12 @@ class TransactionIndex:
     def _loaded(self) -> bytearray:
         content = self._content
         if content is None:
-            warmed = self._warmed
+            preloaded = self._preloaded
             content = bytearray()
             if self.exists:
-                content += self._disk.read_file(self.path) if warmed is None else warmed
+                content += self._disk.read_file(self.path) if preloaded is None else preloaded
             del content[len(content) - len(content) % ENTRY.size :]
-            self._content, self._warmed = content, None
+            self._content, self._preloaded = content, None
         return content
 
     def copy(self) -> bytes:
@@ -100,7 +100,7 @@ class TransactionIndex:
 
     def reaches(self, end: int) -> bool:
         """Return whether later indexes cannot have transactions that start before `end`. Uses only cached data."""
-        content = self._content or self._warmed or b""
+        content = self._content or self._preloaded or b""
         last = len(content) // ENTRY.size - 1
         return last >= 0 and _last_stable_offset_at(content, last * ENTRY.size)[0] >= end
 
@@ -126,7 +126,7 @@ class TransactionIndex:
             with suppress(FileNotFoundError):
                 self._disk.remove(self.path)
         self.exists = False
-        self._content = self._warmed = None
+        self._content = self._preloaded = None
 
     def sync(self) -> None:
         """Sync the index file. The log syncs its directory entry."""

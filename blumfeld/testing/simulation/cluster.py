@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from blumfeld.config.sources import load
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.launch.errors import start_failures
-from blumfeld.launch.main import bring_up, take_down
+from blumfeld.launch.main import start_node, stop_node
 from blumfeld.launch.node import Node
 from blumfeld.launch.plan import NodePlan, Plan
 from blumfeld.protocol.primitives import uuid_to_text
@@ -67,7 +67,7 @@ class SimulatedNode:
     @property
     def node(self) -> Node | None:
         """The `Node` object of the running process, or None if no process is running."""
-        return self._node if self._loop is not None and not self._loop.is_over else None
+        return self._node if self._loop is not None and not self._loop.has_exited else None
 
     @property
     def is_up(self) -> bool:
@@ -81,33 +81,33 @@ class SimulatedNode:
             An awaitable that completes when the node is ready, or raises `ProcessEnded` if it exits first.
         """
         assert self.node is None, f"node {self.id} is already running"
-        self._tell("starts")
+        self._log("starts")
         self._loop, self._is_up = self.host.ensure_process(), False
         self._stopping, up = asyncio.Event(), asyncio.Event()
-        self._node = node = Node(self._plan, self.id, self.config, self._fault, self.host.env())
-        self._life = self.host.run(self._live(node, up))
-        self._life.task.add_done_callback(lambda _: self._exit(node))
+        self._node = node = Node(self._plan, self.id, self.config, self._on_fatal_error, self.host.env())
+        self._process = self.host.run(self._run(node, up))
+        self._process.task.add_done_callback(lambda _: self._exit(node))
         self._starting: RemoteTask[bool] = self.host.run(up.wait())
         return self._starting
 
-    async def _live(self, node: Node, up: asyncio.Event) -> None:
+    async def _run(self, node: Node, up: asyncio.Event) -> None:
         """Start the node, serve until it is stopped, and shut it down, as `launch/main.py` does."""
         try:
-            self._is_up = await bring_up(node, self._stopping)
+            self._is_up = await start_node(node, self._stopping)
         except start_failures() as error:
-            self._fault(f"{type(error).__name__}: {error}")
+            self._on_fatal_error(f"{type(error).__name__}: {error}")
         if self._is_up:
-            self._tell("is ready")
+            self._log("is ready")
             up.set()
             await self._stopping.wait()
             self._is_up = False
-            self._tell("stops")
-        await take_down(node)
+            self._log("stops")
+        await stop_node(node)
 
-    def _fault(self, what: str) -> None:
+    def _on_fatal_error(self, message: str) -> None:
         """Record a fatal error and stop the node."""
-        self.faults.append(what)
-        self._tell(f"hit a fatal error: {what}")
+        self.faults.append(message)
+        self._log(f"hit a fatal error: {message}")
         self._stopping.set()
 
     def _exit(self, node: Node) -> None:
@@ -116,7 +116,7 @@ class SimulatedNode:
             tasks = asyncio.all_tasks(self.host.ensure_process()) - {self._starting.task}
             self.leaks += [f"task {task.get_coro()!r}" for task in tasks]
             self.leaks += [f"open file {path}" for path in self.host.disk.open_handles()]
-            self._tell("has stopped")
+            self._log("has stopped")
             self.host.kill()
 
     async def stop(self) -> None:
@@ -124,20 +124,20 @@ class SimulatedNode:
         if self.node is not None:
             self.host.ensure_process().call_soon(self._stopping.set)
             with suppress(ProcessEnded):
-                await self._life
+                await self._process
 
     def kill(self) -> None:
         """Kill the process immediately. Everything that it wrote survives, even if it was not flushed."""
-        self._tell("is killed")
+        self._log("is killed")
         self.host.kill()
 
     def cut_power(self) -> None:
         """Cut the host's power. The seed decides which unflushed writes survive."""
-        self._tell("loses power")
+        self._log("loses power")
         self.host.cut_power()
 
-    def _tell(self, what: str) -> None:
-        self.host.universe.log(what, who=self.host.name)
+    def _log(self, message: str) -> None:
+        self.host.universe.log(message, who=self.host.name)
 
 
 class SimulatedCluster:
@@ -172,7 +172,7 @@ class SimulatedCluster:
             is_controller = planned[node_id] in quorum
             listeners = [f"PLAINTEXT://{host.address}:{PORT}"] * is_broker
             listeners += [f"CONTROLLER://{host.address}:{CONTROLLER_PORT}"] * is_controller
-            own = {
+            node_properties = {
                 "node.id": str(node_id),
                 "process.roles": ",".join(["broker"] * is_broker + ["controller"] * is_controller),
                 "listeners": ",".join(listeners),
@@ -181,7 +181,7 @@ class SimulatedCluster:
                 "log.dirs": DIRECTORY,
                 **(properties or {}),
             }
-            config = load(profile=PROFILE, brokers=brokers, planned=own)
+            config = load(profile=PROFILE, brokers=brokers, planned=node_properties)
             plan = Plan(cluster_id, PROFILE, (), quorum if is_controller else (planned[node_id],))
             self.nodes[node_id] = SimulatedNode(host, plan, node_id, config)
         self.bootstrap_servers = ",".join(f"{hosts[node_id].name}:{PORT}" for node_id in range(1, brokers + 1))

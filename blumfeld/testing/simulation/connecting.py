@@ -8,19 +8,19 @@ import os
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.concurrency.backoff import Backoff
-from blumfeld.testing.simulation.network import PortWay
+from blumfeld.testing.simulation.network import PortLink
 from blumfeld.testing.simulation.transport import SimulatedTransport
 
 if TYPE_CHECKING:
     from blumfeld.testing.simulation.loop import SimulatedLoop
 
 FIRST_RETRY_S = 1.0
-GIVE_UP_S = 127.0
+CONNECT_TIMEOUT_S = 127.0
 """The connect timeout. Linux retransmits a SYN six times with exponential backoff."""
 NO_ROUTE_S = 3.0
 
 
-class Connecting:
+class ConnectAttempt:
     """One attempt by a process to connect to an address."""
 
     def __init__(self, loop: SimulatedLoop, address: str, port: int) -> None:
@@ -31,15 +31,15 @@ class Connecting:
         self._own_port = loop.host.next_port()
         self._future: asyncio.Future[SimulatedTransport] = loop.create_future()
         self._backoff = Backoff(FIRST_RETRY_S)
-        self._is_made = False
+        self._is_established = False
         target = universe.network.host_at(loop.host, address)
         if target is None:
             universe.after(NO_ROUTE_S, self._fail, errno.EHOSTUNREACH)
             return
         self._target = target
-        self._there = PortWay(universe.network.link(loop.host, target), port)
-        self._back = PortWay(universe.network.link(target, loop.host), port)
-        universe.after(GIVE_UP_S, self._fail, errno.ETIMEDOUT)
+        self._outbound = PortLink(universe.network.link(loop.host, target), port)
+        self._inbound = PortLink(universe.network.link(target, loop.host), port)
+        universe.after(CONNECT_TIMEOUT_S, self._fail, errno.ETIMEDOUT)
         self._send()
 
     async def done(self) -> SimulatedTransport:
@@ -52,51 +52,51 @@ class Connecting:
             raise
 
     def _send(self) -> None:
-        if self._future.done() or self._loop.is_over:
+        if self._future.done() or self._loop.has_exited:
             return
         self._universe.after(self._backoff.next_delay_s(), self._send)
-        self._travel(self._there, self._arrive)
+        self._transmit(self._outbound, self._arrive)
 
-    def _travel(self, way: PortWay, arrive: Any, *arguments: Any) -> None:
-        if way.is_open:
-            self._universe.after(way.latency_s(), arrive, *arguments)
+    def _transmit(self, link: PortLink, arrive: Any, *arguments: Any) -> None:
+        if link.is_open:
+            self._universe.after(link.latency_s(), arrive, *arguments)
 
     def _arrive(self) -> None:
         """Handle the SYN at the target host: refuse it, or create both ends of the connection."""
-        if not self._there.is_open or self._future.done() or self._is_made:
+        if not self._outbound.is_open or self._future.done() or self._is_established:
             return
         server = self._target.listening.get(self._port)
         if server is None:
-            self._travel(self._back, self._fail, errno.ECONNREFUSED)
+            self._transmit(self._inbound, self._fail, errno.ECONNREFUSED)
             return
-        if not self._back.is_open:
+        if not self._inbound.is_open:
             return
-        self._is_made = True
+        self._is_established = True
         loop = server.get_loop()
         own, other = (self._loop.host.address, self._own_port), (self._address, self._port)
-        near = SimulatedTransport(self._loop, self._there, own, other)
-        far = SimulatedTransport(loop, self._back, other, own)  # type: ignore[arg-type]
+        near = SimulatedTransport(self._loop, self._outbound, own, other)
+        far = SimulatedTransport(loop, self._inbound, other, own)  # type: ignore[arg-type]
         near.peer, far.peer = far, near
-        far.loop.notice(server.accept, far)
-        self._universe.after(self._back.latency_s(), self._succeed, near)
+        far.loop.call_on_io(server.accept, far)
+        self._universe.after(self._inbound.latency_s(), self._succeed, near)
 
     def _succeed(self, transport: SimulatedTransport) -> None:
-        if self._loop.is_over:
+        if self._loop.has_exited:
             return
         if self._future.done():
             transport.closed_by_kernel()
         else:
-            self._loop.notice(self._tell, transport)
+            self._loop.call_on_io(self._set_result, transport)
 
-    def _tell(self, transport: SimulatedTransport) -> None:
+    def _set_result(self, transport: SimulatedTransport) -> None:
         if self._future.done():
             transport.closed_by_kernel()
         else:
             self._future.set_result(transport)
 
     def _fail(self, code: int) -> None:
-        self._loop.notice(self._tell_failure, code)
+        self._loop.call_on_io(self._set_error, code)
 
-    def _tell_failure(self, code: int) -> None:
+    def _set_error(self, code: int) -> None:
         if not self._future.done():
             self._future.set_exception(OSError(code, os.strerror(code), f"{self._address}:{self._port}"))

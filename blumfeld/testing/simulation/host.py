@@ -103,7 +103,7 @@ class Host:
         loop = self._end()
         if loop is not None:
             for transport in list(loop.transports):
-                transport.vanish()
+                transport.drop_silently()
         self.is_on = False
         self.disk.crash()
 

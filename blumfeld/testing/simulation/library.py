@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _AIOKAFKA_RECORDS = "aiokafka.producer.message_accumulator"
 
 
-class Library:
+class StdlibPatches:
     """One simulation's replacements for the standard library's time and randomness."""
 
     def __init__(self, universe: Universe) -> None:
@@ -36,26 +36,29 @@ class Library:
         self._builder: Any = None
 
     @contextmanager
-    def lent(self) -> Iterator[None]:
+    def applied(self) -> Iterator[None]:
         """Give the calling thread simulated time and seeded randomness for the duration of the block."""
         self._thread = threading.get_ident()
         replaced = self._replacements()
         outer = random.getstate()
         random.setstate(self._state)
         _replace(replaced)
-        self.give_time_to_aiokafka()
+        self.patch_aiokafka()
         try:
-            with _methods(datetime, {"now": _now, "utcnow": _utcnow}), _methods(date, {"today": _today}):
+            with (
+                _patched_methods(datetime, {"now": _now, "utcnow": _utcnow}),
+                _patched_methods(date, {"today": _today}),
+            ):
                 yield
         finally:
             if self._builder is not None:
                 self._builder.append = self._builder.append.__wrapped__
                 self._builder = None
-            _replace([(ours, real) for real, ours in replaced])
+            _replace([(simulated, real) for real, simulated in replaced])
             self._state = random.getstate()
             random.setstate(outer)
 
-    def give_time_to_aiokafka(self) -> None:
+    def patch_aiokafka(self) -> None:
         """Patch aiokafka to use simulated record timestamps, because its compiled code reads the system clock."""
         if self._builder is not None or _AIOKAFKA_RECORDS not in sys.modules:
             return
@@ -70,7 +73,7 @@ class Library:
 
     def _replacements(self) -> list[tuple[Any, Any]]:
         """Return the (real function, replacement) pairs."""
-        universe, chance = self._universe, self._random
+        universe, rng = self._universe, self._random
 
         def wall() -> float:
             current = universe.current
@@ -87,7 +90,7 @@ class Library:
         def nanoseconds(clock: Callable[[], float]) -> Callable[[], int]:
             return lambda: int(clock() * 1e9)
 
-        ours: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
+        simulated: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
             (time.time, wall),
             (time.time_ns, nanoseconds(wall)),
             (time.monotonic, monotonic),
@@ -95,19 +98,19 @@ class Library:
             (time.perf_counter, monotonic),
             (time.perf_counter_ns, nanoseconds(monotonic)),
             (time.sleep, sleep),
-            (os.urandom, chance.randbytes),
+            (os.urandom, rng.randbytes),
         ]
-        return [(real, self._for_this_thread(real, replacement)) for real, replacement in ours]
+        return [(real, self._for_this_thread(real, replacement)) for real, replacement in simulated]
 
-    def _for_this_thread(self, real: Callable[..., Any], ours: Callable[..., Any]) -> Callable[..., Any]:
+    def _for_this_thread(self, real: Callable[..., Any], simulated: Callable[..., Any]) -> Callable[..., Any]:
         """Return a function that calls `simulated` on the simulation's thread and `real` on all other threads."""
         thread, current_thread = self._thread, threading.get_ident
 
         @wraps(real)
-        def chosen(*arguments: Any) -> Any:
-            return ours(*arguments) if current_thread() == thread else real(*arguments)
+        def dispatch(*arguments: Any) -> Any:
+            return simulated(*arguments) if current_thread() == thread else real(*arguments)
 
-        return chosen
+        return dispatch
 
 
 def _now(cls: type[datetime], tz: tzinfo | None = None) -> datetime:
@@ -134,17 +137,17 @@ def _replace(pairs: list[tuple[Any, Any]]) -> None:
 
 
 @contextmanager
-def _methods(of: type, ours: dict[str, Callable[..., Any]]) -> Iterator[None]:
+def _patched_methods(target: type, simulated: dict[str, Callable[..., Any]]) -> Iterator[None]:
     """Temporarily replace class methods of a C type in place.
 
     Substituting a subclass would break type comparisons and pickling.
     """
-    attributes: dict[str, Any] = gc.get_referents(of.__dict__)[0]
-    real = {name: attributes[name] for name in ours}
-    attributes.update({name: classmethod(method) for name, method in ours.items()})
-    ctypes.pythonapi.PyType_Modified(ctypes.py_object(of))
+    attributes: dict[str, Any] = gc.get_referents(target.__dict__)[0]
+    real = {name: attributes[name] for name in simulated}
+    attributes.update({name: classmethod(method) for name, method in simulated.items()})
+    ctypes.pythonapi.PyType_Modified(ctypes.py_object(target))
     try:
         yield
     finally:
         attributes.update(real)
-        ctypes.pythonapi.PyType_Modified(ctypes.py_object(of))
+        ctypes.pythonapi.PyType_Modified(ctypes.py_object(target))

@@ -11,25 +11,25 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from blumfeld.testing.simulation.universe import Universe
 
-OWN = "blumfeld"
-OWN_GROUPS = "blumfeld.coordinator.group"
+ROOT_LOGGER = "blumfeld"
+GROUP_LOGGER = "blumfeld.coordinator.group"
 """The logger that reports the causes of rebalances, which the event log includes."""
-CLIENTS = {"aiokafka", "kafka"}
+CLIENT_LOGGERS = {"aiokafka", "kafka"}
 """The client libraries' loggers, which log every failed connection. Only group warnings and assignments are kept."""
-CLIENTS_GROUPS = "aiokafka.consumer.group_coordinator"
+CLIENT_GROUP_LOGGER = "aiokafka.consumer.group_coordinator"
 ASSIGNED = "Setting newly assigned"
-AGAIN_S = 30.0
+REPEAT_INTERVAL_S = 30.0
 """The interval within which a host's repeated warning is suppressed."""
-MEMORY = 1000
+MAX_TRACKED_MESSAGES = 1000
 """The maximum number of distinct warnings that are tracked for suppression."""
 _PARTITION = re.compile(r"TopicPartition\(topic='([^']+)', partition=(\d+)\)")
 
 
 @contextmanager
-def told(universe: Universe, level: int) -> Iterator[None]:
+def capture_logs(universe: Universe, level: int) -> Iterator[None]:
     """Capture log messages in the event log: Blumfeld's from `level` up, and others at their loggers' own levels."""
-    handler = _StoryHandler(universe)
-    levels = {OWN: level, OWN_GROUPS: logging.INFO, CLIENTS_GROUPS: logging.INFO}
+    handler = _EventLogHandler(universe)
+    levels = {ROOT_LOGGER: level, GROUP_LOGGER: logging.INFO, CLIENT_GROUP_LOGGER: logging.INFO}
     before = {logging.getLogger(name): logging.getLogger(name).level for name in levels}
     for logger, lowest in zip(before, levels.values(), strict=True):
         if not logger.isEnabledFor(lowest):
@@ -39,37 +39,37 @@ def told(universe: Universe, level: int) -> Iterator[None]:
         yield
     finally:
         logging.getLogger().removeHandler(handler)
-        for logger, own in before.items():
-            logger.setLevel(own)
+        for logger, original_level in before.items():
+            logger.setLevel(original_level)
 
 
-class _StoryHandler(logging.Handler):
+class _EventLogHandler(logging.Handler):
     def __init__(self, universe: Universe) -> None:
         super().__init__()
         self._universe = universe
-        self._said: dict[tuple[str, str], float] = {}
+        self._logged_at: dict[tuple[str, str], float] = {}
 
     def emit(self, record: logging.LogRecord) -> None:
         text = " ".join(record.getMessage().split())
-        if record.name.partition(".")[0] in CLIENTS and (
-            record.name != CLIENTS_GROUPS or (record.levelno < logging.WARNING and not text.startswith(ASSIGNED))
+        if record.name.partition(".")[0] in CLIENT_LOGGERS and (
+            record.name != CLIENT_GROUP_LOGGER or (record.levelno < logging.WARNING and not text.startswith(ASSIGNED))
         ):
             return
         if record.exc_info and record.exc_info[1] is not None:
             text += f" ({record.exc_info[1]!r})"
         if record.levelno < logging.WARNING:
-            self._universe.log(_assignment(text) if record.name == CLIENTS_GROUPS else text)
+            self._universe.log(_assignment(text) if record.name == CLIENT_GROUP_LOGGER else text)
         else:
-            self._tell_once(f"{record.levelname.lower()}: {text}")
+            self._log_once(f"{record.levelname.lower()}: {text}")
 
-    def _tell_once(self, text: str) -> None:
+    def _log_once(self, text: str) -> None:
         """Add a warning to the event log unless the same host logged it recently."""
-        universe, said = self._universe, self._said
+        universe, logged_at = self._universe, self._logged_at
         key = "" if universe.current is None else universe.current.host.name, text
-        if universe.now >= said.get(key, 0.0) + AGAIN_S:
-            if len(said) >= MEMORY:
-                said.clear()
-            said[key] = universe.now
+        if universe.now >= logged_at.get(key, 0.0) + REPEAT_INTERVAL_S:
+            if len(logged_at) >= MAX_TRACKED_MESSAGES:
+                logged_at.clear()
+            logged_at[key] = universe.now
             universe.log(text)
 
 

@@ -19,7 +19,7 @@ from concurrent.futures import Executor
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.env.names import UnknownHost
-from blumfeld.testing.simulation.connecting import Connecting
+from blumfeld.testing.simulation.connecting import ConnectAttempt
 from blumfeld.testing.simulation.names import address_of
 from blumfeld.testing.simulation.server import SimulatedServer
 from blumfeld.testing.simulation.threads import SimulatedPool
@@ -31,11 +31,11 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-TURN_S = 0.0001
+ITERATION_DELAY_S = 0.0001
 """The usual maximum delay before a loop iteration."""
-HICCUP_S = 0.02
+STALL_S = 0.02
 """The maximum delay before a loop iteration during a simulated scheduler or garbage collection stall."""
-HICCUPS = 0.002
+STALL_PROBABILITY = 0.002
 """The probability that a loop iteration is stalled."""
 DEFAULT_THREADS = 8
 
@@ -54,9 +54,9 @@ class SimulatedFuture(asyncio.Future[T]):
 class SimulatedTask(asyncio.Task[T]):
     """A task that hashes by sequence number instead of address, so that set order is deterministic."""
 
-    def __init__(self, coro: Any, *, loop: SimulatedLoop, **more: Any) -> None:
+    def __init__(self, coro: Any, *, loop: SimulatedLoop, **kwargs: Any) -> None:
         self._number = loop.universe.next_number()
-        super().__init__(coro, loop=loop, **more)
+        super().__init__(coro, loop=loop, **kwargs)
 
     def __hash__(self) -> int:
         return self._number
@@ -68,7 +68,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def __init__(self, host: Host) -> None:
         self.host = host
         self.universe = host.universe
-        self.is_over = False
+        self.has_exited = False
         self.is_paused = False
         self.transports: dict[SimulatedTransport, None] = {}
         """The open connections, which the kernel closes when the process ends."""
@@ -77,9 +77,9 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         self._ready: deque[asyncio.Handle] = deque()
         self._readable: list[asyncio.Handle] = []
         self._due: list[asyncio.Handle] = []
-        self._has_turn = False
+        self._is_scheduled = False
         self._free_at = 0.0
-        self._held: list[tuple[Callable[..., object], tuple[Any, ...]]] = []
+        self._deferred: list[tuple[Callable[..., object], tuple[Any, ...]]] = []
         self._pools: dict[object, SimulatedPool] = {}
         self._task_factory: Callable[..., asyncio.Future[Any]] | None = None
         self._exception_handler: Callable[[asyncio.AbstractEventLoop, dict[str, Any]], object] | None = None
@@ -89,23 +89,23 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
 
     # --- Loop iterations ---
 
-    def _ask_for_turn(self) -> None:
-        if self._has_turn or self.is_paused or self.is_over:
+    def _schedule_iteration(self) -> None:
+        if self._is_scheduled or self.is_paused or self.has_exited:
             return
-        self._has_turn = True
+        self._is_scheduled = True
         universe = self.universe
         random = universe.random.random
-        delay = random() * (TURN_S if random() >= HICCUPS else HICCUP_S)
-        universe.at(max(universe.now + universe.spent, self._free_at) + delay, self._turn)
+        delay = random() * (ITERATION_DELAY_S if random() >= STALL_PROBABILITY else STALL_S)
+        universe.at(max(universe.now + universe.spent, self._free_at) + delay, self._run_iteration)
 
-    def _turn(self) -> None:
+    def _run_iteration(self) -> None:
         """Run one loop iteration: all callbacks that are ready now."""
-        if self.is_over or self.is_paused:
-            self._has_turn = False
+        if self.has_exited or self.is_paused:
+            self._is_scheduled = False
             return
         universe, ready = self.universe, self._ready
         if self._readable or self._due:
-            self._look(universe.random)
+            self._poll(universe.random)
         universe.record_event(self._number, len(ready))
         universe.current = self
         asyncio._set_running_loop(self)
@@ -115,18 +115,18 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
                 if universe.trace is not None:
                     universe.trace.append(f"    {handle!r}")
                 handle._run()
-                if self.is_over:
+                if self.has_exited:
                     break  # type: ignore[unreachable]  # a callback can kill its own process
         asyncio._set_running_loop(None)
         universe.current = None
         self._free_at = universe.now + universe.spent
-        self._has_turn = False
+        self._is_scheduled = False
         if ready or self._readable or self._due:
-            self._ask_for_turn()
-        if self.host.after_turn is not None and not self.is_over:
+            self._schedule_iteration()
+        if self.host.after_turn is not None and not self.has_exited:
             self.host.after_turn()
 
-    def _look(self, random: Any) -> None:
+    def _poll(self, random: Any) -> None:
         """Queue the ready socket and timer callbacks in a seeded order, because real loops differ in this order."""
         readable, self._readable = self._readable, []
         due, self._due = self._due, []
@@ -139,21 +139,21 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             self._ready += readable
             self._ready += due
 
-    def notice(self, callback: Callable[..., object], *arguments: Any) -> None:
+    def call_on_io(self, callback: Callable[..., object], *arguments: Any) -> None:
         """Schedule a socket callback for the next loop iteration."""
-        if not self.is_over:
+        if not self.has_exited:
             self._readable.append(asyncio.Handle(callback, arguments, self, _NO_CONTEXT))
-            self._ask_for_turn()
+            self._schedule_iteration()
 
     # --- Process life cycle ---
 
     def end(self) -> None:
         """Terminate the process and discard all of its pending callbacks."""
-        self.is_over = True
+        self.has_exited = True
         self._ready.clear()
         self._readable.clear()
         self._due.clear()
-        self._held.clear()
+        self._deferred.clear()
         for running in list(self.running):
             running.over()
 
@@ -164,15 +164,15 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def resume(self) -> None:
         """Continue the process and run the work that accumulated while it was paused."""
         self.is_paused = False
-        held, self._held = self._held, []
-        for happens, arguments in held:
-            self.universe.after(0.0, happens, *arguments)
+        deferred, self._deferred = self._deferred, []
+        for callback, arguments in deferred:
+            self.universe.after(0.0, callback, *arguments)
         if self._ready or self._readable or self._due:
-            self._ask_for_turn()
+            self._schedule_iteration()
 
-    def when_resumed(self, happens: Callable[..., object], *arguments: Any) -> None:
+    def when_resumed(self, callback: Callable[..., object], *arguments: Any) -> None:
         """Defer an event until the process is resumed."""
-        self._held.append((happens, arguments))
+        self._deferred.append((callback, arguments))
 
     # --- Callbacks and timers ---
 
@@ -183,10 +183,10 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         self, callback: Callable[..., object], *args: Any, context: contextvars.Context | None = None
     ) -> asyncio.Handle:
         handle = asyncio.Handle(callback, args, self, context)
-        if not self.is_over:
+        if not self.has_exited:
             self._ready.append(handle)
-            if not self._has_turn:
-                self._ask_for_turn()
+            if not self._is_scheduled:
+                self._schedule_iteration()
         return handle
 
     call_soon_threadsafe = call_soon  # type: ignore[assignment]
@@ -200,14 +200,14 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         self, when: float, callback: Callable[..., object], *args: Any, context: contextvars.Context | None = None
     ) -> asyncio.TimerHandle:
         handle = asyncio.TimerHandle(when, callback, args, self, context)
-        if not self.is_over:
-            self.universe.at(max(when, self.universe.now), self._ring, handle)
+        if not self.has_exited:
+            self.universe.at(max(when, self.universe.now), self._on_timer, handle)
         return handle
 
-    def _ring(self, handle: asyncio.TimerHandle) -> None:
-        if not handle._cancelled and not self.is_over:
+    def _on_timer(self, handle: asyncio.TimerHandle) -> None:
+        if not handle._cancelled and not self.has_exited:
             self._due.append(handle)
-            self._ask_for_turn()
+            self._schedule_iteration()
 
     def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
         """Do nothing, because a cancelled timer is skipped when it becomes due."""
@@ -223,16 +223,16 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         *,
         name: object = None,
         context: contextvars.Context | None = None,
-        **more: Any,
+        **kwargs: Any,
     ) -> asyncio.Task[T]:
         if self._task_factory is not None:
             if context is not None:
-                more["context"] = context
-            task = self._task_factory(self, coro, **more)
+                kwargs["context"] = context
+            task = self._task_factory(self, coro, **kwargs)
             if name is not None:
                 task.set_name(name)  # type: ignore[attr-defined]
             return task  # type: ignore[return-value]
-        return SimulatedTask(coro, loop=self, name=None if name is None else str(name), context=context, **more)
+        return SimulatedTask(coro, loop=self, name=None if name is None else str(name), context=context, **kwargs)
 
     def set_task_factory(self, factory: Callable[..., asyncio.Future[Any]] | None) -> None:
         self._task_factory = factory
@@ -266,7 +266,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     # --- The network ---
 
     async def getaddrinfo(  # type: ignore[override]
-        self, host: str | bytes | None, port: int | str | None, **more: Any
+        self, host: str | bytes | None, port: int | str | None, **kwargs: Any
     ) -> list[tuple[int, int, int, str, tuple[str, int]]]:
         name = host.decode() if isinstance(host, bytes) else host or "127.0.0.1"
         try:
@@ -283,17 +283,17 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         *,
         ssl: object = None,
         sock: object = None,
-        **more: Any,
+        **kwargs: Any,
     ) -> tuple[asyncio.Transport, asyncio.BaseProtocol]:
         if ssl or sock is not None or host is None or port is None:
             raise NotImplementedError(
                 "a simulated connection requires a host and a port, and does not support TLS or real sockets"
             )
-        self.universe.library.give_time_to_aiokafka()  # aiokafka may have been imported since the run began
+        self.universe.library.patch_aiokafka()  # aiokafka may have been imported since the run began
         address = (await self.getaddrinfo(host, port))[0][4]
-        transport = await Connecting(self, *address).done()
+        transport = await ConnectAttempt(self, *address).done()
         protocol = protocol_factory()
-        transport.begin(protocol)
+        transport.attach(protocol)
         return transport, protocol
 
     async def create_server(  # type: ignore[override]
@@ -305,7 +305,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         ssl: object = None,
         sock: object = None,
         start_serving: bool = True,
-        **more: Any,
+        **kwargs: Any,
     ) -> SimulatedServer:
         if ssl or sock is not None:
             raise NotImplementedError("a simulated server does not support TLS or real sockets")
@@ -330,10 +330,10 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         """Do nothing, because the simulated loop has no debug mode."""
 
     def is_running(self) -> bool:
-        return not self.is_over
+        return not self.has_exited
 
     def is_closed(self) -> bool:
-        return self.is_over
+        return self.has_exited
 
     def set_exception_handler(
         self, handler: Callable[[asyncio.AbstractEventLoop, dict[str, Any]], object] | None
@@ -349,7 +349,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         error = context.get("exception")
-        if self.is_over:
+        if self.has_exited:
             return
         if error is not None and not isinstance(error, Exception | asyncio.CancelledError):
             self.universe.at(0.0, _raise, error)  # propagate out of `Universe.run`, as for a test timeout
@@ -363,11 +363,11 @@ def _raise(error: BaseException) -> None:
     raise error
 
 
-def _refusing(name: str, reason: str) -> Callable[..., Any]:
-    def refuse(*_: Any, **__: Any) -> Any:
+def _unsupported(name: str, reason: str) -> Callable[..., Any]:
+    def reject(*_: Any, **__: Any) -> Any:
         raise NotImplementedError(f"{name}: {reason}")
 
-    return refuse
+    return reject
 
 
 _REASONS = {
@@ -383,6 +383,6 @@ _REASONS = {
 }
 for _reason, _names in _REASONS.items():
     for _name in _names.split():
-        setattr(SimulatedLoop, _name, _refusing(_name, _reason))
+        setattr(SimulatedLoop, _name, _unsupported(_name, _reason))
 
 _NO_CONTEXT = contextvars.Context()

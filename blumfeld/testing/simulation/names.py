@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.env.names import Names, UnknownHost, is_address
+from blumfeld.env.names import Resolver, UnknownHost, is_ip_address
 
 if TYPE_CHECKING:
     from blumfeld.testing.simulation.host import Host
 
 
-class SimulatedNames(Names):
-    """A host's implementation of `env.names.Names`."""
+class SimulatedNames(Resolver):
+    """A host's implementation of `env.names.Resolver`."""
 
     __slots__ = ("_host",)
 
@@ -22,23 +22,23 @@ class SimulatedNames(Names):
     async def addresses(self, host: str) -> list[str]:
         return [address_of(self._host, host)]
 
-    async def own_name(self) -> str:
+    async def canonical_host_name(self) -> str:
         return self._host.name
 
-    def is_own(self, address: str) -> bool:
+    def is_local_address(self, address: str) -> bool:
         return address == self._host.address or address.startswith("127.")
 
-    def own_address_towards(self, address: str) -> str | None:
+    def source_address_for(self, address: str) -> str | None:
         return address if address.startswith("127.") else self._host.address
 
 
-def address_of(asking: Host, name: str) -> str:
+def address_of(source: Host, name: str) -> str:
     """Resolve a name as seen from a host. Raises `UnknownHost` if no simulated host has that name."""
-    if is_address(name):
+    if is_ip_address(name):
         return name
     if name == "localhost":
         return "127.0.0.1"
-    found = asking.universe.hosts.get(name)
+    found = source.universe.hosts.get(name)
     if found is None:
         raise UnknownHost(f"the name {name} does not resolve (there is no such simulated host)")
     return found.address

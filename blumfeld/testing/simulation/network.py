@@ -14,14 +14,14 @@ if TYPE_CHECKING:
 
 LATENCY_S = 0.0004
 """The maximum latency of 99 % of the segments."""
-LATE_S = 0.02
+TAIL_LATENCY_S = 0.02
 """The maximum latency of the slowest 1 % of the segments."""
 LOOPBACK_S = 0.00005
 RETRANSMISSION_S = 1.0
 """The maximum delay until a sender retransmits after a link is restored."""
 
 
-class Way:
+class Link:
     """The one-way link from one host to another."""
 
     __slots__ = ("_is_loopback", "_universe", "_waiting", "cut_ports", "extra_s", "is_cut", "target")
@@ -47,27 +47,27 @@ class Way:
         random = self._universe.random.random
         if self._is_loopback:
             return LOOPBACK_S * random()
-        return random() * ((LATENCY_S if random() >= 0.01 else LATE_S) + self.extra_s)
+        return random() * ((LATENCY_S if random() >= 0.01 else TAIL_LATENCY_S) + self.extra_s)
 
-    def when_open(self, happens: Callable[[], object]) -> None:
+    def when_open(self, callback: Callable[[], object]) -> None:
         """Schedule a callback for when the link is restored."""
-        self._waiting.append(happens)
+        self._waiting.append(callback)
 
-    def look(self) -> None:
+    def wake_waiters(self) -> None:
         """Schedule the waiting callbacks if the link is open."""
         if self.is_open:
             waiting, self._waiting = self._waiting, []
-            for happens in waiting:
-                self._universe.after(RETRANSMISSION_S * self._universe.random.random(), happens)
+            for callback in waiting:
+                self._universe.after(RETRANSMISSION_S * self._universe.random.random(), callback)
 
 
-class PortWay:
+class PortLink:
     """A view of a link for the connections to one server port."""
 
-    __slots__ = ("_port", "_way", "latency_s", "when_open")
+    __slots__ = ("_link", "_port", "latency_s", "when_open")
 
-    def __init__(self, way: Way, port: int) -> None:
-        self._way = way
+    def __init__(self, way: Link, port: int) -> None:
+        self._link = way
         self._port = port
         self.latency_s = way.latency_s
         self.when_open = way.when_open
@@ -75,7 +75,7 @@ class PortWay:
     @property
     def is_open(self) -> bool:
         """Whether a segment that is sent now arrives."""
-        return self._way.is_open and self._port not in self._way.cut_ports
+        return self._link.is_open and self._port not in self._link.cut_ports
 
 
 class Network:
@@ -83,13 +83,13 @@ class Network:
 
     def __init__(self, universe: Universe) -> None:
         self._universe = universe
-        self._ways: dict[tuple[Host, Host], Way] = {}
+        self._links: dict[tuple[Host, Host], Link] = {}
 
-    def link(self, source: Host, target: Host) -> Way:
+    def link(self, source: Host, target: Host) -> Link:
         """Return the link from one host to another, creating it on first use."""
-        way = self._ways.get((source, target))
+        way = self._links.get((source, target))
         if way is None:
-            way = self._ways[source, target] = Way(self._universe, source, target)
+            way = self._links[source, target] = Link(self._universe, source, target)
         return way
 
     def host_at(self, source: Host, address: str) -> Host | None:
@@ -126,19 +126,19 @@ class Network:
 
     def heal(self) -> None:
         """Remove all cuts and added latency."""
-        for way in self._ways.values():
+        for way in self._links.values():
             way.is_cut = False
             way.cut_ports.clear()
             way.extra_s = 0.0
-            way.look()
+            way.wake_waiters()
 
     def host_is_on(self, host: Host) -> None:
         """Resume delivery on the links to a host that was powered on again."""
-        for way in self._ways.values():
+        for way in self._links.values():
             if way.target is host:
-                way.look()
+                way.wake_waiters()
 
-    def _between(self, one: str, other: str, *, one_way: bool) -> list[Way]:
+    def _between(self, one: str, other: str, *, one_way: bool) -> list[Link]:
         hosts = self._universe.host(one), self._universe.host(other)
         return [self.link(*hosts)] if one_way else [self.link(*hosts), self.link(*hosts[::-1])]
 

@@ -32,7 +32,7 @@ class RemoteTask(Generic[T]):
 
     def done(self) -> bool:
         """Return whether the coroutine has finished or its process has ended."""
-        return self.task.done() or self._loop.is_over
+        return self.task.done() or self._loop.has_exited
 
     def result(self) -> T:
         """Return the finished coroutine's result, or re-raise its exception.
@@ -40,7 +40,7 @@ class RemoteTask(Generic[T]):
         Raises:
             ProcessEnded: If the process ended before the coroutine finished.
         """
-        if not self.task.done() and self._loop.is_over:
+        if not self.task.done() and self._loop.has_exited:
             raise ProcessEnded(self._loop.host.name)
         return self.task.result()
 

@@ -40,7 +40,7 @@ class SimulatedServer(asyncio.AbstractServer):
     def accept(self, transport: SimulatedTransport) -> None:
         """Hand an established connection to the process, or abort it if the server has closed."""
         if self.is_serving():
-            transport.begin(self._protocol_factory())
+            transport.attach(self._protocol_factory())
         else:
             transport.abort()
 

@@ -38,65 +38,65 @@ class Service:
         self._main = main
         self._restart_after_s = restart_after_s
         self._give_up = give_up
-        self._life: RemoteTask[None] | None = None
+        self._process: RemoteTask[None] | None = None
 
     @property
     def is_up(self) -> bool:
         """Whether the service's process is running."""
-        return self._life is not None and not self._life.done()
+        return self._process is not None and not self._process.done()
 
     def start(self) -> None:
         """Start a new process unless one is already running."""
         if not self.is_up:
             self.starts += 1
-            self._tell("starts")
-            self._life = self.host.run(self._live())
+            self._log("starts")
+            self._process = self.host.run(self._run())
 
-    async def _live(self) -> None:
+    async def _run(self) -> None:
         """Run the main coroutine of one process, and schedule the process's exit."""
         universe, restarts = self.host.universe, self._restart_after_s is not None
         try:
             await self._main()
-            self._tell("has exited")
+            self._log("has exited")
             restarts = False
         except asyncio.CancelledError:
-            self._tell("has stopped")
+            self._log("has stopped")
             restarts = False
         except BaseException as error:  # noqa: BLE001  fails the simulated process, not the test
-            self._tell(f"fails: {error!r}")
+            self._log(f"fails: {error!r}")
             if not restarts or not isinstance(error, Exception):
                 self._give_up(error)
-        universe.after(0.0, self._exit, self._life, restarts)
+        universe.after(0.0, self._exit, self._process, restarts)
 
-    def _exit(self, life: RemoteTask[None], restarts: bool) -> None:
+    def _exit(self, process: RemoteTask[None], restarts: bool) -> None:
         """End the process with its remaining tasks and connections, and schedule a restart if requested."""
-        if self._life is life and self.host.loop is not None:
+        if self._process is process and self.host.loop is not None:
             self.host.kill()
             if restarts:
                 self._restart()
 
     async def stop(self) -> None:
         """Stop the service cleanly and wait for it to exit. Call its SIGTERM handler if it has one, or cancel it."""
-        life = self._life
-        if life is None or life.done():
+        process = self._process
+        if process is None or process.done():
             return
         handler = self.host.ensure_process().signal_handlers.get(signal.SIGTERM)
         if handler is None:
-            life.cancel()
+            process.cancel()
         else:
             self.host.ensure_process().call_soon(*handler)
         with suppress(ProcessEnded, asyncio.CancelledError):
-            await life
+            await process
 
     def kill(self) -> None:
         """Kill the process immediately, as SIGKILL does. It restarts if `restart_after_s` is set."""
-        self._tell("is killed")
+        self._log("is killed")
         self.host.kill()
         self._restart()
 
     def cut_power(self) -> None:
         """Cut the host's power without notifying its peers. The service restarts if `restart_after_s` is set."""
-        self._tell("loses power")
+        self._log("loses power")
         self.host.cut_power()
         self._restart()
 
@@ -104,5 +104,5 @@ class Service:
         if self._restart_after_s is not None:
             self.host.universe.after(self._restart_after_s, self.start)
 
-    def _tell(self, what: str) -> None:
-        self.host.universe.log(what, who=self.host.name)
+    def _log(self, message: str) -> None:
+        self.host.universe.log(message, who=self.host.name)

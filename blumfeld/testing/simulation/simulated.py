@@ -45,7 +45,7 @@ def simulated(
     Returns:
         The decorator. It raises TypeError unless the test is a coroutine function with a `world` parameter.
     """
-    planned = tuple(range(seeds)) if isinstance(seeds, int) else tuple(seeds)
+    default_seeds = tuple(range(seeds)) if isinstance(seeds, int) else tuple(seeds)
     properties = {"broker.rack": RACK, **configs(config)}
 
     def decorate(test: Callable[..., Coroutine[Any, Any, T]]) -> Callable[..., T | None]:
@@ -54,21 +54,21 @@ def simulated(
             raise TypeError(f"@simulated requires a coroutine function with a `{WORLD}` parameter, got {test!r}")
 
         @wraps(test)
-        def run(*arguments: Any, seed: int | None = None, **more: Any) -> T | None:
+        def run(*arguments: Any, seed: int | None = None, **kwargs: Any) -> T | None:
             result = None
-            for one in planned if seed is None else (seed,):
-                universe = Universe(one)
+            for current_seed in default_seeds if seed is None else (seed,):
+                universe = Universe(current_seed)
                 cluster = SimulatedCluster(universe, brokers=brokers, properties=properties)
 
                 async def main(universe: Universe = universe, cluster: SimulatedCluster = cluster) -> T:
                     await cluster.start()
                     world = World(universe, cluster)
-                    return await world.watch(test(*arguments, **{WORLD: world}, **more))
+                    return await world.watch(test(*arguments, **{WORLD: world}, **kwargs))
 
                 try:
                     result = universe.run(main(), limit_s=limit_s)
                 except Exception as error:
-                    error.add_note(f"\n{universe.event_log()}\n\n{_how_to_repeat(test, one)}")
+                    error.add_note(f"\n{universe.event_log()}\n\n{_how_to_repeat(test, current_seed)}")
                     raise
                 finally:
                     universe.close()
@@ -77,7 +77,7 @@ def simulated(
         del parameters[WORLD]
         parameters[SEED] = inspect.Parameter(SEED, inspect.Parameter.KEYWORD_ONLY)
         run.__signature__ = inspect.Signature(list(parameters.values()))  # type: ignore[attr-defined]
-        run.simulated_seeds = planned  # type: ignore[attr-defined]
+        run.simulated_seeds = default_seeds  # type: ignore[attr-defined]
         return run
 
     return decorate
@@ -87,16 +87,16 @@ def _how_to_repeat(test: Callable[..., object], seed: int) -> str:
     """Return instructions for reproducing the run with this seed."""
     running = os.environ.get("PYTEST_CURRENT_TEST")
     if running is None:
-        again = f"{test.__qualname__}(seed={seed})"
+        command = f"{test.__qualname__}(seed={seed})"
     else:
-        again = f"pytest --seeds {seed} '{running.rpartition(' ')[0].partition('[')[0]}'"
+        command = f"pytest --seeds {seed} '{running.rpartition(' ')[0].partition('[')[0]}'"
     if sys.flags.hash_randomization and not has_fixed_hashes():
-        again += (
+        command += (
             "\nIf that passes, the failure depends on the order of a string set, which varies between "
             "processes unless\nPYTHONHASHSEED=0 or --seeds is used. Search for a reproducible seed with "
             "`pytest --seeds 0-99`."
         )
-    return f"Seed {seed}. To reproduce: {again}"
+    return f"Seed {seed}. To reproduce: {command}"
 
 
 def has_fixed_hashes() -> bool:

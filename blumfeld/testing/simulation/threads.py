@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from blumfeld.testing.simulation.loop import SimulatedLoop
 
-SOON_S = 0.0005
+USUAL_DELAY_S = 0.0005
 """The usual maximum delay before a work item starts, and before its result is delivered."""
-LATE_S = 0.03
+TAIL_DELAY_S = 0.03
 """The maximum thread delay when the simulated machine is busy."""
 
 
@@ -31,10 +31,10 @@ class SimulatedThreads:
     def pool(self, count: int, name: str) -> Executor:
         return SimulatedPool(self._loop, count, name)
 
-    def waits(self) -> int:
+    def voluntary_switches(self) -> int:
         return 0
 
-    def expect_much(self) -> None:
+    def tune_for_load(self) -> None:
         """Do nothing, because simulated threads do not compete for a CPU."""
 
 
@@ -50,12 +50,12 @@ class _Work(Future[Any]):
 
     def result(self, timeout: float | None = None) -> Any:
         del timeout  # the result is available immediately or never
-        self.pool.hurry(self)
+        self.pool.run_now(self)
         return super().result(0)
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         del timeout
-        self.pool.hurry(self)
+        self.pool.run_now(self)
         return super().exception(0)
 
 
@@ -68,7 +68,7 @@ class SimulatedPool(Executor):
         self._idle = count
         self._name = name
         self._waiting: deque[_Work] = deque()
-        self._begun: dict[_Work, None] = {}
+        self._active: dict[_Work, None] = {}
         self._is_shut = False
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
@@ -76,7 +76,7 @@ class SimulatedPool(Executor):
             raise RuntimeError("cannot schedule new futures after shutdown")
         work = _Work(self, partial(fn, *args, **kwargs))
         self._waiting.append(work)
-        self._begin_next()
+        self._start_next()
         return work
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
@@ -85,38 +85,38 @@ class SimulatedPool(Executor):
             for work in self._waiting:
                 work.cancel()
         if wait:
-            for work in [*self._begun, *self._waiting]:
-                self.hurry(work)
+            for work in [*self._active, *self._waiting]:
+                self.run_now(work)
 
-    def hurry(self, work: _Work) -> None:
+    def run_now(self, work: _Work) -> None:
         """Run a work item and deliver its result immediately, because a caller is blocking on it."""
-        if self._loop.is_over:
+        if self._loop.has_exited:
             return
         if work in self._waiting:
             self._waiting.remove(work)
             self._run(work)
-            self._tell(work)
-        elif work in self._begun:
+            self._deliver(work)
+        elif work in self._active:
             self._run(work)
             self._done(work)
 
-    def _begin_next(self) -> None:
+    def _start_next(self) -> None:
         while self._waiting and self._idle:
             self._idle -= 1
             work = self._waiting.popleft()
-            self._begun[work] = None
-            self._universe.after(self._delay_s(), self._happen, work)
+            self._active[work] = None
+            self._universe.after(self._delay_s(), self._step, work)
 
     def _delay_s(self) -> float:
         random = self._universe.random.random
-        return random() * (SOON_S if random() < 0.95 else LATE_S)
+        return random() * (USUAL_DELAY_S if random() < 0.95 else TAIL_DELAY_S)
 
-    def _happen(self, work: _Work) -> None:
+    def _step(self, work: _Work) -> None:
         """Advance a work item by one step: run it, or deliver its result."""
-        if self._loop.is_over or work not in self._begun:
+        if self._loop.has_exited or work not in self._active:
             return
         if self._loop.is_paused:
-            self._loop.when_resumed(self._happen, work)
+            self._loop.when_resumed(self._step, work)
             return
         self._universe.record_event(self._loop.host.number << 8 | 2, self._name)
         if work.outcome is None:
@@ -124,7 +124,7 @@ class SimulatedPool(Executor):
             self._run(work)
             self._universe.current = outer
             if not work.cancelled():
-                self._universe.after(self._delay_s(), self._happen, work)
+                self._universe.after(self._delay_s(), self._step, work)
                 return
         self._done(work)
 
@@ -141,13 +141,13 @@ class SimulatedPool(Executor):
             asyncio._set_running_loop(running)
 
     def _done(self, work: _Work) -> None:
-        del self._begun[work]
+        del self._active[work]
         self._idle += 1
-        self._tell(work)
-        self._begin_next()
+        self._deliver(work)
+        self._start_next()
 
-    def _tell(self, work: _Work) -> None:
-        if self._loop.is_over or work.outcome is None:
+    def _deliver(self, work: _Work) -> None:
+        if self._loop.has_exited or work.outcome is None:
             return
         value, error = work.outcome
         if error is not None:

@@ -22,18 +22,18 @@ if TYPE_CHECKING:
 
     from blumfeld.protocol.primitives import Buffer
     from blumfeld.testing.simulation.loop import SimulatedLoop
-    from blumfeld.testing.simulation.network import PortWay
+    from blumfeld.testing.simulation.network import PortLink
 
 WINDOWS = (4 << 10, 64 << 10, 256 << 10, 1 << 20)
 """The possible TCP window sizes. Each transport picks one at random."""
 READ_BYTES = 256 << 10
 HIGH_BYTES = 64 << 10
-GIVE_UP_S = (20.0, 120.0)
+RETRANSMIT_TIMEOUT_S = (20.0, 120.0)
 """The range of times after which a kernel gives up retransmitting unacknowledged data."""
-SPLITS = 0.03
+SPLIT_PROBABILITY = 0.03
 """The probability that a segment is split in two."""
 
-_END = b""
+_FIN = b""
 """The in-flight marker for a FIN: the writer sends no more data."""
 _RESET = None
 """The in-flight marker for an RST: the connection no longer exists."""
@@ -48,39 +48,39 @@ class SimulatedTransport(asyncio.Transport):
 
     peer: SimulatedTransport
 
-    def __init__(self, loop: SimulatedLoop, way: PortWay, own: tuple[str, int], other: tuple[str, int]) -> None:
+    def __init__(self, loop: SimulatedLoop, link: PortLink, own: tuple[str, int], other: tuple[str, int]) -> None:
         super().__init__({"sockname": own, "peername": other})
         self.loop = loop
         self._universe = loop.universe
-        self._way = way
+        self._link = link
         self._protocol: Any = None
         self._window = WINDOWS[int(self._universe.random.random() * len(WINDOWS))]
         self._high, self._low = HIGH_BYTES, HIGH_BYTES // 4
         self._buffer = bytearray()
         self._unread = 0  # bytes that this kernel accepted and the peer process has not read
         self._flight: deque[tuple[float, bytes | None]] = deque()
-        self._is_travelling = False
+        self._is_delivery_scheduled = False
         self._stalls = 0
         self._received = bytearray()
-        self._has_end = self._has_reset = False
-        self._is_noticed = False  # a read callback is already scheduled
+        self._has_eof = self._has_reset = False
+        self._is_read_scheduled = False  # a read callback is already scheduled
         self._is_reading = True
         self._is_writing_paused = False
-        self._will_end = False  # write_eof was called
+        self._eof_requested = False  # write_eof was called
         self._is_closing = False
         self._is_closed = False  # the kernel has released the socket
         loop.transports[self] = None
 
-    def begin(self, protocol: asyncio.BaseProtocol) -> None:
+    def attach(self, protocol: asyncio.BaseProtocol) -> None:
         """Attach the protocol and start delivering data to it."""
         self._protocol = protocol
         protocol.connection_made(self)
-        self._notice()
+        self._schedule_read()
 
     # --- Writing ---
 
     def write(self, data: Buffer) -> None:
-        if self._is_closing or self._will_end or self.loop.is_over:
+        if self._is_closing or self._eof_requested or self.loop.has_exited:
             return
         if self._has_reset:
             self._lose(_reset())
@@ -96,13 +96,13 @@ class SimulatedTransport(asyncio.Transport):
 
     def _send(self) -> None:
         """Move as much of the write buffer into the kernel as the window allows."""
-        room = self._window - self._unread
-        if room <= 0 or not self._buffer:
+        available = self._window - self._unread
+        if available <= 0 or not self._buffer:
             return
-        data = bytes(self._buffer[:room])
-        del self._buffer[:room]
+        data = bytes(self._buffer[:available])
+        del self._buffer[:available]
         self._unread += len(data)
-        if len(data) > 1 and self._universe.random.random() < SPLITS:
+        if len(data) > 1 and self._universe.random.random() < SPLIT_PROBABILITY:
             cut = 1 + int(self._universe.random.random() * (len(data) - 1))
             self._put(data[:cut])
             data = data[cut:]
@@ -110,25 +110,27 @@ class SimulatedTransport(asyncio.Transport):
 
     def _put(self, segment: bytes | None) -> None:
         universe = self._universe
-        arrives = universe.now + universe.spent + self._way.latency_s()
+        arrives = universe.now + universe.spent + self._link.latency_s()
         if self._flight:
             arrives = max(arrives, self._flight[-1][0])
         self._flight.append((arrives, segment))
-        if not self._is_travelling:
-            self._is_travelling = True
-            universe.at(arrives, self._travel)
+        if not self._is_delivery_scheduled:
+            self._is_delivery_scheduled = True
+            universe.at(arrives, self._deliver_next)
 
-    def _travel(self) -> None:
+    def _deliver_next(self) -> None:
         """Deliver the first in-flight segment, or wait for the link if it is cut."""
         if not self._flight:
-            self._is_travelling = False
+            self._is_delivery_scheduled = False
             return
-        way, universe = self._way, self._universe
-        if not way.is_open:
+        link, universe = self._link, self._universe
+        if not link.is_open:
             self._stalls += 1
-            least, most = GIVE_UP_S
-            universe.after(least + (most - least) * universe.random.random(), self._give_up, self._stalls)
-            way.when_open(self._travel)
+            shortest_s, longest_s = RETRANSMIT_TIMEOUT_S
+            universe.after(
+                shortest_s + (longest_s - shortest_s) * universe.random.random(), self._give_up, self._stalls
+            )
+            link.when_open(self._deliver_next)
             return
         self._stalls += 1
         segment = self._flight.popleft()[1]
@@ -139,30 +141,30 @@ class SimulatedTransport(asyncio.Transport):
         else:
             self.peer._arrive(segment)
         if self._flight:
-            universe.at(max(self._flight[0][0], universe.now), self._travel)
+            universe.at(max(self._flight[0][0], universe.now), self._deliver_next)
         else:
-            self._is_travelling = False
+            self._is_delivery_scheduled = False
 
     def _give_up(self, stall: int) -> None:
         if stall == self._stalls and not self._is_closed:
             self._flight.clear()
-            self.loop.notice(self._lose, TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT)))
+            self.loop.call_on_io(self._lose, TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT)))
 
     def _acknowledge(self, size: int) -> None:
         """Reopen the window by the `size` bytes that the peer process has read."""
         blocked = bool(self._buffer) or self._is_writing_paused
         self._unread -= size
         if blocked:
-            back = self.peer._way
+            back = self.peer._link
             if back.is_open:
-                self._universe.after(back.latency_s(), self._has_room)
+                self._universe.after(back.latency_s(), self._on_window_open)
             else:
-                back.when_open(self._has_room)
+                back.when_open(self._on_window_open)
 
-    def _has_room(self) -> None:
-        self.loop.notice(self._write_on)
+    def _on_window_open(self) -> None:
+        self.loop.call_on_io(self._continue_writing)
 
-    def _write_on(self) -> None:
+    def _continue_writing(self) -> None:
         if self._is_closed:
             return
         self._send()
@@ -172,14 +174,14 @@ class SimulatedTransport(asyncio.Transport):
         if not self._buffer:
             if self._is_closing:
                 self._finish(None)
-            elif self._will_end:
-                self._put(_END)
+            elif self._eof_requested:
+                self._put(_FIN)
 
     def write_eof(self) -> None:
-        if not self._will_end and not self._is_closing:
-            self._will_end = True
+        if not self._eof_requested and not self._is_closing:
+            self._eof_requested = True
             if not self._buffer:
-                self._put(_END)
+                self._put(_FIN)
 
     def can_write_eof(self) -> bool:
         return True
@@ -202,39 +204,39 @@ class SimulatedTransport(asyncio.Transport):
         if segment is _RESET:
             self._has_reset = True
             if self._is_closing:  # the close is waiting for a flush that can no longer finish
-                self.loop.notice(self._lose, _reset())
-        elif segment == _END:
-            self._has_end = True
+                self.loop.call_on_io(self._lose, _reset())
+        elif segment == _FIN:
+            self._has_eof = True
         else:
             assert segment is not None
             self._universe.record_event(zlib.crc32(segment), len(segment), self.get_extra_info("peername"))
             self._received += segment
-        self._notice()
+        self._schedule_read()
 
-    def _notice(self) -> None:
+    def _schedule_read(self) -> None:
         """Schedule a read callback if data or an end of stream is pending and reading is not paused."""
-        if self._is_noticed or not self._is_reading or self._protocol is None or self._is_closing:
+        if self._is_read_scheduled or not self._is_reading or self._protocol is None or self._is_closing:
             return
-        if self._received or self._has_end or self._has_reset:
-            self._is_noticed = True
-            self.loop.notice(self._read)
+        if self._received or self._has_eof or self._has_reset:
+            self._is_read_scheduled = True
+            self.loop.call_on_io(self._read)
 
     def _read(self) -> None:
-        self._is_noticed = False
+        self._is_read_scheduled = False
         if not self._is_reading or self._is_closing:
             return
         if self._received:
-            size = self._hand_over()
+            size = self._feed_protocol()
             self.peer._acknowledge(size)
-            self._notice()
+            self._schedule_read()
         elif self._has_reset:
             self._lose(_reset())
-        elif self._has_end:
+        elif self._has_eof:
             self._is_reading = False
             if not self._protocol.eof_received():
                 self.close()
 
-    def _hand_over(self) -> int:
+    def _feed_protocol(self) -> int:
         received, protocol = self._received, self._protocol
         if isinstance(protocol, asyncio.BufferedProtocol):
             buffer = memoryview(protocol.get_buffer(-1))
@@ -257,7 +259,7 @@ class SimulatedTransport(asyncio.Transport):
 
     def resume_reading(self) -> None:
         self._is_reading = True
-        self._notice()
+        self._schedule_read()
 
     # --- Closing ---
 
@@ -292,10 +294,10 @@ class SimulatedTransport(asyncio.Transport):
             self._is_closed = self._is_closing = True
             self.loop.transports.pop(self, None)
             self._buffer.clear()
-            self._put(_RESET if self._received or self._has_reset else _END)
+            self._put(_RESET if self._received or self._has_reset else _FIN)
             self._received.clear()
 
-    def vanish(self) -> None:
+    def drop_silently(self) -> None:
         """Drop the connection without notifying the peer, as on power loss."""
         self._is_closed = self._is_closing = True
         self.loop.transports.pop(self, None)

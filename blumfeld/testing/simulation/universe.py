@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.testing.simulation.clock import SimulatedClock
 from blumfeld.testing.simulation.host import Host
-from blumfeld.testing.simulation.library import Library
-from blumfeld.testing.simulation.logs import told
+from blumfeld.testing.simulation.library import StdlibPatches
+from blumfeld.testing.simulation.logs import capture_logs
 from blumfeld.testing.simulation.network import Network
 
 if TYPE_CHECKING:
@@ -36,9 +36,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-BEGINNING_S = 1_000.0
+START_TIME_S = 1_000.0
 """The initial value of the monotonic clock. It is not 0, because some code treats 0 as "never"."""
-TOLD = 400
+MAX_LOG_LINES = 400
 """The number of recent lines that the event log keeps."""
 _event = Struct("<dI").pack
 
@@ -65,12 +65,12 @@ class Universe:
     def __init__(self, seed: int, *, log_level: int = logging.WARNING) -> None:
         self.seed = seed
         self.random = Random(f"universe {seed}")  # noqa: S311  deterministic by design
-        self.now = BEGINNING_S
+        self.now = START_TIME_S
         self.spent = 0.0
         """The simulated time that the current event has consumed, for example in slow disk operations."""
         self.hosts: dict[str, Host] = {}
         self.network = Network(self)
-        self.library = Library(self)
+        self.library = StdlibPatches(self)
         self.clock = SimulatedClock(self)
         """The true time, without any host's clock skew."""
         self.failures: list[str] = []
@@ -81,11 +81,11 @@ class Universe:
         self.trace: list[str] | None = None
         """If set to a list, receives a line for every event. Use it to find where two runs diverge."""
         self._queue: list[tuple[float, float, int, Callable[..., object], tuple[Any, ...]]] = []
-        self._places = 0
+        self._scheduled_count = 0
         self._numbers = 0
         self._hash = hashlib.blake2b(digest_size=8)
-        self._story: deque[str] = deque(maxlen=TOLD)
-        self._over: list[set[asyncio.Task[Any]]] = []
+        self._event_log: deque[str] = deque(maxlen=MAX_LOG_LINES)
+        self._abandoned: list[set[asyncio.Task[Any]]] = []
         self._log_level = log_level
         self._is_closed = False
 
@@ -94,7 +94,7 @@ class Universe:
     @property
     def elapsed_s(self) -> float:
         """The simulated seconds since the simulation began."""
-        return self.now + self.spent - BEGINNING_S
+        return self.now + self.spent - START_TIME_S
 
     def after(self, delay_s: float, happens: Callable[..., object], *arguments: Any) -> None:
         """Schedule `happens(*arguments)` to run after `delay_s` simulated seconds."""
@@ -102,8 +102,8 @@ class Universe:
 
     def at(self, when: float, happens: Callable[..., object], *arguments: Any) -> None:
         """Schedule `happens(*arguments)` to run at the monotonic time `when`."""
-        self._places += 1
-        heappush(self._queue, (when, self.random.random(), self._places, happens, arguments))
+        self._scheduled_count += 1
+        heappush(self._queue, (when, self.random.random(), self._scheduled_count, happens, arguments))
 
     def next_number(self) -> int:
         """Return the next sequence number, for objects that need a deterministic identity."""
@@ -149,7 +149,7 @@ class Universe:
         """
         with self._running():
             running = self.host(on).run(main)
-            ends = self.now + limit_s
+            deadline = self.now + limit_s
             queue = self._queue
             while not running.done():
                 if not queue:
@@ -157,8 +157,8 @@ class Universe:
                         f"deadlock after {self.elapsed_s:.3f} simulated seconds: no events are left, but the "
                         "test has not finished"
                     )
-                when, _, _, happens, arguments = heappop(queue)
-                if when > ends:
+                when, _, _, callback, arguments = heappop(queue)
+                if when > deadline:
                     raise TimeoutError(
                         f"timed out after {limit_s:g} simulated seconds; raise limit_s if the test needs longer"
                     )
@@ -166,7 +166,7 @@ class Universe:
                     self.now = when
                 self.spent = 0.0
                 self.events += 1
-                happens(*arguments)
+                callback(*arguments)
             self.spent = 0.0
             return running.result()
 
@@ -174,13 +174,13 @@ class Universe:
     def _running(self) -> Iterator[None]:
         """Patch the standard library, capture logs, and disable the garbage collector, whose timing is not seeded."""
         outer = asyncio._get_running_loop()
-        collects = gc.isenabled()
+        was_gc_enabled = gc.isenabled()
         gc.disable()
         try:
-            with self.library.lent(), told(self, self._log_level):
+            with self.library.applied(), capture_logs(self, self._log_level):
                 yield
         finally:
-            if collects:
+            if was_gc_enabled:
                 gc.enable()
             asyncio._set_running_loop(outer)
 
@@ -189,7 +189,7 @@ class Universe:
         for host in self.hosts.values():
             host.cut_power()
         self._is_closed = True
-        abandoned, self._over = self._over, []
+        abandoned, self._abandoned = self._abandoned, []
         for tasks in abandoned:
             for task in tasks:
                 with suppress(BaseException):
@@ -203,7 +203,7 @@ class Universe:
         tasks = {task for task in asyncio.all_tasks(loop) if not task.done()}
         for task in tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
-        self._over.append(tasks)
+        self._abandoned.append(tasks)
 
     # --- The event log ---
 
@@ -218,11 +218,11 @@ class Universe:
             return
         if who is None:
             who = "" if self.current is None else self.current.host.name
-        self._story.append(f"{self.elapsed_s:9.3f}  {who:<10} {text}")
+        self._event_log.append(f"{self.elapsed_s:9.3f}  {who:<10} {text}")
 
     def event_log(self, lines: int = 60) -> str:
         """Return the last `lines` lines of the event log."""
-        return "\n".join(list(self._story)[-lines:])
+        return "\n".join(list(self._event_log)[-lines:])
 
     def fail(self, what: str) -> None:
         """Record an unhandled error in `failures` and in the event log."""

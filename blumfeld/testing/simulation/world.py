@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-PATIENCE_S = 120.0
+CLIENT_TIMEOUT_S = 120.0
 """How long the test's own requests are retried while brokers are unavailable."""
-WAYS_TO_GO = ("kill", "cut_power", "pause")
+FAULT_KINDS = ("kill", "cut_power", "pause")
 
 
 class World:
@@ -43,10 +43,10 @@ class World:
         self.bootstrap_servers = cluster.bootstrap_servers
         self.services: dict[str, Service] = {}
         self._env = universe.host("world").env()
-        self._client = ClusterClient(self._env, self.bootstrap_servers, timeout_s=PATIENCE_S)
+        self._client = ClusterClient(self._env, self.bootstrap_servers, timeout_s=CLIENT_TIMEOUT_S)
         self._producer = Producer(self._client)
         self._failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._troubles: list[asyncio.Task[None]] = []
+        self._fault_tasks: list[asyncio.Task[None]] = []
 
     async def watch(self, test: Coroutine[Any, Any, T]) -> T:
         """Run a test coroutine and return its result. `@simulated` calls this.
@@ -101,9 +101,9 @@ class World:
         return service
 
     def _fail(self, error: BaseException) -> None:
-        self._failed.get_loop().call_soon(self._tell_failure, error)
+        self._failed.get_loop().call_soon(self._set_failure, error)
 
-    def _tell_failure(self, error: BaseException) -> None:
+    def _set_failure(self, error: BaseException) -> None:
         if not self._failed.done():
             self._failed.set_exception(error)
 
@@ -140,7 +140,7 @@ class World:
         Returns:
             The (partition, offset) of each record.
         """
-        wire = [arguments.on_the_wire(arguments.Message(value, key)) for value in values]
+        wire = [arguments.to_wire_message(arguments.Message(value, key)) for value in values]
         return await self._producer.send(topic, wire, now_ms=self._env.clock.time_ms())
 
     async def consume(self, topic: str, *, read_committed: bool = False) -> list[Consumed]:
@@ -165,7 +165,7 @@ class World:
         *whom: SimulatedNode | Service,
         every_s: float = 60.0,
         for_s: float = 20.0,
-        how: Sequence[str] = WAYS_TO_GO,
+        how: Sequence[str] = FAULT_KINDS,
     ) -> None:
         """Repeatedly take down one broker or service and bring it back, until `stop_faults` is called.
 
@@ -180,39 +180,39 @@ class World:
         Raises:
             ValueError: If `how` has an unknown kind or `for_s` is out of range.
         """
-        if unknown := set(how) - set(WAYS_TO_GO):
-            raise ValueError(f"how: expected any of {', '.join(WAYS_TO_GO)}, got {', '.join(sorted(unknown))}")
+        if unknown := set(how) - set(FAULT_KINDS):
+            raise ValueError(f"how: expected any of {', '.join(FAULT_KINDS)}, got {', '.join(sorted(unknown))}")
         if not 0 < for_s < every_s:
             raise ValueError(
                 f"for_s must be positive and less than every_s, got for_s={for_s:g} and every_s={every_s:g}"
             )
-        chosen: Sequence[SimulatedNode | Service] = whom or tuple(self.brokers.values())
-        self._troubles.append(asyncio.ensure_future(self._trouble(chosen, every_s, for_s, how)))
+        targets: Sequence[SimulatedNode | Service] = whom or tuple(self.brokers.values())
+        self._fault_tasks.append(asyncio.ensure_future(self._inject_faults(targets, every_s, for_s, how)))
 
-    async def _trouble(
+    async def _inject_faults(
         self, whom: Sequence[SimulatedNode | Service], every_s: float, for_s: float, how: Sequence[str]
     ) -> None:
-        chance = random.Random(f"trouble {self.universe.random.random()}")  # noqa: S311  deterministic by design
+        rng = random.Random(f"trouble {self.universe.random.random()}")  # noqa: S311  deterministic by design
         while True:
             await asyncio.sleep(every_s - for_s)
-            one, way, gone_s = chance.choice(whom), chance.choice(how), for_s * chance.random()
-            if one.is_up and way == "pause":
-                self.log(f"pauses {one.host.name} for {gone_s:.1f} s")
-                one.host.pause()
-            elif one.is_up:
-                getattr(one, way)()
-            await asyncio.sleep(gone_s)
-            if way == "pause":
-                one.host.resume()
-            elif not one.is_up:
-                one.start()
-            await asyncio.sleep(for_s - gone_s)
+            target, kind, down_s = rng.choice(whom), rng.choice(how), for_s * rng.random()
+            if target.is_up and kind == "pause":
+                self.log(f"pauses {target.host.name} for {down_s:.1f} s")
+                target.host.pause()
+            elif target.is_up:
+                getattr(target, kind)()
+            await asyncio.sleep(down_s)
+            if kind == "pause":
+                target.host.resume()
+            elif not target.is_up:
+                target.start()
+            await asyncio.sleep(for_s - down_s)
 
     def stop_faults(self) -> None:
         """Stop injecting faults, and restart or resume every broker and service that is down."""
-        for trouble in self._troubles:
+        for trouble in self._fault_tasks:
             trouble.cancel()
-        self._troubles.clear()
+        self._fault_tasks.clear()
         for broker in self.brokers.values():
             broker.host.resume()
             if broker.node is None:

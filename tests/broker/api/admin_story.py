@@ -31,24 +31,24 @@ class Channel:
 
     def __init__(self, admin: Admin) -> None:
         self._admin = admin
-        self.is_there = True
+        self.is_available = True
         self.leader_id: int | None = 9
-        self.asked: list[Request] = []
+        self.requests: list[Request] = []
 
     async def send(self, request: Request, *, timeout_ms: float) -> Any:
-        return self._answer(request, None)
+        return self._handle(request, None)
 
     async def forward(self, request: Request, header: RequestHeader, **_: Any) -> Any:
-        return self._answer(request, header.request_api_version)
+        return self._handle(request, header.request_api_version)
 
-    def _answer(self, request: Request, version: int | None) -> Any:
-        self.asked.append(request)
-        if not self.is_there:
+    def _handle(self, request: Request, version: int | None) -> Any:
+        self.requests.append(request)
+        if not self.is_available:
             raise ControllerUnavailable("no active controller")
-        answer = self._admin.controller.send(request, version)
+        response = self._admin.controller.send(request, version)
         if not self._admin.behind:
             self._admin.catch_up()
-        return answer
+        return response
 
 
 class OffsetsTopic:
@@ -124,12 +124,12 @@ class Admin:
         )
         return Context(header, Peer(1, self.listener, "127.0.0.1", "localhost", 19092))
 
-    async def ask(self, handler: Callable[..., Any], request: Request, version: int | None = None) -> Any:
+    async def call(self, handler: Callable[..., Any], request: Request, version: int | None = None) -> Any:
         """Call `handler` and return its response as a client of `version` decodes it."""
         context = self.context(request, version)
         decoded = type(request).decode(request.encode(context.api_version), context.api_version)
-        answer = handler(self.broker, context, decoded)
-        if inspect.isawaitable(answer):
-            answer = await answer
-        encoded = b"".join(map(bytes, answer.encode_parts(context.api_version)))
+        response = handler(self.broker, context, decoded)
+        if inspect.isawaitable(response):
+            response = await response
+        encoded = b"".join(map(bytes, response.encode_parts(context.api_version)))
         return type(request).RESPONSE.decode(encoded, context.api_version)

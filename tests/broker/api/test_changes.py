@@ -62,7 +62,7 @@ def quota(**rates: float) -> AlterClientQuotasRequest:
     return AlterClientQuotasRequest(entries=entries, validate_only=False)
 
 
-async def is_answered(task: asyncio.Task[Any]) -> bool:
+async def is_done(task: asyncio.Task[Any]) -> bool:
     for _ in range(20):
         await asyncio.sleep(0)
     return task.done()
@@ -85,16 +85,16 @@ async def test_response_waits_until_the_broker_has_applied_the_change(
 ) -> None:
     admin = Admin(has_authorizer=True).with_brokers(1).with_topic("orders", 1)
     if handler is delete_acls:
-        await admin.ask(create_acls, CreateAclsRequest(creations=[ACL]))
+        await admin.call(create_acls, CreateAclsRequest(creations=[ACL]))
 
     admin.behind = True  # The controller's response arrives before the metadata.
-    task = asyncio.create_task(admin.ask(handler, request_))
-    assert not await is_answered(task)
+    task = asyncio.create_task(admin.call(handler, request_))
+    assert not await is_done(task)
     admin.catch_up()
-    assert await is_answered(task)
-    assert await is_answered(asyncio.create_task(admin.ask(handler, request_))), "a no-op change does not wait"
+    assert await is_done(task)
+    assert await is_done(asyncio.create_task(admin.call(handler, request_))), "a no-op change does not wait"
     if refused is not None:
-        assert await is_answered(asyncio.create_task(admin.ask(handler, refused))), "a rejected change does not wait"
+        assert await is_done(asyncio.create_task(admin.call(handler, refused))), "a rejected change does not wait"
 
 
 @pytest.mark.parametrize(
@@ -114,16 +114,16 @@ async def test_unrelated_concurrent_change_does_not_release_the_response(
 ) -> None:
     admin = Admin(has_authorizer=True).with_brokers(1).with_topic("orders", 1)
     if handler is delete_acls:
-        await admin.ask(create_acls, CreateAclsRequest(creations=[ACL]))
+        await admin.call(create_acls, CreateAclsRequest(creations=[ACL]))
     admin.behind = True
     admin.controller.send(others, None)
     after_theirs = admin.controller.image
-    task = asyncio.create_task(admin.ask(handler, request_))
-    assert not await is_answered(task)
+    task = asyncio.create_task(admin.call(handler, request_))
+    assert not await is_done(task)
     publish(admin.broker, after_theirs)
-    assert not await is_answered(task)
+    assert not await is_done(task)
     admin.catch_up()
-    assert await is_answered(task)
+    assert await is_done(task)
 
 
 @pytest.mark.parametrize(
@@ -138,15 +138,15 @@ async def test_acls_are_compared_again_only_after_an_acl_change(
     handler: Callable[..., Any], comparison: str, request_: Request, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     admin = Admin(has_authorizer=True).with_brokers(1)
-    await admin.ask(create_acls, CreateAclsRequest(creations=[ACL]))
+    await admin.call(create_acls, CreateAclsRequest(creations=[ACL]))
     looked_at = []
     compare = getattr(acls, comparison.partition(".")[2])
     monkeypatch.setattr(f"blumfeld.broker.api.{comparison}", lambda *them: (looked_at.append(them), compare(*them))[1])
     admin.behind = True
-    task = asyncio.create_task(admin.ask(handler, request_))
+    task = asyncio.create_task(admin.call(handler, request_))
     for producer_id in (1000, 2000, 3000):
-        assert not await is_answered(task)
+        assert not await is_done(task)
         publish(admin.broker, admin.broker.image._replace(next_producer_id=producer_id))
     assert len(looked_at) == 1
     admin.catch_up()
-    assert await is_answered(task)
+    assert await is_done(task)

@@ -21,7 +21,7 @@ from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlte
 from blumfeld.security.authorizer import Authorizer
 from blumfeld.security.principal import Principal
 from tests.broker.api.admin_story import Admin
-from tests.certificates import HERE, Certificates
+from tests.certificates import LOCAL_HOSTS, Certificates
 
 TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)
@@ -39,7 +39,7 @@ async def describe(admin: Admin, kind: int, name: str, *keys: str, **changes: An
     resource = DescribeConfigsRequest.Resource(
         resource_type=kind, resource_name=name, configuration_keys=list(keys) or None
     )
-    response = await admin.ask(describe_configs, DescribeConfigsRequest(resources=[resource], **changes))
+    response = await admin.call(describe_configs, DescribeConfigsRequest(resources=[resource], **changes))
     [result] = response.results
     assert (result.resource_type, result.resource_name) == (kind, name)
     return result
@@ -51,7 +51,7 @@ async def test_batched_describe_matches_individual_describes(admin: Admin) -> No
         DescribeConfigsRequest.Resource(resource_type=TOPIC, resource_name=name, configuration_keys=None)
         for name in names
     ]
-    response = await admin.ask(describe_configs, DescribeConfigsRequest(resources=resources))
+    response = await admin.call(describe_configs, DescribeConfigsRequest(resources=resources))
     assert response.results == [await describe(admin, TOPIC, name) for name in names]
 
 
@@ -65,8 +65,8 @@ async def test_jaas_config_of_an_existing_listener_cannot_be_changed() -> None:
         )
         resource = IncrementalAlterConfigsRequest.Resource(resource_type=BROKER, resource_name="1", configs=[config])
         request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=True)
-        [answer] = (await admin.ask(incremental_alter_configs, request)).responses
-        assert answer.error_code == code, answer
+        [response] = (await admin.call(incremental_alter_configs, request)).responses
+        assert response.error_code == code, response
 
 
 async def values(admin: Admin, kind: int, name: str, *keys: str) -> dict[str, tuple[str | None, int]]:
@@ -85,8 +85,8 @@ async def change(admin: Admin, kind: int, name: str, *changes: tuple[str, int, s
         ],
     )
     request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=False)
-    [answer] = (await admin.ask(incremental_alter_configs, request)).responses
-    return ErrorCode(answer.error_code), answer.error_message
+    [response] = (await admin.call(incremental_alter_configs, request)).responses
+    return ErrorCode(response.error_code), response.error_message
 
 
 async def test_topic_configs_report_their_source(admin: Admin) -> None:
@@ -242,7 +242,7 @@ async def test_invalid_changes_are_rejected_without_the_controller(admin: Admin,
     kind, name, changes, message = REFUSED[case]
     code = ErrorCode.INVALID_CONFIG if case.endswith(" list") else ErrorCode.INVALID_REQUEST
     assert await change(admin, kind, name, *changes) == (code, message)
-    assert admin.channel.asked == []
+    assert admin.channel.requests == []
 
 
 @pytest.fixture
@@ -261,7 +261,7 @@ async def test_logger_level_can_be_set_described_and_deleted(admin: Admin, logge
     assert (await values(admin, BROKER_LOGGER, "1", logger.name)) == {logger.name: ("DEBUG", LOGGER_SOURCE)}
     assert await change(admin, BROKER_LOGGER, "1", (logger.name, DELETE, None)) == (ErrorCode.NONE, None)
     assert (await values(admin, BROKER_LOGGER, "1", logger.name))[logger.name] == inherited
-    assert admin.channel.asked == []
+    assert admin.channel.requests == []
 
 
 async def test_logger_level_changes_are_atomic(admin: Admin, logger: logging.Logger) -> None:
@@ -282,7 +282,7 @@ async def test_local_and_forwarded_results_keep_the_request_order(admin: Admin) 
 
     wanted = [resource(BROKER, "2"), resource(TOPIC, "orders"), resource(TOPIC, "nowhere"), resource(BROKER, "2")]
     request = IncrementalAlterConfigsRequest(resources=wanted, validate_only=False)
-    response = await admin.ask(incremental_alter_configs, request)
+    response = await admin.call(incremental_alter_configs, request)
     assert [(r.resource_name, ErrorCode(r.error_code).name) for r in response.responses] == [
         ("2", "INVALID_REQUEST"),
         ("orders", "NONE"),
@@ -297,7 +297,7 @@ async def test_many_resources_are_processed_in_linear_time(admin: Admin) -> None
         for number in range(50_000)
     ]
     begun = time.monotonic()
-    response = await admin.ask(
+    response = await admin.call(
         incremental_alter_configs, IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
     )
     assert time.monotonic() - begun < 20  # A quadratic implementation takes over a minute.
@@ -312,10 +312,10 @@ async def test_alter_configs_replaces_all_configs(admin: Admin) -> None:
             validate_only=False,
         )
 
-    response = await admin.ask(alter_configs, request(TOPIC, "orders", "segment.bytes", "2000000"))
+    response = await admin.call(alter_configs, request(TOPIC, "orders", "segment.bytes", "2000000"))
     assert response.responses[0].error_code == ErrorCode.NONE
     assert admin.broker.image.configs.of_topic("orders") == {"segment.bytes": "2000000"}
-    response = await admin.ask(alter_configs, request(BROKER, "1", "node.id", "2"))
+    response = await admin.call(alter_configs, request(BROKER, "1", "node.id", "2"))
     assert response.responses[0].error_message == "Cannot update these configs dynamically: [node.id]"
 
 
@@ -333,7 +333,7 @@ async def test_new_key_store_is_validated_before_it_is_accepted(tmp_path: Path) 
         (tmp_path / "none.pem", "No such file or directory"),
         (certificates.client, "DistinguishedName does not match: existing={CN=localhost}, new={CN=client}"),
         (certificates.issue("less.pem", "localhost", ["127.0.0.1"]), "is not for ::1, localhost"),
-        (certificates.issue("next.pem", "localhost", HERE), None),
+        (certificates.issue("next.pem", "localhost", LOCAL_HOSTS), None),
     ):
         code, said = await change(admin, BROKER, "1", (name, SET, str(file)))
         assert code == (ErrorCode.NONE if message is None else ErrorCode.INVALID_REQUEST), said
@@ -351,11 +351,13 @@ async def test_key_store_is_not_read_for_an_unauthorized_principal(tmp_path: Pat
     properties = {**Certificates(tmp_path).server_properties(), "listeners": "PLAINTEXT://:0,SSL://:0"}
     admin = Admin(properties=properties).with_brokers(1)
     name, missing = "listener.name.ssl.ssl.keystore.location", str(tmp_path / "none.pem")
-    access = Authorizer((), everybody=False, tell=print).access_of(Principal("User", "eve"), "127.0.0.1")
+    access = Authorizer((), allow_if_no_acl=False, log_denial=print).permissions_for(
+        Principal("User", "eve"), "127.0.0.1"
+    )
     open_context = admin.context
     admin.context = lambda *asked: replace(open_context(*asked), access=access)  # type: ignore[method-assign]
     assert await change(admin, BROKER, "1", (name, SET, missing)) == (ErrorCode.NONE, None)  # left to the controller
     config = AlterConfigsRequest.Resource.Config(name=name, value=missing)
     resource = AlterConfigsRequest.Resource(resource_type=BROKER, resource_name="1", configs=[config])
-    response = await admin.ask(alter_configs, AlterConfigsRequest(resources=[resource], validate_only=False))
+    response = await admin.call(alter_configs, AlterConfigsRequest(resources=[resource], validate_only=False))
     assert response.responses[0].error_message is None

@@ -13,15 +13,15 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from blumfeld.storage.log.log_config import LogConfig
-from tests.cluster.world import World, context
+from tests.cluster.world import FakeCluster, context
 
 
 @pytest.fixture
-def world() -> World:
-    return World(2)
+def world() -> FakeCluster:
+    return FakeCluster(2)
 
 
-def delete(world: World, offset: int, *, topic: str = "t", index: int = 0, timeout_ms: int = 1000) -> Any:
+def delete(world: FakeCluster, offset: int, *, topic: str = "t", index: int = 0, timeout_ms: int = 1000) -> Any:
     asked = DeleteRecordsRequest.Topic.Partition(partition_index=index, offset=offset)
     request = DeleteRecordsRequest(
         topics=[DeleteRecordsRequest.Topic(name=topic, partitions=[asked])], timeout_ms=timeout_ms
@@ -35,7 +35,7 @@ def outcome(response: Any) -> tuple[int, int]:
     return data.error_code, data.low_watermark
 
 
-def test_leader_without_followers_deletes_immediately(world: World) -> None:
+def test_leader_without_followers_deletes_immediately(world: FakeCluster) -> None:
     world.create_topic([1])
     for _ in range(3):
         world[1].produce("a")
@@ -46,7 +46,7 @@ def test_leader_without_followers_deletes_immediately(world: World) -> None:
     assert outcome(delete(world, 0, topic="__consumer_offsets")) == (ErrorCode.INVALID_TOPIC_EXCEPTION, -1)
 
 
-def test_compacted_topic_returns_policy_violation(world: World) -> None:
+def test_compacted_topic_returns_policy_violation(world: FakeCluster) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world[1].partition().log.update_config(LogConfig(cleanup_policy=("compact",)))
@@ -54,7 +54,7 @@ def test_compacted_topic_returns_policy_violation(world: World) -> None:
     assert world[1].values() == ["a"]
 
 
-async def test_response_waits_for_followers(world: World) -> None:
+async def test_response_waits_for_followers(world: FakeCluster) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     for _ in range(3):
@@ -66,7 +66,7 @@ async def test_response_waits_for_followers(world: World) -> None:
     assert outcome(await asyncio.wait_for(asyncio.ensure_future(response), 60)) == (0, 2)
 
 
-async def test_request_times_out_if_followers_do_not_catch_up(world: World) -> None:
+async def test_request_times_out_if_followers_do_not_catch_up(world: FakeCluster) -> None:
     purgatory = world[1].with_purgatory()
     world.create_topic([1, 2])
     world[1].produce("a")
@@ -77,7 +77,7 @@ async def test_request_times_out_if_followers_do_not_catch_up(world: World) -> N
     assert outcome(await asyncio.wait_for(response, 60)) == (ErrorCode.REQUEST_TIMED_OUT, 0)
 
 
-async def test_leader_change_fails_a_waiting_request(world: World) -> None:
+async def test_leader_change_fails_a_waiting_request(world: FakeCluster) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     world[1].produce("a")

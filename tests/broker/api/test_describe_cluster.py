@@ -30,10 +30,10 @@ def cluster(**changes: Any) -> DescribeClusterRequest:
 async def test_fenced_brokers_are_included_only_on_request(admin: Admin) -> None:
     admin.controller.fence(2)
     admin.catch_up()
-    response = await admin.ask(describe_cluster, cluster())
+    response = await admin.call(describe_cluster, cluster())
     assert [(b.broker_id, b.host, b.port) for b in response.brokers] == [(1, "localhost", 19092)]
     assert (response.controller_id, response.cluster_authorized_operations) == (1, -(2**31))
-    response = await admin.ask(
+    response = await admin.call(
         describe_cluster, cluster(include_fenced_brokers=True, include_cluster_authorized_operations=True)
     )
     assert [(b.broker_id, b.is_fenced) for b in response.brokers] == [(1, False), (2, True)]
@@ -44,23 +44,23 @@ async def test_controllers_are_described_by_controller_listeners(admin: Admin) -
     register_controller(admin.controller, 9, (7, 30))
     admin.catch_up()
     admin.listener = "CONTROLLER"
-    response = await admin.ask(describe_cluster, cluster(endpoint_type=2))
+    response = await admin.call(describe_cluster, cluster(endpoint_type=2))
     assert [(b.broker_id, b.host, b.port) for b in response.brokers] == [(9, "h", 1)]
     assert (response.controller_id, response.endpoint_type) == (9, 2)
     admin.channel.leader_id = 8
-    assert (await admin.ask(describe_cluster, cluster(endpoint_type=2))).controller_id == -1
+    assert (await admin.call(describe_cluster, cluster(endpoint_type=2))).controller_id == -1
 
 
 async def test_wrong_endpoint_type_is_rejected(admin: Admin) -> None:
-    response = await admin.ask(describe_cluster, cluster(endpoint_type=2))
+    response = await admin.call(describe_cluster, cluster(endpoint_type=2))
     assert (response.error_code, response.error_message) == (
         ErrorCode.MISMATCHED_ENDPOINT_TYPE,
         "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER",
     )
-    response = await admin.ask(describe_cluster, cluster(endpoint_type=3))
+    response = await admin.call(describe_cluster, cluster(endpoint_type=3))
     assert response.error_code == ErrorCode.UNSUPPORTED_ENDPOINT_TYPE
     admin.listener = "CONTROLLER"
-    assert (await admin.ask(describe_cluster, cluster(), 0)).error_code == ErrorCode.INVALID_REQUEST
+    assert (await admin.call(describe_cluster, cluster(), 0)).error_code == ErrorCode.INVALID_REQUEST
 
 
 # DescribeTopicPartitions
@@ -82,14 +82,14 @@ def shape(response: Any) -> list[tuple[str, list[int]]]:
 
 async def test_topics_are_sorted_and_paginated(admin: Admin) -> None:
     admin.with_topic("b", 3, 1).with_topic("a", 2, 1).with_topic("c", 1, 1)
-    response = await admin.ask(describe_topic_partitions, topics())
+    response = await admin.call(describe_topic_partitions, topics())
     assert shape(response) == [("a", [0, 1]), ("b", [0, 1, 2]), ("c", [0])]
     assert response.next_cursor is None
     assert response.topics[0].topic_authorized_operations == 3576
     cursor: tuple[str, int] | None = None
     portions = []
     while True:
-        response = await admin.ask(describe_topic_partitions, topics(cursor=cursor, limit=2))
+        response = await admin.call(describe_topic_partitions, topics(cursor=cursor, limit=2))
         portions.append(shape(response))
         if response.next_cursor is None:
             break
@@ -99,7 +99,7 @@ async def test_topics_are_sorted_and_paginated(admin: Admin) -> None:
 
 async def test_unknown_and_invalid_topic_names_return_errors(admin: Admin) -> None:
     admin.with_topic("a", 1, 1)
-    response = await admin.ask(describe_topic_partitions, topics("nowhere", "a", "a b"))
+    response = await admin.call(describe_topic_partitions, topics("nowhere", "a", "a b"))
     assert [(t.name, t.error_code) for t in response.topics] == [
         ("a", ErrorCode.NONE),
         ("a b", ErrorCode.INVALID_TOPIC_EXCEPTION),
@@ -111,7 +111,7 @@ async def test_unknown_and_invalid_topic_names_return_errors(admin: Admin) -> No
 @pytest.mark.parametrize("cursor", [("b", 0), ("a", -1)])
 async def test_invalid_cursor_is_rejected(admin: Admin, cursor: tuple[str, int]) -> None:
     admin.with_topic("a", 1, 1)
-    response = await admin.ask(describe_topic_partitions, topics("a", cursor=cursor))
+    response = await admin.call(describe_topic_partitions, topics("a", cursor=cursor))
     assert [(t.name, t.error_code) for t in response.topics] == [("a", ErrorCode.INVALID_REQUEST)]
 
 
@@ -127,7 +127,7 @@ async def test_resources_are_listed_by_type(admin: Admin) -> None:
         ]
     )
     admin.catch_up()
-    response = await admin.ask(list_config_resources, ListConfigResourcesRequest())
+    response = await admin.call(list_config_resources, ListConfigResourcesRequest())
     assert {(r.resource_type, r.resource_name) for r in response.config_resources} == {
         (2, "orders"),
         (4, "1"),
@@ -137,9 +137,9 @@ async def test_resources_are_listed_by_type(admin: Admin) -> None:
         (16, "metrics"),
         (32, "group"),
     }
-    response = await admin.ask(list_config_resources, ListConfigResourcesRequest(resource_types=[2]))
+    response = await admin.call(list_config_resources, ListConfigResourcesRequest(resource_types=[2]))
     assert [r.resource_name for r in response.config_resources] == ["orders"]
-    response = await admin.ask(list_config_resources, ListConfigResourcesRequest(), 0)
+    response = await admin.call(list_config_resources, ListConfigResourcesRequest(), 0)
     assert [r.resource_name for r in response.config_resources] == ["metrics"]
-    response = await admin.ask(list_config_resources, ListConfigResourcesRequest(resource_types=[77]))
+    response = await admin.call(list_config_resources, ListConfigResourcesRequest(resource_types=[77]))
     assert response.error_code == ErrorCode.UNSUPPORTED_VERSION

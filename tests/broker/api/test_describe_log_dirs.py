@@ -10,12 +10,12 @@ from blumfeld.broker.api.describe_log_dirs import describe_log_dirs
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
-from tests.cluster.world import World, context
+from tests.cluster.world import FakeCluster, context
 
 
 @pytest.fixture
-def world() -> World:
-    return World(2)
+def world() -> FakeCluster:
+    return FakeCluster(2)
 
 
 class Directory:
@@ -28,7 +28,7 @@ class Directory:
         self.disk = disk
 
 
-def test_partition_sizes_are_reported_per_directory(world: World) -> None:
+def test_partition_sizes_are_reported_per_directory(world: FakeCluster) -> None:
     world.create_topic([1], partitions=2)
     world[1].produce("a" * 100, index=1)
     logs = cast(Any, world[1].logs)
@@ -38,7 +38,7 @@ def test_partition_sizes_are_reported_per_directory(world: World) -> None:
     logs.directories = [directory, failed]
     logs.is_cordoned = lambda each: each is directory
     for log in world[1].logs.logs():
-        log.home = cast(Any, directory)
+        log.log_dir = cast(Any, directory)
     broker = world[1].broker
     response = describe_log_dirs(broker, context(ApiKey.DESCRIBE_LOG_DIRS, 4), DescribeLogDirsRequest(topics=None))
     first, second = response.results

@@ -10,22 +10,22 @@ from blumfeld.broker.api.describe_producers import describe_producers
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse
-from tests.cluster.world import World, context
+from tests.cluster.world import FakeCluster, context
 
 
 @pytest.fixture
-def world() -> World:
-    return World(2)
+def world() -> FakeCluster:
+    return FakeCluster(2)
 
 
-def describe(world: World, broker: int, *indexes: int, topic: str = "t") -> list[Any]:
+def describe(world: FakeCluster, broker: int, *indexes: int, topic: str = "t") -> list[Any]:
     asked = DescribeProducersRequest.Topic(name=topic, partition_indexes=list(indexes))
     request = DescribeProducersRequest(topics=[asked])
     response = describe_producers(world[broker].broker, context(ApiKey.DESCRIBE_PRODUCERS, 0), request)
     return DescribeProducersResponse.decode(response.encode(0), 0).topics[0].partitions
 
 
-def test_active_producers_are_listed(world: World) -> None:
+def test_active_producers_are_listed(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world[1].produce("a", "b", producer_id=42, producer_epoch=3, base_sequence=0)
     known, unknown = describe(world, 1, 0, 5)
@@ -35,7 +35,7 @@ def test_active_producers_are_listed(world: World) -> None:
     assert unknown.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_open_transaction_reports_its_start_offset(world: World) -> None:
+def test_open_transaction_reports_its_start_offset(world: FakeCluster) -> None:
     world.create_topic([1])
     world[1].produce("before")
     for sequence in range(2):
@@ -44,7 +44,7 @@ def test_open_transaction_reports_its_start_offset(world: World) -> None:
     assert (producer.producer_id, producer.current_txn_start_offset, producer.last_sequence) == (7, 1, 1)
 
 
-def test_follower_reports_its_replicated_producer_state(world: World) -> None:
+def test_follower_reports_its_replicated_producer_state(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.create_topic([1], name="elsewhere")
     world[1].produce("a", producer_id=42, producer_epoch=3, base_sequence=0)
@@ -54,7 +54,7 @@ def test_follower_reports_its_replicated_producer_state(world: World) -> None:
     assert describe(world, 2, 0, topic="elsewhere")[0].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_unknown_and_invalid_topics_return_errors(world: World) -> None:
+def test_unknown_and_invalid_topics_return_errors(world: FakeCluster) -> None:
     (unknown,), (invalid,) = describe(world, 1, 0, topic="none"), describe(world, 1, 0, topic="no topic")
     assert unknown.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert invalid.error_code == ErrorCode.INVALID_TOPIC_EXCEPTION

@@ -32,7 +32,7 @@ async def test_all_brokers_return_the_same_coordinator() -> None:
     async with Brokers(3, replicas=(2, 3)) as brokers:
         request = FindCoordinatorRequest(coordinator_keys=["a", "b", "c"])
         answers = [await brokers.call(node_id, request, 6) for node_id in (1, 2, 3)]
-        named = [[(c.key, c.node_id, c.error_code) for c in answer.coordinators] for answer in answers]
+        named = [[(c.key, c.node_id, c.error_code) for c in response.coordinators] for response in answers]
         assert named[0] == named[1] == named[2]
 
 
@@ -46,13 +46,13 @@ async def test_offsets_topic_is_created_on_demand() -> None:
     async with Brokers(with_topic=False) as brokers:
         response = await brokers.call(1, FindCoordinatorRequest(key="g"), 3)
         assert (response.error_code, response.node_id) == (ErrorCode.NONE, 1)
-        assert len(brokers.controller.asked) == 1
+        assert len(brokers.controller.requests) == 1
 
 
 @pytest.mark.parametrize("version", [3, 6])
 async def test_coordinator_is_unavailable_if_topic_creation_fails(version: int) -> None:
     async with Brokers(with_topic=False) as brokers:
-        brokers.controller.refusal = ErrorCode.INVALID_REPLICATION_FACTOR
+        brokers.controller.error = ErrorCode.INVALID_REPLICATION_FACTOR
         request = FindCoordinatorRequest(key="g") if version < 4 else FindCoordinatorRequest(coordinator_keys=["g"])
         response = await brokers.call(1, request, version)
         found = response if version < 4 else response.coordinators[0]
@@ -80,7 +80,7 @@ async def test_unsupported_key_type_is_rejected(key_type: int, error: ErrorCode)
         one = await brokers.call(1, FindCoordinatorRequest(key="x", key_type=key_type), 3)
         several = await brokers.call(1, FindCoordinatorRequest(coordinator_keys=["x"], key_type=key_type), 6)
         assert one.error_code == several.coordinators[0].error_code == error
-        assert brokers.controller.asked == []
+        assert brokers.controller.requests == []
 
 
 @pytest.mark.parametrize("version", [1, 3, 4, 6])
@@ -94,7 +94,7 @@ async def test_transaction_state_topic_is_created_on_demand(version: int) -> Non
         response = await brokers.call(1, request, version)
         found = response if version < 4 else response.coordinators[0]
         assert (found.error_code, found.node_id, found.host, found.port) == (ErrorCode.NONE, 2, "host2", 9002)
-        (asked,) = brokers.controller.asked
+        (asked,) = brokers.controller.requests
         assert asked.topics[0].name == TRANSACTIONS_TOPIC
 
 

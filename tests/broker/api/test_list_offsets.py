@@ -16,14 +16,14 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from blumfeld.protocol.records import Record, build_batch
-from tests.cluster.world import World, context
+from tests.cluster.world import FakeCluster, context
 
 T0 = 1_700_000_000_000
 
 
 @pytest.fixture
-def world() -> World:
-    world = World(2)
+def world() -> FakeCluster:
+    world = FakeCluster(2)
     world.create_topic([1])
     partition = world[1].partition()
     for base in (0, 100, 200):
@@ -32,8 +32,8 @@ def world() -> World:
     return world
 
 
-def ask(
-    world: World,
+def list_offset(
+    world: FakeCluster,
     timestamp: int,
     *,
     version: int = 11,
@@ -56,83 +56,83 @@ def ask(
     return response.topics[0].partitions[0]
 
 
-def test_latest_and_earliest_return_the_log_bounds(world: World) -> None:
-    latest = ask(world, -1)
+def test_latest_and_earliest_return_the_log_bounds(world: FakeCluster) -> None:
+    latest = list_offset(world, -1)
     assert (latest.error_code, latest.offset, latest.timestamp, latest.leader_epoch) == (0, 9, -1, 0)
     world[1].partition().delete_records(4)
-    earliest = ask(world, -2)
+    earliest = list_offset(world, -2)
     assert (earliest.offset, earliest.timestamp, earliest.leader_epoch) == (4, -1, 0)
-    assert ask(world, -4).offset == 4
+    assert list_offset(world, -4).offset == 4
 
 
-def test_timestamp_finds_the_first_record_at_or_after_it(world: World) -> None:
-    found = ask(world, T0 + 50)
+def test_timestamp_finds_the_first_record_at_or_after_it(world: FakeCluster) -> None:
+    found = list_offset(world, T0 + 50)
     assert (found.offset, found.timestamp) == (3, T0 + 100)
-    assert ask(world, T0 + 101).offset == 4
-    assert ask(world, 0).offset == 0
-    none = ask(world, T0 + 1000)
+    assert list_offset(world, T0 + 101).offset == 4
+    assert list_offset(world, 0).offset == 0
+    none = list_offset(world, T0 + 1000)
     assert (none.error_code, none.offset, none.timestamp) == (0, -1, -1)
 
 
-def test_max_timestamp_finds_the_record_with_the_largest_timestamp(world: World) -> None:
-    found = ask(world, -3)
+def test_max_timestamp_finds_the_record_with_the_largest_timestamp(world: FakeCluster) -> None:
+    found = list_offset(world, -3)
     assert (found.offset, found.timestamp) == (8, T0 + 202)
 
 
-def test_tiered_storage_timestamps_return_no_offset(world: World) -> None:
+def test_tiered_storage_timestamps_return_no_offset(world: FakeCluster) -> None:
     for timestamp in (-5, -6):
-        answer = ask(world, timestamp)
-        assert (answer.error_code, answer.offset) == (0, -1)
+        response = list_offset(world, timestamp)
+        assert (response.error_code, response.offset) == (0, -1)
 
 
 @pytest.mark.parametrize(("timestamp", "since"), [(-3, 7), (-4, 8), (-5, 9), (-6, 11)])
-def test_special_timestamps_require_a_minimum_version(world: World, timestamp: int, since: int) -> None:
-    assert ask(world, timestamp, version=since - 1).error_code == ErrorCode.UNSUPPORTED_VERSION
-    assert ask(world, timestamp, version=since).error_code == ErrorCode.NONE
-    assert ask(world, -7).error_code == ErrorCode.UNSUPPORTED_VERSION
+def test_special_timestamps_require_a_minimum_version(world: FakeCluster, timestamp: int, since: int) -> None:
+    assert list_offset(world, timestamp, version=since - 1).error_code == ErrorCode.UNSUPPORTED_VERSION
+    assert list_offset(world, timestamp, version=since).error_code == ErrorCode.NONE
+    assert list_offset(world, -7).error_code == ErrorCode.UNSUPPORTED_VERSION
 
 
 @pytest.mark.parametrize("timestamp", [T0, -1, -2, -3, -4])
-def test_disk_failure_returns_a_storage_error(world: World, timestamp: int) -> None:
-    world[1].partition().log.home.fail(OSError(5, "Input/output error"), "reading")
-    assert ask(world, timestamp).error_code == ErrorCode.KAFKA_STORAGE_ERROR
+def test_disk_failure_returns_a_storage_error(world: FakeCluster, timestamp: int) -> None:
+    world[1].partition().log.log_dir.fail(OSError(5, "Input/output error"), "reading")
+    assert list_offset(world, timestamp).error_code == ErrorCode.KAFKA_STORAGE_ERROR
 
 
 def test_consumers_get_the_high_watermark_and_followers_the_log_end() -> None:
-    world = World(2)
+    world = FakeCluster(2)
     world.create_topic([1, 2])
     world[1].produce("a")
-    assert ask(world, -1).offset == 0
-    assert ask(world, -1, replica_id=2).offset == 1
-    assert ask(world, 0).offset == -1, "not committed yet"
+    assert list_offset(world, -1).offset == 0
+    assert list_offset(world, -1, replica_id=2).offset == 1
+    assert list_offset(world, 0).offset == -1, "not committed yet"
 
 
 def test_new_leader_with_a_stale_high_watermark_returns_offset_not_available() -> None:
-    world = World(3)
+    world = FakeCluster(3)
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     for follower in (world[2], world[3]):
         follower.fetch(world[1], times=2)
     world.elect(2, [1, 2, 3])
-    assert ask(world, -1, broker=2).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
-    assert ask(world, -1, broker=2, version=4).error_code == ErrorCode.LEADER_NOT_AVAILABLE
-    assert ask(world, 0, broker=2).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
-    assert ask(world, -2, broker=2).error_code == ErrorCode.NONE
-    assert ask(world, -1, broker=2, replica_id=1).error_code == ErrorCode.NONE
+    assert list_offset(world, -1, broker=2).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
+    assert list_offset(world, -1, broker=2, version=4).error_code == ErrorCode.LEADER_NOT_AVAILABLE
+    assert list_offset(world, 0, broker=2).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
+    assert list_offset(world, -2, broker=2).error_code == ErrorCode.NONE
+    assert list_offset(world, -1, broker=2, replica_id=1).error_code == ErrorCode.NONE
     world.replicate()
-    assert ask(world, -1, broker=2).offset == 1
+    assert list_offset(world, -1, broker=2).offset == 1
 
 
-def test_request_requires_the_leader_and_its_current_epoch(world: World) -> None:
-    assert ask(world, -1, broker=2).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
-    assert ask(world, -1, index=9).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    assert ask(world, -1, leader_epoch=5).error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
-    assert ask(world, -1, leader_epoch=-2).error_code == ErrorCode.FENCED_LEADER_EPOCH
+def test_request_requires_the_leader_and_its_current_epoch(world: FakeCluster) -> None:
+    assert list_offset(world, -1, broker=2).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert list_offset(world, -1, index=9).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert list_offset(world, -1, leader_epoch=5).error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
+    assert list_offset(world, -1, leader_epoch=-2).error_code == ErrorCode.FENCED_LEADER_EPOCH
     world.elect(1, [1])
-    assert ask(world, -1, leader_epoch=0).error_code == ErrorCode.FENCED_LEADER_EPOCH
+    assert list_offset(world, -1, leader_epoch=0).error_code == ErrorCode.FENCED_LEADER_EPOCH
 
 
-def test_duplicate_partition_is_rejected(world: World) -> None:
+def test_duplicate_partition_is_rejected(world: FakeCluster) -> None:
     asked = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=-1)
     request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsRequest.Topic(name="t", partitions=[asked, asked])])
     response = list_offsets(world[1].broker, context(ApiKey.LIST_OFFSETS, 11), request)
@@ -149,7 +149,7 @@ class Gate:
         self.opened = threading.Event()
         self.threads: list[threading.Thread] = []
 
-    async def someone_waits(self) -> None:
+    async def wait_until_reached(self) -> None:
         assert await asyncio.to_thread(self.reached.wait, 30)
 
 
@@ -170,7 +170,7 @@ def gate(monkeypatch: pytest.MonkeyPatch) -> Iterator[Gate]:
 
 
 @pytest.fixture
-def packed(world: World) -> World:
+def packed(world: FakeCluster) -> FakeCluster:
     """Create two partitions with the same three records; those in partition 1 are compressed."""
     world.delete_topic("t")
     world.create_topic([1], partitions=2)
@@ -182,8 +182,8 @@ def packed(world: World) -> World:
     return world
 
 
-def ask_all(
-    world: World, *asked: tuple[int, int], version: int = 11, leader_epoch: int = -1
+def list_many(
+    world: FakeCluster, *asked: tuple[int, int], version: int = 11, leader_epoch: int = -1
 ) -> ListOffsetsResponse | Awaitable[ListOffsetsResponse]:
     """Send one ListOffsets request for the given (partition, timestamp) pairs."""
     partitions = [
@@ -195,7 +195,7 @@ def ask_all(
 
 
 def begin(*args: Any, **options: Any) -> asyncio.Future[ListOffsetsResponse]:
-    response = ask_all(*args, **options)
+    response = list_many(*args, **options)
     assert not isinstance(response, ListOffsetsResponse), "expected an asynchronous response"
     return asyncio.ensure_future(response)
 
@@ -209,36 +209,36 @@ async def finish(task: asyncio.Future[ListOffsetsResponse], gate: Gate) -> list[
     return [(p.partition_index, p.error_code, p.offset, p.timestamp) for p in response.topics[0].partitions]
 
 
-async def test_timestamp_lookup_does_not_block_the_event_loop(packed: World, gate: Gate) -> None:
+async def test_timestamp_lookup_does_not_block_the_event_loop(packed: FakeCluster, gate: Gate) -> None:
     task = begin(packed, (1, T0 + 1))
-    await gate.someone_waits()
-    assert ask(packed, -1, index=1).offset == 3
+    await gate.wait_until_reached()
+    assert list_offset(packed, -1, index=1).offset == 3
     assert packed[1].produce("more", index=1).error is ErrorCode.NONE
     assert not task.done()
     assert await finish(task, gate) == [(1, 0, 1, T0 + 1)]
 
 
-async def test_results_keep_the_request_order(packed: World, gate: Gate) -> None:
+async def test_results_keep_the_request_order(packed: FakeCluster, gate: Gate) -> None:
     task = begin(packed, (1, -3), (0, -1), (9, 0), (1 << 20, -2))
     assert await finish(task, gate) == [(1, 0, 2, T0 + 2), (0, 0, 3, -1), (9, 3, -1, -1), (1 << 20, 3, -1, -1)]
 
 
 @pytest.mark.parametrize("version", [1, 3, 4, 11])
-async def test_threaded_lookup_works_in_every_version(packed: World, gate: Gate, version: int) -> None:
+async def test_threaded_lookup_works_in_every_version(packed: FakeCluster, gate: Gate, version: int) -> None:
     task = begin(packed, (1, T0 + 2), version=version)
     assert await finish(task, gate) == [(1, 0, 2, T0 + 2)]
     epoch = task.result().topics[0].partitions[0].leader_epoch
     assert epoch == (0 if version >= 4 else -1)
 
 
-async def test_special_timestamps_are_resolved_synchronously(packed: World) -> None:
+async def test_special_timestamps_are_resolved_synchronously(packed: FakeCluster) -> None:
     for timestamp in (-1, -2, -4, -5, -6):
-        assert isinstance(ask_all(packed, (0, timestamp), (1, timestamp)), ListOffsetsResponse)
+        assert isinstance(list_many(packed, (0, timestamp), (1, timestamp)), ListOffsetsResponse)
 
 
-async def test_topic_deleted_during_lookup_is_unknown(packed: World, gate: Gate) -> None:
+async def test_topic_deleted_during_lookup_is_unknown(packed: FakeCluster, gate: Gate) -> None:
     task = begin(packed, (1, T0))
-    await gate.someone_waits()
+    await gate.wait_until_reached()
     packed.delete_topic("t")
     assert await finish(task, gate) == [(1, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, -1, -1)]
 
@@ -247,26 +247,26 @@ async def test_topic_deleted_during_lookup_is_unknown(packed: World, gate: Gate)
     ("version", "error"), [(4, ErrorCode.LEADER_NOT_AVAILABLE), (5, ErrorCode.OFFSET_NOT_AVAILABLE)]
 )
 async def test_topic_recreated_during_lookup_returns_a_retriable_error(
-    packed: World, gate: Gate, version: int, error: ErrorCode
+    packed: FakeCluster, gate: Gate, version: int, error: ErrorCode
 ) -> None:
     task = begin(packed, (1, T0), version=version)
-    await gate.someone_waits()
+    await gate.wait_until_reached()
     packed.delete_topic("t")
     packed.create_topic([1], partitions=2)
     packed[1].produce("another", index=1)
     assert await finish(task, gate) == [(1, error, -1, -1)]
 
 
-async def test_leader_epoch_change_during_lookup_returns_an_error(packed: World, gate: Gate) -> None:
+async def test_leader_epoch_change_during_lookup_returns_an_error(packed: FakeCluster, gate: Gate) -> None:
     asked, fenced = begin(packed, (1, T0)), begin(packed, (1, T0), leader_epoch=0)
-    await gate.someone_waits()
+    await gate.wait_until_reached()
     packed.elect(1, [1], index=1)
     assert await finish(asked, gate) == [(1, ErrorCode.OFFSET_NOT_AVAILABLE, -1, -1)]
     assert await finish(fenced, gate) == [(1, ErrorCode.FENCED_LEADER_EPOCH, -1, -1)]
 
 
-async def test_truncation_during_lookup_returns_offset_not_available(packed: World, gate: Gate) -> None:
+async def test_truncation_during_lookup_returns_offset_not_available(packed: FakeCluster, gate: Gate) -> None:
     task = begin(packed, (1, T0))
-    await gate.someone_waits()
+    await gate.wait_until_reached()
     packed[1].partition(1).log.truncate_to(0)
     assert await finish(task, gate) == [(1, ErrorCode.OFFSET_NOT_AVAILABLE, -1, -1)]

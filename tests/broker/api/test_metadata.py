@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from blumfeld.broker.api.metadata import metadata
-from blumfeld.broker.metadata.recently_fenced import NAMED_S
-from blumfeld.broker.metadata.response_cache import FEW_PARTITIONS
+from blumfeld.broker.metadata.recently_fenced import GRACE_PERIOD_S
+from blumfeld.broker.metadata.response_cache import MAX_INLINE_PARTITIONS
 from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest
@@ -28,7 +28,7 @@ def named(*names: str, **changes: Any) -> MetadataRequest:
 
 
 async def test_broker_addresses_follow_the_client_connection(admin: Admin) -> None:
-    response = await admin.ask(metadata, named())
+    response = await admin.call(metadata, named())
     assert [(b.node_id, b.host, b.port, b.rack) for b in response.brokers] == [
         (1, "localhost", 19092, "a"),  # the address that the client connected to
         (2, "localhost", 9002, None),  # the same machine, its own port
@@ -38,7 +38,7 @@ async def test_broker_addresses_follow_the_client_connection(admin: Admin) -> No
 
 async def test_advertised_listeners_override_the_connection_address() -> None:
     admin = Admin(properties={"advertised.listeners": "PLAINTEXT://example.org:1234"}).with_brokers(1, 2)
-    response = await admin.ask(metadata, named())
+    response = await admin.call(metadata, named())
     assert [(b.host, b.port) for b in response.brokers] == [("localhost", 9001), ("localhost", 9002)]
 
 
@@ -47,17 +47,17 @@ async def test_a_broker_on_another_machine_keeps_its_own_host(admin: Admin) -> N
         BrokerRegistrationRequest.Listener(name="PLAINTEXT", host="far.example.org", port=9092, security_protocol=0)
     ]
     admin.with_brokers(3, listeners=elsewhere)
-    response = await admin.ask(metadata, named())
+    response = await admin.call(metadata, named())
     assert [(b.host, b.port) for b in response.brokers][2] == ("far.example.org", 9092)
 
 
 async def test_fenced_brokers_and_brokers_without_the_listener_are_omitted(admin: Admin) -> None:
     admin.controller.fence(2)
     admin.catch_up()
-    admin.clock.advance(NAMED_S)
-    assert [b.node_id for b in (await admin.ask(metadata, named())).brokers] == [1]
+    admin.clock.advance(GRACE_PERIOD_S)
+    assert [b.node_id for b in (await admin.call(metadata, named())).brokers] == [1]
     admin.listener = "EXTERNAL"
-    response = await admin.ask(metadata, named())
+    response = await admin.call(metadata, named())
     assert (response.brokers, response.controller_id) == ([], -1)
 
 
@@ -65,7 +65,7 @@ async def test_recently_fenced_broker_is_still_listed(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[2, 1]])
     admin.controller.fence(2)
     admin.catch_up()
-    response = await admin.ask(metadata, named("orders"))
+    response = await admin.call(metadata, named("orders"))
     [partition] = response.topics[0].partitions
     assert (partition.leader_id, partition.offline_replicas, response.controller_id) == (1, [2], 1)
     assert [(b.node_id, b.port) for b in response.brokers] == [(1, 19092), (2, 9002)]
@@ -77,15 +77,15 @@ async def test_new_broker_incarnation_is_omitted_until_unfenced(admin: Admin) ->
     admin.controller.now += 60  # Expire the broker session.
     assert admin.controller.register(2, incarnation=uuid(77)).error_code == ErrorCode.NONE
     admin.catch_up()
-    assert [b.node_id for b in (await admin.ask(metadata, named())).brokers] == [1]
+    assert [b.node_id for b in (await admin.call(metadata, named())).brokers] == [1]
     admin.controller.unfence(2)
     admin.catch_up()
-    assert [b.node_id for b in (await admin.ask(metadata, named())).brokers] == [1, 2]
+    assert [b.node_id for b in (await admin.call(metadata, named())).brokers] == [1, 2]
 
 
 async def test_topic_is_described_by_name(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[1, 2], [2, 1]])
-    response = await admin.ask(metadata, named("orders"))
+    response = await admin.call(metadata, named("orders"))
     [topic] = response.topics
     assert (topic.error_code, topic.name, topic.is_internal) == (ErrorCode.NONE, "orders", False)
     assert topic.topic_id == admin.controller.topic_id("orders")
@@ -102,7 +102,7 @@ async def test_topics_are_described_by_id(admin: Admin) -> None:
     admin.with_topic("orders", 1, 1)
     known, unknown = admin.controller.topic_id("orders"), uuid(5)
     wanted = [MetadataRequest.Topic(topic_id=topic_id, name=None) for topic_id in (known, unknown)]
-    response = await admin.ask(metadata, MetadataRequest(topics=wanted))
+    response = await admin.call(metadata, MetadataRequest(topics=wanted))
     assert [(t.error_code, t.name, t.topic_id) for t in response.topics] == [
         (ErrorCode.NONE, "orders", known),
         (ErrorCode.UNKNOWN_TOPIC_ID, None, unknown),
@@ -112,16 +112,16 @@ async def test_topics_are_described_by_id(admin: Admin) -> None:
 @pytest.mark.parametrize(("version", "topics"), [(0, []), (1, None), (13, None)])
 async def test_all_topics_can_be_requested(admin: Admin, version: int, topics: Any) -> None:
     admin.with_topic("orders", 1, 1).with_topic("users", 1, 1)
-    response = await admin.ask(metadata, MetadataRequest(topics=topics), version)
+    response = await admin.call(metadata, MetadataRequest(topics=topics), version)
     assert sorted(t.name for t in response.topics) == ["orders", "users"]
     if version > 0:
-        assert (await admin.ask(metadata, MetadataRequest(topics=[]), version)).topics == []
+        assert (await admin.call(metadata, MetadataRequest(topics=[]), version)).topics == []
 
 
 @pytest.mark.parametrize("version", [10, 11])
 async def test_topic_ids_and_null_names_are_rejected_before_version_12(admin: Admin, version: int) -> None:
     for topic in (MetadataRequest.Topic(name=None), MetadataRequest.Topic(name="orders", topic_id=uuid(5))):
-        response = await admin.ask(metadata, MetadataRequest(topics=[topic]), version)
+        response = await admin.call(metadata, MetadataRequest(topics=[topic]), version)
         assert [t.error_code for t in response.topics] == [ErrorCode.INVALID_REQUEST]
 
 
@@ -129,14 +129,14 @@ async def test_partitions_report_a_missing_leader_or_listener(admin: Admin) -> N
     admin.with_topic("pairs", assignments=[[1, 2]]).with_topic("single", assignments=[[2]])
     admin.controller.fence(2)
     admin.catch_up()
-    first, second = [t.partitions[0] for t in (await admin.ask(metadata, named("pairs", "single"))).topics]
+    first, second = [t.partitions[0] for t in (await admin.call(metadata, named("pairs", "single"))).topics]
     assert (first.error_code, first.leader_id, first.offline_replicas) == (ErrorCode.NONE, 1, [2])
     assert (second.error_code, second.leader_id) == (ErrorCode.LEADER_NOT_AVAILABLE, -1)
     assert (second.isr_nodes, second.offline_replicas) == ([2], [2])
     admin.listener = "EXTERNAL"
-    [partition] = (await admin.ask(metadata, named("pairs"))).topics[0].partitions
+    [partition] = (await admin.call(metadata, named("pairs"))).topics[0].partitions
     assert (partition.error_code, partition.leader_id) == (ErrorCode.LISTENER_NOT_FOUND, -1)
-    [partition] = (await admin.ask(metadata, named("pairs"), 5)).topics[0].partitions
+    [partition] = (await admin.call(metadata, named("pairs"), 5)).topics[0].partitions
     assert partition.error_code == ErrorCode.LEADER_NOT_AVAILABLE
 
 
@@ -144,23 +144,23 @@ async def test_version_0_reports_replica_not_available(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[1, 2]])
     admin.controller.fence(2)
     admin.catch_up()
-    [partition] = (await admin.ask(metadata, named("orders"), 0)).topics[0].partitions
+    [partition] = (await admin.call(metadata, named("orders"), 0)).topics[0].partitions
     assert (partition.error_code, partition.replica_nodes) == (ErrorCode.REPLICA_NOT_AVAILABLE, [1])
 
 
 async def test_authorized_operations_are_returned_on_request(admin: Admin) -> None:
     admin.with_topic("orders", 1, 1)
     request = named("orders", include_topic_authorized_operations=True)
-    assert (await admin.ask(metadata, request)).topics[0].topic_authorized_operations == 3576
+    assert (await admin.call(metadata, request)).topics[0].topic_authorized_operations == 3576
     request = named(include_cluster_authorized_operations=True)
-    assert (await admin.ask(metadata, request, 8)).cluster_authorized_operations == 8096
+    assert (await admin.call(metadata, request, 8)).cluster_authorized_operations == 8096
 
 
 # Automatic creation
 
 
 async def test_auto_created_topic_is_described_in_the_same_response(admin: Admin) -> None:
-    response = await admin.ask(metadata, named("new", allow_auto_topic_creation=True))
+    response = await admin.call(metadata, named("new", allow_auto_topic_creation=True))
     [topic] = response.topics
     assert (topic.error_code, topic.name) == (ErrorCode.NONE, "new")
     assert topic.partitions[0].leader_id in {1, 2}
@@ -168,9 +168,9 @@ async def test_auto_created_topic_is_described_in_the_same_response(admin: Admin
 
 async def test_auto_creation_uses_the_configured_broker_defaults() -> None:
     admin = Admin(properties={"num.partitions": "3", "default.replication.factor": "2"}).with_brokers(1, 2)
-    [topic] = (await admin.ask(metadata, named("new"))).topics
+    [topic] = (await admin.call(metadata, named("new"))).topics
     assert [len(p.replica_nodes) for p in topic.partitions] == [2, 2, 2]
-    [request] = admin.channel.asked
+    [request] = admin.channel.requests
     assert request.topics[0].num_partitions == 3  # type: ignore[attr-defined]
 
 
@@ -178,13 +178,13 @@ async def test_auto_creation_uses_the_configured_broker_defaults() -> None:
 async def test_client_or_broker_can_disable_auto_creation(reason: str) -> None:
     properties = {"auto.create.topics.enable": "false"} if reason == "broker" else {}
     admin = Admin(properties=properties).with_brokers(1)
-    response = await admin.ask(metadata, named("new", allow_auto_topic_creation=reason == "broker"))
+    response = await admin.call(metadata, named("new", allow_auto_topic_creation=reason == "broker"))
     assert [t.error_code for t in response.topics] == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
-    assert admin.channel.asked == []
+    assert admin.channel.requests == []
 
 
 async def test_invalid_topic_name_is_not_auto_created(admin: Admin) -> None:
-    response = await admin.ask(metadata, named("a b", "new"))
+    response = await admin.call(metadata, named("a b", "new"))
     assert [(t.name, t.error_code) for t in response.topics] == [
         ("a b", ErrorCode.INVALID_TOPIC_EXCEPTION),
         ("new", ErrorCode.NONE),
@@ -193,28 +193,28 @@ async def test_invalid_topic_name_is_not_auto_created(admin: Admin) -> None:
 
 async def test_response_waits_until_the_broker_sees_the_new_topic(admin: Admin) -> None:
     admin.behind = True
-    asking = asyncio.ensure_future(admin.ask(metadata, named("new")))
+    pending = asyncio.ensure_future(admin.call(metadata, named("new")))
     await asyncio.sleep(0.02)
-    assert not asking.done()
+    assert not pending.done()
     admin.catch_up()
-    assert (await asking).topics[0].error_code == ErrorCode.NONE
+    assert (await pending).topics[0].error_code == ErrorCode.NONE
 
 
 async def test_without_a_controller_the_topic_stays_unknown(admin: Admin) -> None:
-    admin.channel.is_there = False
-    response = await admin.ask(metadata, named("new"))
+    admin.channel.is_available = False
+    response = await admin.call(metadata, named("new"))
     assert [t.error_code for t in response.topics] == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
 
 
 async def test_topic_stays_unknown_if_auto_creation_fails(admin: Admin) -> None:
     admin.broker.config = Admin(properties={"default.replication.factor": "5"}).broker.config
-    response = await admin.ask(metadata, named("new"))
+    response = await admin.call(metadata, named("new"))
     assert [t.error_code for t in response.topics] == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
 
 
 async def test_offsets_topic_is_created_by_the_group_coordinator(admin: Admin) -> None:
-    response = await admin.ask(metadata, named("__consumer_offsets"))
-    assert (response.topics[0].is_internal, admin.groups.topic.wanted, admin.channel.asked) == (True, 1, [])
+    response = await admin.call(metadata, named("__consumer_offsets"))
+    assert (response.topics[0].is_internal, admin.groups.topic.wanted, admin.channel.requests) == (True, 1, [])
 
 
 # Unreachable leaders
@@ -223,23 +223,23 @@ async def test_offsets_topic_is_created_by_the_group_coordinator(admin: Admin) -
 async def test_response_waits_for_the_successor_of_an_unreachable_leader(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[2, 1]]).with_topic("users", assignments=[[1, 2], [2, 1]])
     admin.replicas.membership.unreachable.add(2)
-    asking = asyncio.ensure_future(admin.ask(metadata, named("orders", "users")))
+    pending = asyncio.ensure_future(admin.call(metadata, named("orders", "users")))
     await asyncio.sleep(0.03)
-    assert not asking.done()
+    assert not pending.done()
     admin.controller.fence(2)
     admin.catch_up()
-    response = await asking
+    response = await pending
     assert [[p.leader_id for p in topic.partitions] for topic in response.topics] == [[1], [1, 1]]
 
 
 async def test_successor_wait_is_bounded_and_only_for_affected_topics(
     admin: Admin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("blumfeld.broker.api.metadata.SUCCESSOR_WAIT_MS", 20)
+    monkeypatch.setattr("blumfeld.broker.api.metadata.ELECTION_WAIT_MS", 20)
     admin.with_topic("orders", assignments=[[2, 1]]).with_topic("users", assignments=[[1]])
     admin.replicas.membership.unreachable.add(2)
-    assert (await admin.ask(metadata, named("users"))).topics[0].partitions[0].leader_id == 1
-    assert (await admin.ask(metadata, named("orders"))).topics[0].partitions[0].leader_id == 2
+    assert (await admin.call(metadata, named("users"))).topics[0].partitions[0].leader_id == 1
+    assert (await admin.call(metadata, named("orders"))).topics[0].partitions[0].leader_id == 2
 
 
 async def test_successor_wait_is_extended_while_elections_continue(admin: Admin) -> None:
@@ -247,7 +247,7 @@ async def test_successor_wait_is_extended_while_elections_continue(admin: Admin)
     admin.broker.purgatory = purgatory = Purgatory(admin.clock)
     admin.with_topic("orders", assignments=[[2, 1]])
     admin.replicas.membership.unreachable.add(2)
-    asking = asyncio.ensure_future(admin.ask(metadata, named("orders")))
+    pending = asyncio.ensure_future(admin.call(metadata, named("orders")))
     for elected in (True, True, False):
         while not len(purgatory):
             await asyncio.sleep(0)
@@ -256,12 +256,12 @@ async def test_successor_wait_is_extended_while_elections_continue(admin: Admin)
         admin.clock.advance(0.5)
         purgatory.expire()
         assert not len(purgatory)
-    assert (await asking).topics[0].partitions[0].leader_id == 2
+    assert (await pending).topics[0].partitions[0].leader_id == 2
 
 
 async def test_large_response_matches_individual_responses(admin: Admin) -> None:
-    names = [f"topic-{n}" for n in range(FEW_PARTITIONS)]
+    names = [f"topic-{n}" for n in range(MAX_INLINE_PARTITIONS)]
     for name in names:
         admin.with_topic(name, 1, 1)
-    response = await admin.ask(metadata, named(*names))
-    assert response.topics == [(await admin.ask(metadata, named(name))).topics[0] for name in names]
+    response = await admin.call(metadata, named(*names))
+    assert response.topics == [(await admin.call(metadata, named(name))).topics[0] for name in names]

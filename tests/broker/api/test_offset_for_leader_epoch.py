@@ -11,16 +11,16 @@ from blumfeld.protocol.messages.offset_for_leader_epoch import (
     OffsetForLeaderEpochRequest,
     OffsetForLeaderEpochResponse,
 )
-from tests.cluster.world import World, context
+from tests.cluster.world import FakeCluster, context
 
 
 @pytest.fixture
-def world() -> World:
-    return World(2)
+def world() -> FakeCluster:
+    return FakeCluster(2)
 
 
 def epoch_end(
-    world: World, epoch: int, *, current: int = -1, broker: int = 1, index: int = 0
+    world: FakeCluster, epoch: int, *, current: int = -1, broker: int = 1, index: int = 0
 ) -> OffsetForLeaderEpochResponse.Topic.Partition:
     asked = OffsetForLeaderEpochRequest.Topic.Partition(
         partition=index, current_leader_epoch=current, leader_epoch=epoch
@@ -30,7 +30,7 @@ def epoch_end(
     return response.topics[0].partitions[0]
 
 
-def test_end_offset_of_each_epoch_is_returned(world: World) -> None:
+def test_end_offset_of_each_epoch_is_returned(world: FakeCluster) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world.elect(1, [1])
@@ -44,7 +44,7 @@ def test_end_offset_of_each_epoch_is_returned(world: World) -> None:
     ]
 
 
-def test_request_requires_the_leader_and_its_current_epoch(world: World) -> None:
+def test_request_requires_the_leader_and_its_current_epoch(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     assert epoch_end(world, 0, broker=2).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert epoch_end(world, 0, current=1).error_code == ErrorCode.UNKNOWN_LEADER_EPOCH

@@ -10,7 +10,7 @@ import pytest
 
 from blumfeld.broker.api.end_txn import end_txn
 from blumfeld.broker.api.init_producer_id import init_producer_id
-from blumfeld.coordinator.runtime.lazy_response import Later
+from blumfeld.coordinator.runtime.lazy_response import LazyResponse
 from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 
@@ -28,7 +28,7 @@ def test_request_of_a_disconnected_client_is_not_started(handler: Callable[..., 
     async def ask() -> None:
         asked.append(request_)
 
-    transactions = SimpleNamespace(end=lambda *_: Later(ask), init_producer_id=lambda _: Later(ask))
-    answer = handler(SimpleNamespace(transactions=transactions), SimpleNamespace(api_version=1), request_)
-    answer.close()
+    transactions = SimpleNamespace(end=lambda *_: LazyResponse(ask), init_producer_id=lambda _: LazyResponse(ask))
+    response = handler(SimpleNamespace(transactions=transactions), SimpleNamespace(api_version=1), request_)
+    response.close()
     assert not asked

@@ -12,8 +12,8 @@ from tests.coordinator.brokers import Brokers
 async def test_each_requested_group_is_described_once() -> None:
     async with brokers_with_groups() as brokers:
         brokers.start(1, StreamsGroupHeartbeatRequest(**JOINING), 0)
-        asking = StreamsGroupDescribeRequest(group_ids=["g", "g", "h", ""], include_authorized_operations=True)
-        known, unknown, nameless = brokers.start(1, asking, 0).groups
+        pending = StreamsGroupDescribeRequest(group_ids=["g", "g", "h", ""], include_authorized_operations=True)
+        known, unknown, nameless = brokers.start(1, pending, 0).groups
         assert (known.group_state, known.group_epoch, known.assignment_epoch) == ("Stable", 2, 2)
         assert known.authorized_operations > 0
         [member] = known.members
@@ -26,5 +26,5 @@ async def test_each_requested_group_is_described_once() -> None:
 
 async def test_request_is_unsupported_without_the_streams_version_feature() -> None:
     async with Brokers() as brokers:
-        asking = StreamsGroupDescribeRequest(group_ids=["g"], include_authorized_operations=False)
-        assert brokers.start(1, asking, 0).groups[0].error_code == ErrorCode.UNSUPPORTED_VERSION
+        pending = StreamsGroupDescribeRequest(group_ids=["g"], include_authorized_operations=False)
+        assert brokers.start(1, pending, 0).groups[0].error_code == ErrorCode.UNSUPPORTED_VERSION

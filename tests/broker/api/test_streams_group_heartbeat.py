@@ -86,7 +86,7 @@ async def test_internal_topics_are_created_or_the_failure_is_reported() -> None:
     async with brokers_with_groups() as brokers:
         brokers.world[1].broker.controller = brokers.controller
         counting = {**JOINING, "topology": topology(subtopology("0", TOPIC, changelogs=("changes",)))}
-        brokers.controller.refusal = ErrorCode.INVALID_REPLICATION_FACTOR
+        brokers.controller.error = ErrorCode.INVALID_REPLICATION_FACTOR
         for _ in range(3):
             refused = await brokers.call(1, StreamsGroupHeartbeatRequest(**counting), 0)
         assert (refused.error_code, refused.active_tasks) == (ErrorCode.NONE, [])
@@ -94,7 +94,7 @@ async def test_internal_topics_are_created_or_the_failure_is_reported() -> None:
             "These internal topics do not exist yet: changes. They cannot be created: changes:"
             f" {ErrorCode.INVALID_REPLICATION_FACTOR.text}."
         )
-        brokers.controller.refusal = ErrorCode.NONE
+        brokers.controller.error = ErrorCode.NONE
         told = await brokers.call(1, StreamsGroupHeartbeatRequest(**counting), 0)
         assert told.status[0].status_detail == "These internal topics do not exist yet: changes."
         there = await brokers.call(1, StreamsGroupHeartbeatRequest(**counting), 0)

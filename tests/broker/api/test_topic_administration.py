@@ -39,17 +39,17 @@ def creation(*names: str, **changes: Any) -> CreateTopicsRequest:
     return CreateTopicsRequest(topics=[new_topic(name, 1, 1) for name in names], **changes)
 
 
-async def answered_only_after_catching_up(admin: Admin, asking: asyncio.Future[Any]) -> Any:
+async def response_after_catch_up(admin: Admin, pending: asyncio.Future[Any]) -> Any:
     await asyncio.sleep(0.02)
-    assert not asking.done()
+    assert not pending.done()
     admin.catch_up()
-    return await asking
+    return await pending
 
 
 async def test_create_topics_waits_until_the_broker_sees_the_topic(admin: Admin) -> None:
     admin.behind = True
-    asking = asyncio.ensure_future(admin.ask(create_topics, creation("orders")))
-    response = await answered_only_after_catching_up(admin, asking)
+    pending = asyncio.ensure_future(admin.call(create_topics, creation("orders")))
+    response = await response_after_catch_up(admin, pending)
     assert [(t.name, t.error_code) for t in response.topics] == [("orders", ErrorCode.NONE)]
     assert admin.broker.image.topics.get("orders") is not None
 
@@ -57,35 +57,35 @@ async def test_create_topics_waits_until_the_broker_sees_the_topic(admin: Admin)
 async def test_many_topics_are_created_in_batches_with_one_response(admin: Admin) -> None:
     names = [f"topic-{n}" for n in range(7)]
     request = CreateTopicsRequest(topics=[new_topic(name, budgets.CREATE_TOPICS_PARTITIONS // 2, 1) for name in names])
-    response = await admin.ask(create_topics, request)
+    response = await admin.call(create_topics, request)
     assert [(t.name, t.error_code) for t in response.topics] == [(name, ErrorCode.NONE) for name in names]
-    assert [len(asked.topics) for asked in admin.channel.asked] == [2, 2, 2, 1]
+    assert [len(asked.topics) for asked in admin.channel.requests] == [2, 2, 2, 1]
 
 
 async def test_duplicate_topic_is_rejected_across_batches(admin: Admin) -> None:
     names = ["twice", *(f"topic-{n}" for n in range(3)), "twice"]
     request = CreateTopicsRequest(topics=[new_topic(name, budgets.CREATE_TOPICS_PARTITIONS, 1) for name in names])
-    response = await admin.ask(create_topics, request)
+    response = await admin.call(create_topics, request)
     assert {t.name for t in response.topics if t.error_code == ErrorCode.INVALID_REQUEST} == {"twice"}
 
 
 async def test_metadata_wait_ends_at_the_request_timeout(admin: Admin) -> None:
     admin.behind = True
-    response = await admin.ask(create_topics, creation("orders", timeout_ms=30))
+    response = await admin.call(create_topics, creation("orders", timeout_ms=30))
     assert response.topics[0].error_code == ErrorCode.NONE
 
 
 async def test_errors_and_validate_only_do_not_wait_for_metadata(admin: Admin) -> None:
     admin.behind = True
-    response = await admin.ask(create_topics, creation("orders", validate_only=True))
+    response = await admin.call(create_topics, creation("orders", validate_only=True))
     assert response.topics[0].error_code == ErrorCode.NONE
-    response = await admin.ask(create_topics, creation("a b"))
+    response = await admin.call(create_topics, creation("a b"))
     assert response.topics[0].error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
 
 
 @pytest.mark.parametrize("version", range(2, 8))
 async def test_create_topics_succeeds_in_every_version(admin: Admin, version: int) -> None:
-    response = await admin.ask(create_topics, creation(f"topic-{version}"), version)
+    response = await admin.call(create_topics, creation(f"topic-{version}"), version)
     assert response.topics[0].error_code == ErrorCode.NONE
 
 
@@ -95,8 +95,8 @@ async def test_delete_topics_waits_until_the_broker_sees_the_deletion(admin: Adm
     request = DeleteTopicsRequest(
         topics=[DeleteTopicsRequest.Topic(name="orders", topic_id=ZERO_UUID)], timeout_ms=5000
     )
-    asking = asyncio.ensure_future(admin.ask(delete_topics, request))
-    response = await answered_only_after_catching_up(admin, asking)
+    pending = asyncio.ensure_future(admin.call(delete_topics, request))
+    response = await response_after_catch_up(admin, pending)
     assert [(t.name, t.error_code) for t in response.responses] == [("orders", ErrorCode.NONE)]
     assert admin.broker.image.topics.get("orders") is None
 
@@ -106,8 +106,8 @@ async def test_create_partitions_waits_until_the_broker_sees_them(admin: Admin) 
     admin.behind = True
     topic = CreatePartitionsRequest.Topic(name="orders", count=3, assignments=None)
     request = CreatePartitionsRequest(topics=[topic], timeout_ms=5000, validate_only=False)
-    asking = asyncio.ensure_future(admin.ask(create_partitions, request))
-    response = await answered_only_after_catching_up(admin, asking)
+    pending = asyncio.ensure_future(admin.call(create_partitions, request))
+    response = await response_after_catch_up(admin, pending)
     assert response.results[0].error_code == ErrorCode.NONE
     assert len(admin.broker.image.topics.get("orders").partitions) == 3
 
@@ -115,7 +115,7 @@ async def test_create_partitions_waits_until_the_broker_sees_them(admin: Admin) 
 async def test_other_admin_requests_are_forwarded(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[1, 2]])
     elect = ElectLeadersRequest(topic_partitions=[ElectLeadersRequest.TopicPartitions(topic="orders", partitions=[0])])
-    response = await admin.ask(elect_leaders, elect)
+    response = await admin.call(elect_leaders, elect)
     assert response.replica_election_results[0].partition_result[0].error_code == ErrorCode.ELECTION_NOT_NEEDED
     move = AlterPartitionReassignmentsRequest(
         topics=[
@@ -125,27 +125,27 @@ async def test_other_admin_requests_are_forwarded(admin: Admin) -> None:
             )
         ]
     )
-    response = await admin.ask(alter_partition_reassignments, move)
+    response = await admin.call(alter_partition_reassignments, move)
     assert response.responses[0].partitions[0].error_code == ErrorCode.NONE
-    assert (await admin.ask(list_partition_reassignments, ListPartitionReassignmentsRequest())).topics == []
-    assert (await admin.ask(unregister_broker, UnregisterBrokerRequest(broker_id=7))).error_code == (
+    assert (await admin.call(list_partition_reassignments, ListPartitionReassignmentsRequest())).topics == []
+    assert (await admin.call(unregister_broker, UnregisterBrokerRequest(broker_id=7))).error_code == (
         ErrorCode.BROKER_ID_NOT_REGISTERED
     )
-    assert (await admin.ask(update_features, UpdateFeaturesRequest(feature_updates=[]))).error_code == ErrorCode.NONE
+    assert (await admin.call(update_features, UpdateFeaturesRequest(feature_updates=[]))).error_code == ErrorCode.NONE
 
 
 async def test_requests_time_out_without_a_controller(admin: Admin) -> None:
-    admin.channel.is_there = False
-    response = await admin.ask(create_topics, creation("orders"))
+    admin.channel.is_available = False
+    response = await admin.call(create_topics, creation("orders"))
     assert [t.error_code for t in response.topics] == [ErrorCode.REQUEST_TIMED_OUT]
     request = DeleteTopicsRequest(topic_names=["orders"], timeout_ms=1)
-    response = await admin.ask(delete_topics, request, 5)
+    response = await admin.call(delete_topics, request, 5)
     assert [(t.name, t.error_code) for t in response.responses] == [("orders", ErrorCode.REQUEST_TIMED_OUT)]
-    response = await admin.ask(unregister_broker, UnregisterBrokerRequest(broker_id=7))
+    response = await admin.call(unregister_broker, UnregisterBrokerRequest(broker_id=7))
     assert (response.error_code, response.error_message) == (
         ErrorCode.REQUEST_TIMED_OUT,
         ErrorCode.REQUEST_TIMED_OUT.text,
     )
     elect = ElectLeadersRequest(topic_partitions=[ElectLeadersRequest.TopicPartitions(topic="orders", partitions=[0])])
-    response = await admin.ask(elect_leaders, elect)
+    response = await admin.call(elect_leaders, elect)
     assert response.error_code == ErrorCode.REQUEST_TIMED_OUT

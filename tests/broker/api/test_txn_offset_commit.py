@@ -26,13 +26,13 @@ class Verifier:
     """A fake transaction verifier that records its requests and returns a configurable error code."""
 
     def __init__(self) -> None:
-        self.says = NONE
-        self.asked: list[tuple[str, int, int, bool]] = []
+        self.error = NONE
+        self.requests: list[tuple[str, int, int, bool]] = []
 
-    async def confirm(self, transactional_id: str, producer_id: int, epoch: int, partitions: Any, *, add: bool) -> Any:
+    async def verify(self, transactional_id: str, producer_id: int, epoch: int, partitions: Any, *, add: bool) -> Any:
         assert [topic for topic, _ in partitions] == ["__consumer_offsets"]
-        self.asked.append((transactional_id, producer_id, epoch, add))
-        return dict.fromkeys(partitions, self.says)
+        self.requests.append((transactional_id, producer_id, epoch, add))
+        return dict.fromkeys(partitions, self.error)
 
 
 @pytest.fixture
@@ -85,7 +85,7 @@ async def test_offsets_become_visible_when_the_transaction_commits(
 ) -> None:
     assert errors(await brokers.call(1, commit(0), version)) == [NONE]
     assert errors(await brokers.call(1, commit(1), version)) == [NONE]
-    assert verifier.asked == [("t", PRODUCER, EPOCH, version == 5)], "verified once per transaction"
+    assert verifier.requests == [("t", PRODUCER, EPOCH, version == 5)], "verified once per transaction"
     assert await offsets(brokers) == [(-1, NONE), (-1, NONE)]
     assert await offsets(brokers, stable=True) == [(-1, ErrorCode.UNSTABLE_OFFSET_COMMIT)] * 2
     end(brokers, committed=True)
@@ -98,9 +98,9 @@ async def test_aborted_offsets_are_dropped_and_the_next_transaction_is_verified(
     assert errors(await brokers.call(1, commit(0), 3)) == [NONE]
     end(brokers, committed=False)
     assert await offsets(brokers, stable=True) == [(-1, NONE), (-1, NONE)]
-    verifier.says = ErrorCode.INVALID_TXN_STATE
+    verifier.error = ErrorCode.INVALID_TXN_STATE
     assert errors(await brokers.call(1, commit(0), 3)) == [ErrorCode.INVALID_TXN_STATE]
-    assert len(verifier.asked) == 2
+    assert len(verifier.requests) == 2
     assert await offsets(brokers, stable=True) == [(-1, NONE), (-1, NONE)]
 
 
@@ -125,7 +125,7 @@ async def test_unknown_partitions_are_rejected_and_the_rest_committed(brokers: B
 async def test_verification_error_is_mapped_for_the_request_version(
     brokers: Brokers, verifier: Verifier, said: ErrorCode, version: int, told: ErrorCode
 ) -> None:
-    verifier.says = said
+    verifier.error = said
     assert errors(await brokers.call(1, commit(0), version)) == [told]
     assert await offsets(brokers, stable=True) == [(-1, NONE), (-1, NONE)]
 

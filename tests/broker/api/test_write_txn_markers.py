@@ -10,18 +10,18 @@ from blumfeld.config.sources import Config, Layer
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
-from tests.cluster.world import World, context
-from tests.coordinator.marking_scene import Offsets
+from tests.cluster.world import FakeCluster, context
+from tests.coordinator.marking_scene import FakeGroupCoordinator
 
 _Marker = WriteTxnMarkersRequest.Marker
 
 
-def world_of(brokers: int = 1) -> World:
-    world = World(brokers)
+def world_of(brokers: int = 1) -> FakeCluster:
+    world = FakeCluster(brokers)
     for member in world.members.values():
         member.with_purgatory()
         member.broker.config = Config([Layer("test", {})])
-        member.broker.groups = cast(Any, Offsets())
+        member.broker.groups = cast(Any, FakeGroupCoordinator())
     return world
 
 
@@ -31,7 +31,7 @@ def marker(*partitions: int, topic: str = "t", **fields: Any) -> _Marker:
     return _Marker(topics=[_Marker.Topic(name=topic, partition_indexes=list(partitions))], **told)
 
 
-def start(world: World, *markers: _Marker, broker: int = 1, version: int = 2) -> Any:
+def start(world: FakeCluster, *markers: _Marker, broker: int = 1, version: int = 2) -> Any:
     request = WriteTxnMarkersRequest.decode(WriteTxnMarkersRequest(markers=list(markers)).encode(version), version)
     return write_txn_markers(world[broker].broker, context(ApiKey.WRITE_TXN_MARKERS, version), request)
 
@@ -46,7 +46,7 @@ def errors(response: Any) -> dict[tuple[int, str, int], ErrorCode]:
     }
 
 
-def write(world: World, sequence: int = 0, *, producer_id: int = 7, epoch: int = 0) -> None:
+def write(world: FakeCluster, sequence: int = 0, *, producer_id: int = 7, epoch: int = 0) -> None:
     world[1].produce("a", transactional=True, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
 
 
@@ -56,8 +56,8 @@ async def test_markers_advance_the_last_stable_offset() -> None:
     write(world)
     write(world, producer_id=8)
     aborted, committed = marker(0), marker(0, producer_id=8, transaction_result=True)
-    answer = errors(start(world, aborted, committed))
-    assert answer == {(7, "t", 0): ErrorCode.NONE, (8, "t", 0): ErrorCode.NONE}
+    response = errors(start(world, aborted, committed))
+    assert response == {(7, "t", 0): ErrorCode.NONE, (8, "t", 0): ErrorCode.NONE}
     partition = world[1].partition()
     assert partition.last_stable_offset == 4
     assert [a.producer_id for a in partition.log.aborted_transactions(0, 4)] == [7]
@@ -66,11 +66,11 @@ async def test_markers_advance_the_last_stable_offset() -> None:
 async def test_response_waits_for_all_in_sync_replicas() -> None:
     world = world_of(2)
     world.create_topic([1, 2])
-    answer = asyncio.ensure_future(start(world, marker(0)))
+    response = asyncio.ensure_future(start(world, marker(0)))
     await asyncio.sleep(0.01)
-    assert not answer.done()
+    assert not response.done()
     world[2].fetch(world[1], times=2)
-    assert errors(await answer) == {(7, "t", 0): ErrorCode.NONE}
+    assert errors(await response) == {(7, "t", 0): ErrorCode.NONE}
 
 
 async def test_errors_are_reported_per_partition() -> None:
@@ -100,8 +100,8 @@ async def test_version_1_markers_may_reuse_the_producer_epoch() -> None:
     world.create_topic([1])
     for sequence in range(2):
         write(world, sequence)
-        answer = start(world, marker(0, producer_epoch=0), version=1)
-        assert list(errors(answer).values()) == [ErrorCode.NONE]
+        response = start(world, marker(0, producer_epoch=0), version=1)
+        assert list(errors(response).values()) == [ErrorCode.NONE]
     assert world[1].partition().last_stable_offset == 4
 
 

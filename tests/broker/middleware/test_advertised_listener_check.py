@@ -25,15 +25,15 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
-from blumfeld.rpc.node_client import Link
+from blumfeld.rpc.node_client import NodeClient
 from tests.cli.shell import blumfeld
 from tests.cluster_e2e.story import wait_until
 from tests.interop.proxy import RecordingProxy
-from tests.launch.brokers import Running, running
+from tests.launch.brokers import RunningBroker, running
 from tests.raw import Raw
 
 HOST = "127.0.0.1"
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 TOPIC = "orders"
 LINE = (
     "but has not connected to it. If the client cannot connect, set advertised.listeners to an address that it "
@@ -82,30 +82,30 @@ def aiokafka(servers: str, is_found: Callable[[], bool]) -> None:
 
 
 def test_unreachable_advertised_address_is_logged_once_per_client(tmp_path: Path) -> None:
-    def story(client: Callable[[str, Callable[[], bool]], None]) -> str:
-        port, nobody = free_port(HOST), free_port(HOST)
-        with broker(tmp_path / client.__name__, port, f"{HOST}:{nobody}") as serving:
-            client(f"{HOST}:{port}", told_of(serving))
-            return serving.said.replace(str(nobody), "NOBODY")
+    def scenario(client: Callable[[str, Callable[[], bool]], None]) -> str:
+        port, closed_port = free_port(HOST), free_port(HOST)
+        with broker(tmp_path / client.__name__, port, f"{HOST}:{closed_port}") as serving:
+            client(f"{HOST}:{port}", has_warning(serving))
+            return serving.output.replace(str(closed_port), "NOBODY")
 
     with ThreadPoolExecutor() as threads:
-        for said in threads.map(story, (kafka_python, librdkafka, aiokafka)):
+        for said in threads.map(scenario, (kafka_python, librdkafka, aiokafka)):
             assert said.count(f"Client 'shop' at {HOST} was given the advertised address {HOST}:NOBODY {LINE}") == 1
 
 
 def test_pending_check_does_not_bypass_authorization(tmp_path: Path) -> None:
-    port, nobody = free_port(HOST), free_port(HOST)
+    port, closed_port = free_port(HOST), free_port(HOST)
     authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     batch = build_batch([Record(0, 0, None, b"x")])
     data = ProduceRequest.Topic(name=TOPIC, partition_data=[ProduceRequest.Topic.Partition(index=0, records=batch)])
-    with broker(tmp_path / "data", port, f"{HOST}:{nobody}", authorizer), Raw(f"{HOST}:{port}") as raw:
+    with broker(tmp_path / "data", port, f"{HOST}:{closed_port}", authorizer), Raw(f"{HOST}:{port}") as raw:
         for _ in range(2):
             (answer,) = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=[data]), 9).responses
             assert answer.partition_responses[0].error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
             raw.ask(MetadataRequest(topics=[]), 9)  # The response advertises a closed port.
 
 
-def row_of_ports() -> int:
+def consecutive_ports() -> int:
     """Return the first of three consecutive free ports, one per broker."""
     while True:
         first = free_port(HOST)
@@ -118,9 +118,9 @@ def row_of_ports() -> int:
 
 
 @contextmanager
-def cluster(home: Path, sent_to: int) -> Iterator[tuple[Running, str]]:
+def cluster(home: Path, sent_to: int) -> Iterator[tuple[RunningBroker, str]]:
     """Run three brokers that advertise client ports from `sent_to` on; yield the process and its bootstrap servers."""
-    between, asked = row_of_ports(), row_of_ports()
+    between, asked = consecutive_ports(), consecutive_ports()
     settings = (
         f"listeners=BROKERS://{HOST}:{between},CLIENTS://{HOST}:{asked}",
         f"advertised.listeners=BROKERS://{HOST}:{between},CLIENTS://{HOST}:{sent_to}",
@@ -133,52 +133,54 @@ def cluster(home: Path, sent_to: int) -> Iterator[tuple[Running, str]]:
 
 
 def test_unreachable_advertised_address_is_logged_in_a_cluster(tmp_path: Path) -> None:
-    nobody = row_of_ports()
-    with cluster(tmp_path, nobody) as (serving, servers):
+    closed_port = consecutive_ports()
+    with cluster(tmp_path, closed_port) as (serving, servers):
         config = {"bootstrap.servers": servers, "client.id": "reader", "log_level": 0, "group.id": "a"}
         consumer = Consumer(config)
         consumer.subscribe([TOPIC])
-        while not told_of(serving)():
+        while not has_warning(serving)():
             consumer.poll(0.1)
         consumer.close()
-        assert re.search(rf"Client 'reader' at {HOST} was given the advertised address {HOST}:\d+ {LINE}", serving.said)
+        assert re.search(
+            rf"Client 'reader' at {HOST} was given the advertised address {HOST}:\d+ {LINE}", serving.output
+        )
 
 
 def test_clients_that_connect_to_other_brokers_are_not_logged(tmp_path: Path) -> None:
-    first = row_of_ports()
+    first = consecutive_ports()
     with ExitStack() as stack:
-        doors = [stack.enter_context(RecordingProxy(first + i)) for i in range(3)]
+        proxies = [stack.enter_context(RecordingProxy(first + i)) for i in range(3)]
         serving, servers = stack.enter_context(cluster(tmp_path, first))
-        for door, server in zip(doors, servers.split(","), strict=True):
-            door.forward_to(HOST, int(server.partition(":")[2]))
-        with everybody_at_work(servers):
+        for proxy, server in zip(proxies, servers.split(","), strict=True):
+            proxy.forward_to(HOST, int(server.partition(":")[2]))
+        with working_clients(servers):
             for server in servers.split(","):
                 blumfeld("topics", "list", "-b", server)
-                ask_and_leave(server, "health check")
-                ask_and_leave(server, "the last", FindCoordinatorRequest(coordinator_keys=["a"]))
-            wait_until(told_of(serving), "the last client is logged", PATIENCE_S)
-            assert serving.said.count(LINE) == 1
-            assert "client 'the last' at" in serving.said
+                send_and_disconnect(server, "health check")
+                send_and_disconnect(server, "the last", FindCoordinatorRequest(coordinator_keys=["a"]))
+            wait_until(has_warning(serving), "the last client is logged", TIMEOUT_S)
+            assert serving.output.count(LINE) == 1
+            assert "client 'the last' at" in serving.output
 
 
-def told_of(serving: Running) -> Callable[[], bool]:
-    return lambda: LINE in serving.said
+def has_warning(serving: RunningBroker) -> Callable[[], bool]:
+    return lambda: LINE in serving.output
 
 
 @contextmanager
-def everybody_at_work(servers: str) -> Iterator[None]:
+def working_clients(servers: str) -> Iterator[None]:
     """Keep active and idle clients of several libraries connected."""
     producer = KafkaProducer(bootstrap_servers=servers, client_id="kafka-python")
-    producer.send(TOPIC, b"x").get(PATIENCE_S)
+    producer.send(TOPIC, b"x").get(TIMEOUT_S)
     consumer = KafkaConsumer(
         TOPIC, bootstrap_servers=servers, client_id="reader", group_id="a", auto_offset_reset="earliest"
     )
-    assert consumer.poll(PATIENCE_S * 1000)
+    assert consumer.poll(TIMEOUT_S * 1000)
     admin = KafkaAdminClient(bootstrap_servers=servers, client_id="admin")
     assert TOPIC in admin.list_topics()
     confluent = Producer({"bootstrap.servers": servers, "client.id": "confluent", "log_level": 0})
     confluent.produce(TOPIC, b"x")
-    assert confluent.flush(PATIENCE_S) == 0
+    assert confluent.flush(TIMEOUT_S) == 0
     confluent_reader = Consumer(
         {"bootstrap.servers": servers, "client.id": "confluent-reader", "log_level": 0, "group.id": "b"}
     )
@@ -204,21 +206,21 @@ def test_working_clients_and_cli_commands_are_not_logged(tmp_path: Path) -> None
     servers = f"{HOST}:{port}"
     with RecordingProxy() as forwarded, broker(tmp_path / "data", port, f"{HOST}:{forwarded.port}") as serving:
         forwarded.forward_to(HOST, port)
-        with everybody_at_work(servers):
+        with working_clients(servers):
             for command in (["topics", "list"], ["describe", TOPIC], ["consume", TOPIC, "--from-beginning"]):
                 blumfeld(*command, "-b", servers)
-            ask_and_leave(servers, "the last")
+            send_and_disconnect(servers, "the last")
             wait_until(
-                told_of(serving), "the last client is logged", PATIENCE_S
+                has_warning(serving), "the last client is logged", TIMEOUT_S
             )  # It is logged only if no earlier client was.
-            assert "client 'the last' at" in serving.said
+            assert "client 'the last' at" in serving.output
 
 
-def ask_and_leave(servers: str, client_id: str, question: Request | None = None) -> None:
+def send_and_disconnect(servers: str, client_id: str, request: Request | None = None) -> None:
     async def ask() -> None:
         host, _, port = servers.partition(":")
-        link = Link(Env.real(), host, int(port), client_id=client_id)
-        await link.send(question or MetadataRequest(topics=[]))
+        link = NodeClient(Env.real(), host, int(port), client_id=client_id)
+        await link.send(request or MetadataRequest(topics=[]))
         link.close()
 
     asyncio.run(ask())

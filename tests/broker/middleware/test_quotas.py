@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from blumfeld.broker.api.fetch import fetch
-from blumfeld.broker.context import InTurn
+from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer
-from blumfeld.broker.middleware.quotas import CONSUMED, EXEMPT, MUTATIONS, PRODUCED, TIME, Throttling
-from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.middleware.quotas import CONSUMED, EXEMPT, MUTATIONS, PRODUCED, TIME, QuotaEnforcement
+from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.broker.network.connection_rates import ConnectionRates
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.frame import EncodedResponse
@@ -21,32 +21,32 @@ from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.messages.metadata import MetadataResponse
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.security.quotas.limits import Entity
-from tests.broker.scene import Scene, configured, correlation_ids, is_closed, list_groups, produce
-from tests.cluster.world import World, context
+from tests.broker.scene import ListenerHarness, configured, correlation_ids, is_closed, list_groups, produce
+from tests.cluster.world import FakeCluster, context
 
 TEST: Entity = frozenset({("client-id", "test")})
 
 
-def throttling(clock: ManualClock, quotas: Mapping[str, float], entity: Entity = TEST) -> Throttling:
-    made = Throttling(clock.monotonic, configured())
-    made.follow({entity: quotas})
+def throttling(clock: ManualClock, quotas: Mapping[str, float], entity: Entity = TEST) -> QuotaEnforcement:
+    made = QuotaEnforcement(clock.monotonic, configured())
+    made.update_quotas({entity: quotas})
     return made
 
 
 @pytest.fixture
-async def scene() -> AsyncIterator[Scene]:
-    scene = await Scene().open()
+async def scene() -> AsyncIterator[ListenerHarness]:
+    scene = await ListenerHarness().open()
     yield scene
     await scene.close()
 
 
-async def test_client_over_quota_is_muted_after_its_response_and_others_are_not(scene: Scene) -> None:
+async def test_client_over_quota_is_muted_after_its_response_and_others_are_not(scene: ListenerHarness) -> None:
     dispatcher = scene.listener.dispatcher
     dispatcher.set_middleware(Layer.QUOTAS, throttling(ManualClock(), {PRODUCED: 1.0}))
     reader, writer = await scene.connect()
     writer.write(produce(1, padding=1000) + produce(2, padding=1000) + list_groups(3))
     await scene.until(lambda: scene.started == [1])
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     neighbour, asking = await scene.connect()
     asking.write(list_groups(4))
@@ -57,10 +57,10 @@ async def test_client_over_quota_is_muted_after_its_response_and_others_are_not(
     assert scene.started == [1, 4]
 
 
-async def test_muted_client_resumes_after_the_throttle_time(scene: Scene) -> None:
+async def test_muted_client_resumes_after_the_throttle_time(scene: ListenerHarness) -> None:
     ticks = count(1000, 0.1)  # Each clock read advances the time. This quota throttles for at most a second.
-    held = Throttling(lambda: next(ticks), configured())
-    held.follow({TEST: {TIME: 1e-6}})
+    held = QuotaEnforcement(lambda: next(ticks), configured())
+    held.update_quotas({TEST: {TIME: 1e-6}})
     scene.listener.dispatcher.set_middleware(Layer.QUOTAS, held)
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + list_groups(2) + list_groups(3))
@@ -90,7 +90,7 @@ async def test_only_apis_with_a_quota_are_wrapped() -> None:
 
 
 async def ask(
-    world: World, held: Throttling, offset: int | None, session: tuple[int, int], client: str = "test"
+    world: FakeCluster, held: QuotaEnforcement, offset: int | None, session: tuple[int, int], client: str = "test"
 ) -> Any:
     """Fetch from partition 0 through the quota middleware and return the decoded response."""
     asked = FetchRequest.Topic.Partition(partition=0, fetch_offset=offset or 0, partition_max_bytes=1 << 20)
@@ -103,7 +103,7 @@ async def ask(
         topics=[] if offset is None else [FetchRequest.Topic(topic="t", partitions=[asked])],
     )
     answer = held.wrap_handler(ApiKey.FETCH, fetch)(world[1].broker, context(ApiKey.FETCH, 12, client), request)
-    answer = await answer if isinstance(answer, InTurn) else answer
+    answer = await answer if isinstance(answer, OrderedResponse) else answer
     return FetchResponse.decode(b"".join(map(bytes, answer.encode_parts(12))), 12)
 
 
@@ -112,7 +112,7 @@ def size(response: FetchResponse) -> int:
 
 
 async def test_throttled_fetch_is_empty_and_keeps_its_session_state() -> None:
-    world = World(1)
+    world = FakeCluster(1)
     held = throttling(world.clock, {CONSUMED: 300.0})  # 3000 bytes in ten seconds
     world.create_topic([1])
     world[1].produce("x" * 1800)
@@ -131,7 +131,7 @@ async def test_throttled_fetch_is_empty_and_keeps_its_session_state() -> None:
 
 
 async def test_batch_larger_than_the_quota_window_is_returned_then_throttled() -> None:
-    world = World(1)
+    world = FakeCluster(1)
     held = throttling(world.clock, {CONSUMED: 10.0})
     world.create_topic([1])
     world[1].produce("x" * 1000)
@@ -153,7 +153,7 @@ def test_throttle_time_is_patched_into_an_encoded_response() -> None:
 
 
 def connect(rates: ConnectionRates, host: str, now: float, listener: str = "A") -> float | str:
-    return rates.broken_by(listener, host, now) or rates.wait_s(listener, now)
+    return rates.exceeded_limit(listener, host, now) or rates.wait_s(listener, now)
 
 
 def test_connections_over_the_rate_are_delayed_or_closed() -> None:
@@ -170,24 +170,24 @@ def test_connections_over_the_rate_are_delayed_or_closed() -> None:
 def test_ip_address_uses_its_own_rate_quota_or_the_default() -> None:
     rates = ConnectionRates(configured(), None)
     quotas = {("ip", "::ffff:10.0.0.1"): 2.0, ("ip", None): 1.0}
-    rates.follow({frozenset({entity}): {"connection_creation_rate": rate} for entity, rate in quotas.items()})
+    rates.update_quotas({frozenset({entity}): {"connection_creation_rate": rate} for entity, rate in quotas.items()})
     for now, host, most in ((100.0, "10.0.0.1", 20), (200.0, "10.0.0.2", 10), (300.0, "10.0.0.3", 10)):
         taken = [connect(rates, host, now) for _ in range(40)]
         assert taken == [0.0] * most + ["connection_creation_rate"] * (40 - most)
         assert connect(rates, host, now + 20) == 0
-    rates.follow({})
+    rates.update_quotas({})
     assert {connect(rates, "10.0.0.1", 400.0) for _ in range(40)} == {0.0}
 
 
 async def test_listener_delays_or_closes_connections_over_the_rate() -> None:
-    admission = Admission(configured(max_connection_creation_rate="1"))
-    scene = await Scene().open(admission=admission)
+    admission = ConnectionLimits(configured(max_connection_creation_rate="1"))
+    scene = await ListenerHarness().open(admission=admission)
     try:
         for number in range(12):
             reader, writer = await scene.connect()
             writer.write(list_groups(number))
             assert await correlation_ids(reader, 1) == [number]
-        admission.follow({frozenset({("ip", "127.0.0.1")}): {"connection_creation_rate": 0.05}}, configured())
+        admission.update_quotas({frozenset({("ip", "127.0.0.1")}): {"connection_creation_rate": 0.05}}, configured())
         reader, _ = await scene.connect()
         assert await is_closed(reader)
     finally:

@@ -9,35 +9,35 @@ import pytest
 
 from blumfeld.broker.dispatch import Peer
 from blumfeld.broker.middleware.chain import Layer
-from blumfeld.broker.middleware.request_metrics import RequestMetrics, Requests
+from blumfeld.broker.middleware.request_metrics import RequestMetrics, RequestStats
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
-from tests.broker.scene import Scene, correlation_ids, framed, heartbeat, list_groups, produce
+from tests.broker.scene import ListenerHarness, correlation_ids, framed, heartbeat, list_groups, produce
 
 
 @pytest.fixture
-async def scene() -> AsyncIterator[Scene]:
-    scene = await Scene().open()
+async def scene() -> AsyncIterator[ListenerHarness]:
+    scene = await ListenerHarness().open()
     yield scene
     await scene.close()
 
 
-def timing(scene: Scene, clock: ManualClock) -> Requests:
-    requests = Requests(clock.monotonic)
+def timing(scene: ListenerHarness, clock: ManualClock) -> RequestStats:
+    requests = RequestStats(clock.monotonic)
     scene.listener.dispatcher.set_middleware(Layer.METRICS, RequestMetrics(requests))
     return requests
 
 
-async def test_responses_keep_their_order_and_all_requests_are_counted(scene: Scene) -> None:
+async def test_responses_keep_their_order_and_all_requests_are_counted(scene: ListenerHarness) -> None:
     requests = timing(scene, ManualClock())
     reader, writer = await scene.connect()
     writer.write(b"".join(produce(number) for number in range(3)) + list_groups(3) + heartbeat(4) + list_groups(5))
     await scene.until(lambda: len(scene.waiting) == 3)
     for position in (2, 0, 1):
-        scene.answer(position)
+        scene.respond(position)
     await scene.until(lambda: len(scene.waiting) == 4)
-    scene.answer(3)
+    scene.respond(3)
     assert await correlation_ids(reader, 6) == list(range(6))
     assert sorted(requests.numbers()) == [("Heartbeat", 0, 1), ("ListGroups", 0, 2), ("Produce", 9, 3)]
     assert {name: len(timed) for name, timed in requests.timed.items()} == {
@@ -47,7 +47,7 @@ async def test_responses_keep_their_order_and_all_requests_are_counted(scene: Sc
     }
 
 
-def start(scene: Scene, number: int, waited_s: float = 0.0) -> bool:
+def start(scene: ListenerHarness, number: int, waited_s: float = 0.0) -> bool:
     """Dispatch a request without a socket and return whether it was timed."""
     peer = Peer(1, "PLAINTEXT", "127.0.0.1", "127.0.0.1", 1)
     reply = scene.listener.dispatcher.start(peer, bytearray(list_groups(number)[4:]), waited_s)
@@ -59,7 +59,7 @@ def start(scene: Scene, number: int, waited_s: float = 0.0) -> bool:
     return True
 
 
-async def test_about_ten_requests_per_second_are_timed_at_any_load(scene: Scene) -> None:
+async def test_about_ten_requests_per_second_are_timed_at_any_load(scene: ListenerHarness) -> None:
     clock = ManualClock()
     requests = timing(scene, clock)
     assert [number for number in range(1, 70) if start(scene, number)] == [1, 2, 4, 8, 16, 32, 64]
@@ -73,7 +73,7 @@ async def test_about_ten_requests_per_second_are_timed_at_any_load(scene: Scene)
     assert requests.timed["ListGroups"][-1] == (clock.monotonic(), 0.5, 0.0, 0.0, 0.0, 0.0)
 
 
-async def test_unsupported_requests_are_not_counted(scene: Scene) -> None:
+async def test_unsupported_requests_are_not_counted(scene: ListenerHarness) -> None:
     requests = timing(scene, ManualClock())
     peer = Peer(1, "PLAINTEXT", "127.0.0.1", "127.0.0.1", 1)
     frame = bytearray(framed(ApiVersionsRequest(), 0, 1)[4:])

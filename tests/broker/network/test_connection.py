@@ -18,23 +18,23 @@ from blumfeld.concurrency.scheduler import LONG, OTHERS, RECORDS
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
-from tests.broker.scene import Scene, correlation_ids, heartbeat, is_closed, list_groups, produce
+from tests.broker.scene import ListenerHarness, correlation_ids, heartbeat, is_closed, list_groups, produce
 
 
 @pytest.fixture(params=["alone", "polled"])
-async def scene(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
+async def scene(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ListenerHarness]:
     """Yield a listener. In the polled variant, the heartbeat poller reads every connection after its first request."""
     if request.param == "polled":
-        monkeypatch.setattr(listener, "CROWDED", 1)
+        monkeypatch.setattr(listener, "POLLER_MIN_CONNECTIONS", 1)
         monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
-        monkeypatch.setattr(heartbeat_poller, "IN_A_ROW", 1)
-    scene = Scene()
+        monkeypatch.setattr(heartbeat_poller, "REQUIRED_HEARTBEATS", 1)
+    scene = ListenerHarness()
     await scene.open()
     yield scene
     await scene.close()
 
 
-async def test_frame_may_arrive_byte_by_byte(scene: Scene) -> None:
+async def test_frame_may_arrive_byte_by_byte(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     for byte in list_groups(7):
         writer.write(bytes([byte]))
@@ -43,45 +43,45 @@ async def test_frame_may_arrive_byte_by_byte(scene: Scene) -> None:
     assert await correlation_ids(reader, 1) == [7]
 
 
-async def test_many_frames_may_arrive_at_once(scene: Scene) -> None:
+async def test_many_frames_may_arrive_at_once(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(b"".join(list_groups(n) for n in range(500)))
     assert await correlation_ids(reader, 500) == list(range(500))
 
 
-async def test_large_frame_between_small_frames_keeps_the_order(scene: Scene) -> None:
+async def test_large_frame_between_small_frames_keeps_the_order(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + produce(2, padding=3_000_000) + list_groups(3))
     await scene.until(lambda: 2 in scene.started)
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
 
-async def test_produce_requests_are_pipelined_with_ordered_responses(scene: Scene) -> None:
+async def test_produce_requests_are_pipelined_with_ordered_responses(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(produce(1) + produce(2) + produce(3))
     await scene.until(lambda: scene.started == [1, 2, 3])
-    scene.answer(2)
-    scene.answer(1)
-    scene.answer(0)
+    scene.respond(2)
+    scene.respond(1)
+    scene.respond(0)
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
 
-async def test_other_requests_wait_for_earlier_requests(scene: Scene) -> None:
+async def test_other_requests_wait_for_earlier_requests(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(produce(1) + list_groups(2) + heartbeat(3) + list_groups(4))
     await scene.until(lambda: scene.started == [1])
     await asyncio.sleep(0.02)
     assert scene.started == [1]
-    scene.answer(0)
+    scene.respond(0)
     await scene.until(lambda: scene.started == [1, 2, 3])
     await asyncio.sleep(0.02)
     assert scene.started == [1, 2, 3]
-    scene.answer(1)
+    scene.respond(1)
     assert await correlation_ids(reader, 4) == [1, 2, 3, 4]
 
 
-async def test_disconnect_cancels_waiting_requests(scene: Scene) -> None:
+async def test_disconnect_cancels_waiting_requests(scene: ListenerHarness) -> None:
     _, writer = await scene.connect()
     writer.write(heartbeat(1))
     await scene.until(lambda: len(scene.waiting) == 1)
@@ -98,15 +98,15 @@ class BusyLoop:
     def may_work(self, worker: Any, now: float) -> bool:
         return False
 
-    def stand_in_line(self, worker: Any) -> None:
+    def enqueue(self, worker: Any) -> None:
         self.line.append(worker)
 
-    def worked(self, since: float, until: float) -> None:
+    def record_turn(self, since: float, until: float) -> None:
         """Ignore the time spent."""
 
 
-async def test_requests_wait_for_the_scheduler_on_a_busy_loop(scene: Scene) -> None:
-    scene.listener.turns = busy = BusyLoop()  # type: ignore[assignment]
+async def test_requests_wait_for_the_scheduler_on_a_busy_loop(scene: ListenerHarness) -> None:
+    scene.listener.scheduler = busy = BusyLoop()  # type: ignore[assignment]
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + list_groups(2))
     await scene.until(lambda: len(busy.line) == 1)
@@ -118,8 +118,8 @@ async def test_requests_wait_for_the_scheduler_on_a_busy_loop(scene: Scene) -> N
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
 
-async def test_queued_connection_stops_reading_when_the_memory_budget_is_used_up(scene: Scene) -> None:
-    scene.listener.turns = BusyLoop()  # type: ignore[assignment]
+async def test_queued_connection_stops_reading_when_the_memory_budget_is_used_up(scene: ListenerHarness) -> None:
+    scene.listener.scheduler = BusyLoop()  # type: ignore[assignment]
     scene.listener.budget = budget = RequestBudget(1)
     budget.add(1)
     _, writer = await scene.connect()
@@ -134,15 +134,15 @@ async def test_queued_connection_stops_reading_when_the_memory_budget_is_used_up
     ("made", "one", "many"), [(list_groups, OTHERS, LONG), (partial(produce, padding=5000), RECORDS, RECORDS)]
 )
 async def test_many_pipelined_requests_use_the_slow_queue_unless_they_produce(
-    scene: Scene, made: Callable[[int], bytes], one: int, many: int
+    scene: ListenerHarness, made: Callable[[int], bytes], one: int, many: int
 ) -> None:
-    scene.listener.turns = busy = BusyLoop()  # type: ignore[assignment]
+    scene.listener.scheduler = busy = BusyLoop()  # type: ignore[assignment]
     _, writer = await scene.connect()
     writer.write(made(0))
     await scene.until(lambda: len(busy.line) == 1)
-    assert busy.line[0].errand == one
+    assert busy.line[0].queue_class == one
     writer.write(b"".join(map(made, range(1, MANY_REQUESTS + 1))))
-    await scene.until(lambda: busy.line[0].errand == many and len(busy.line[0]._arrived) > MANY_REQUESTS)
+    await scene.until(lambda: busy.line[0].queue_class == many and len(busy.line[0]._arrived) > MANY_REQUESTS)
 
 
 def break_off(writer: asyncio.StreamWriter) -> None:
@@ -151,8 +151,8 @@ def break_off(writer: asyncio.StreamWriter) -> None:
     writer.close()
 
 
-async def test_queued_writes_run_after_a_disconnect_but_reads_are_dropped(scene: Scene) -> None:
-    scene.listener.turns = busy = BusyLoop()  # type: ignore[assignment]
+async def test_queued_writes_run_after_a_disconnect_but_reads_are_dropped(scene: ListenerHarness) -> None:
+    scene.listener.scheduler = busy = BusyLoop()  # type: ignore[assignment]
     _, writer = await scene.connect()
     writer.write(produce(1) + list_groups(2) + heartbeat(3) + produce(4))
     await scene.until(lambda: len(busy.line) == 1)
@@ -160,18 +160,18 @@ async def test_queued_writes_run_after_a_disconnect_but_reads_are_dropped(scene:
     await scene.until(lambda: scene.listener.connections == 0)
     busy.line[0].take_turn()
     assert scene.started == [1, 4]
-    scene.answer(0)
-    scene.answer(1)
+    scene.respond(0)
+    scene.respond(1)
 
 
 @pytest.mark.parametrize("size", [-1, 0, 7, 104_857_601, 2**31 - 1])
-async def test_invalid_frame_size_closes_the_connection_before_the_body(scene: Scene, size: int) -> None:
+async def test_invalid_frame_size_closes_the_connection_before_the_body(scene: ListenerHarness, size: int) -> None:
     reader, writer = await scene.connect()
     writer.write(struct.pack(">i", size) + b"\x00" * 20)
     assert await is_closed(reader)
 
 
-async def test_frame_buffer_grows_with_received_bytes_not_the_declared_size(scene: Scene) -> None:
+async def test_frame_buffer_grows_with_received_bytes_not_the_declared_size(scene: ListenerHarness) -> None:
     _, writer = await scene.connect()
     writer.write(struct.pack(">i", 100_000_000) + b"\x00" * 100)
     await scene.until(lambda: scene.listener.connections == 1)
@@ -192,7 +192,7 @@ async def test_frame_buffer_grows_with_received_bytes_not_the_declared_size(scen
     ],
     ids=["unknown key", "unknown version", "truncated header", "huge array length"],
 )
-async def test_malformed_request_closes_the_connection(scene: Scene, frame: bytes) -> None:
+async def test_malformed_request_closes_the_connection(scene: ListenerHarness, frame: bytes) -> None:
     reader, writer = await scene.connect()
     writer.write(struct.pack(">i", len(frame)) + frame)
     assert await is_closed(reader)
@@ -201,7 +201,7 @@ async def test_malformed_request_closes_the_connection(scene: Scene, frame: byte
     assert await correlation_ids(reader, 1) == [1]
 
 
-async def test_unknown_api_versions_version_gets_a_version_0_response(scene: Scene) -> None:
+async def test_unknown_api_versions_version_gets_a_version_0_response(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     body = struct.pack(">hhi", ApiKey.API_VERSIONS, 77, 5) + b"whatever it holds"
     writer.write(struct.pack(">i", len(body)) + body)
@@ -213,7 +213,7 @@ async def test_unknown_api_versions_version_gets_a_version_0_response(scene: Sce
     assert [(k.api_key, k.min_version, k.max_version) for k in response.api_keys] == [(18, 0, 4)]
 
 
-async def test_reading_pauses_while_the_client_does_not_read_responses(scene: Scene) -> None:
+async def test_reading_pauses_while_the_client_does_not_read_responses(scene: ListenerHarness) -> None:
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 100
     _, writer = await scene.connect()
     writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
@@ -227,19 +227,19 @@ async def test_reading_pauses_while_the_client_does_not_read_responses(scene: Sc
     assert 0 < len(scene.started) < 500
 
 
-async def test_stop_waits_for_pending_responses(scene: Scene) -> None:
+async def test_stop_waits_for_pending_responses(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(heartbeat(9))
     await scene.until(lambda: len(scene.waiting) == 1)
     stopping = asyncio.create_task(scene.listener.stop(2))
     await asyncio.sleep(0.02)
-    scene.answer(0)
+    scene.respond(0)
     await stopping
     assert await correlation_ids(reader, 1) == [9]
     assert await is_closed(reader)
 
 
-async def test_held_listener_queues_requests_until_it_serves(scene: Scene) -> None:
+async def test_held_listener_queues_requests_until_it_serves(scene: ListenerHarness) -> None:
     scene.listener.hold()
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + list_groups(2))
@@ -249,7 +249,7 @@ async def test_held_listener_queues_requests_until_it_serves(scene: Scene) -> No
     assert await correlation_ids(reader, 2) == [1, 2]
 
 
-async def test_aborted_connections_leak_no_tasks_or_futures(scene: Scene) -> None:
+async def test_aborted_connections_leak_no_tasks_or_futures(scene: ListenerHarness) -> None:
     before = len(asyncio.all_tasks())
     for _ in range(50):
         _, writer = await scene.connect()
@@ -262,18 +262,20 @@ async def test_aborted_connections_leak_no_tasks_or_futures(scene: Scene) -> Non
     assert len(asyncio.all_tasks()) == before
 
 
-async def test_half_closed_client_receives_all_responses(scene: Scene) -> None:
+async def test_half_closed_client_receives_all_responses(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(b"".join(list_groups(n) for n in range(200)) + produce(200) + list_groups(201))
     writer.write_eof()
     await scene.until(lambda: 200 in scene.started)
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(reader, 202) == list(range(202))
     assert await is_closed(reader)
 
 
 @pytest.mark.parametrize("stays", [True, False])
-async def test_half_closed_client_may_read_slowly(scene: Scene, monkeypatch: pytest.MonkeyPatch, stays: bool) -> None:
+async def test_half_closed_client_may_read_slowly(
+    scene: ListenerHarness, monkeypatch: pytest.MonkeyPatch, stays: bool
+) -> None:
     later: list[Callable[[], None]] = []
     monkeypatch.setattr(Connection, "_later", lambda _, call: later.append(call))
     if stays:  # A slow network may buffer less than the write buffer's high-water mark.
@@ -284,7 +286,7 @@ async def test_half_closed_client_may_read_slowly(scene: Scene, monkeypatch: pyt
     writer.write(produce(1) + list_groups(2))
     writer.write_eof()
     await scene.until(lambda: len(later) == 1)
-    scene.answer(0)
+    scene.respond(0)
     await scene.until(lambda: 2 in scene.started)
     if stays:
         later[0]()
@@ -300,7 +302,7 @@ async def test_half_closed_client_may_read_slowly(scene: Scene, monkeypatch: pyt
 @pytest.mark.parametrize("make_loop", ["asyncio", "uvloop"])
 def test_request_completed_together_with_eof_gets_its_response(make_loop: str) -> None:
     async def story() -> None:
-        scene = await Scene().open()
+        scene = await ListenerHarness().open()
         try:
             with socket.create_connection(("127.0.0.1", scene.listener.port)) as client:
                 client.sendall(list_groups(7)[:10])
@@ -316,7 +318,7 @@ def test_request_completed_together_with_eof_gets_its_response(make_loop: str) -
         runner.run(story())
 
 
-async def test_half_closed_client_with_a_waiting_request_is_disconnected(scene: Scene) -> None:
+async def test_half_closed_client_with_a_waiting_request_is_disconnected(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
     writer.write_eof()
@@ -324,7 +326,9 @@ async def test_half_closed_client_with_a_waiting_request_is_disconnected(scene: 
     assert scene.waiting[0].cancelled()
 
 
-async def test_tls_handshake_on_a_plaintext_listener_is_logged(scene: Scene, caplog: pytest.LogCaptureFixture) -> None:
+async def test_tls_handshake_on_a_plaintext_listener_is_logged(
+    scene: ListenerHarness, caplog: pytest.LogCaptureFixture
+) -> None:
     reader, writer = await scene.connect()
     writer.write(bytes.fromhex("1603010200 010001fc 0303") + bytes(506))
     assert await is_closed(reader)

@@ -25,11 +25,11 @@ from blumfeld.protocol.schema import Request
 from blumfeld.storage.log.unified_log import Log
 
 FETCH_VERSION = 12
-PATIENCE_S = 60
+TIMEOUT_S = 60
 MIB = 1 << 20
 
 
-class Scene:
+class NodeHarness:
     """A node with a topic of two 9 MiB partitions, and raw sockets connected to it."""
 
     def __init__(self, node: Node) -> None:
@@ -45,7 +45,7 @@ class Scene:
     def stored(self, index: int, offset: int) -> bytes:
         """Return the records that a fetch of up to 8 MiB must return."""
         result = self.log(index).read(offset, 8 * MIB)
-        return bytes((result if result.cold is None else result.cold()).records)
+        return bytes((result if result.blocking_read is None else result.blocking_read()).records)
 
     async def fill(self) -> None:
         topic = CreateTopicsRequest.Topic(name="t", num_partitions=2, replication_factor=1, assignments=[], configs=[])
@@ -78,7 +78,7 @@ class Scene:
     async def read(self, peer: socket.socket, size: int) -> bytes:
         """Read exactly `size` bytes, or fewer if the connection closes."""
         found = bytearray()
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while len(found) < size:
                 try:
                     part = await asyncio.get_running_loop().sock_recv(peer, size - len(found))
@@ -105,26 +105,26 @@ def fetch(offset: int = 0) -> FetchRequest:
 
 
 def records(frame: bytes) -> list[bytes]:
-    _, answer = decode_response(frame, ApiKey.FETCH, FETCH_VERSION)
-    assert isinstance(answer, FetchResponse)
-    return [bytes(data.records or b"") for topic in answer.responses for data in topic.partitions]
+    _, response = decode_response(frame, ApiKey.FETCH, FETCH_VERSION)
+    assert isinstance(response, FetchResponse)
+    return [bytes(data.records or b"") for topic in response.responses for data in topic.partitions]
 
 
 @pytest.fixture(params=["from files", "from memory", "through the transport", "not cached", "neither"])
 async def scene(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> AsyncIterator[Scene]:
+) -> AsyncIterator[NodeHarness]:
     if request.param in ("through the transport", "neither"):
         monkeypatch.setattr(file_sender, "direct_socket", lambda transport, loop: None)
     if request.param in ("not cached", "neither"):
         monkeypatch.setattr(RealFile, "is_cached", lambda self, position, size: False)
         monkeypatch.setattr(RealFile, "read_cached", lambda self, position, size: None)
-    plan = Plan.make(profile="test")
+    plan = Plan.create(profile="test")
     settings = [] if request.param == "from memory" else [f"log.dirs={tmp_path}"]
     faults: list[str] = []
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1), settings=settings), faults.append)
     await node.start()
-    scene = Scene(node)
+    scene = NodeHarness(node)
     await scene.fill()
     yield scene
     for peer in scene.sockets:
@@ -133,7 +133,7 @@ async def scene(
     assert not faults
 
 
-async def test_responses_stay_complete_and_ordered_for_a_slow_reader(scene: Scene) -> None:
+async def test_responses_stay_complete_and_ordered_for_a_slow_reader(scene: NodeHarness) -> None:
     peer = await scene.connect()
     for number in range(3):
         await scene.send(peer, fetch(offset=number), FETCH_VERSION, 10 + number)
@@ -148,7 +148,7 @@ async def test_responses_stay_complete_and_ordered_for_a_slow_reader(scene: Scen
         assert struct.unpack(">i", (await scene.receive(peer))[:4])[0] == 20 + number
 
 
-async def test_truncation_during_a_send_closes_the_connection_without_wrong_bytes(scene: Scene) -> None:
+async def test_truncation_during_a_send_closes_the_connection_without_wrong_bytes(scene: NodeHarness) -> None:
     peer = await scene.connect()
     log = scene.log(0)
     expected = scene.stored(0, 0)
@@ -164,7 +164,7 @@ async def test_truncation_during_a_send_closes_the_connection_without_wrong_byte
     assert start < 0 or expected.startswith(found[start:])
 
 
-async def test_disconnect_during_a_send_leaks_no_file_descriptors(scene: Scene) -> None:
+async def test_disconnect_during_a_send_leaks_no_file_descriptors(scene: NodeHarness) -> None:
     peer = await scene.connect()
     before = len(list(Path("/proc/self/fd").iterdir())) if Path("/proc/self/fd").exists() else 0
     for _ in range(20):
@@ -175,12 +175,12 @@ async def test_disconnect_during_a_send_leaks_no_file_descriptors(scene: Scene) 
     await scene.send(peer, fetch(), FETCH_VERSION, 2)
     assert len(records(await scene.receive(peer))) == 2
     if before:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while len(list(Path("/proc/self/fd").iterdir())) > before + 2:
                 await asyncio.sleep(0.01)
 
 
-async def test_broker_can_close_the_connection_after_a_large_response(scene: Scene) -> None:
+async def test_broker_can_close_the_connection_after_a_large_response(scene: NodeHarness) -> None:
     peer = await scene.connect()
     await scene.send(peer, fetch(), FETCH_VERSION, 1)
     await scene.receive(peer)
@@ -189,12 +189,12 @@ async def test_broker_can_close_the_connection_after_a_large_response(scene: Sce
     assert await scene.read(peer, 1) == b""
 
 
-async def test_many_concurrent_large_fetches_all_complete(scene: Scene) -> None:
+async def test_many_concurrent_large_fetches_all_complete(scene: NodeHarness) -> None:
     peers = [await scene.connect() for _ in range(20)]
     for peer in peers:
         await scene.send(peer, fetch(offset=80), FETCH_VERSION, 1)
-    answers = [records(frame) for frame in await asyncio.gather(*(scene.receive(peer) for peer in peers))]
-    assert answers == [[scene.stored(0, 80), scene.stored(1, 80)]] * 20
-    async with asyncio.timeout(PATIENCE_S):
-        while file_sender.Stream.under_way:
+    responses = [records(frame) for frame in await asyncio.gather(*(scene.receive(peer) for peer in peers))]
+    assert responses == [[scene.stored(0, 80), scene.stored(1, 80)]] * 20
+    async with asyncio.timeout(TIMEOUT_S):
+        while file_sender.FileSender.active_count:
             await asyncio.sleep(0.01)

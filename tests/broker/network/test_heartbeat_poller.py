@@ -11,44 +11,44 @@ import pytest
 from blumfeld.broker.network import heartbeat_poller, listener
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.keys import ApiKey
-from tests.broker.scene import Scene, correlation_ids, heartbeat, list_groups, produce
+from tests.broker.scene import ListenerHarness, correlation_ids, heartbeat, list_groups, produce
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
 
 
 @pytest.fixture
-async def scene(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
-    monkeypatch.setattr(listener, "CROWDED", 2)
-    monkeypatch.setattr(heartbeat_poller, "IN_A_ROW", 1)
-    scene = Scene()
+async def scene(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ListenerHarness]:
+    monkeypatch.setattr(listener, "POLLER_MIN_CONNECTIONS", 2)
+    monkeypatch.setattr(heartbeat_poller, "REQUIRED_HEARTBEATS", 1)
+    scene = ListenerHarness()
     await scene.open()
     yield scene
     await scene.close()
 
 
-def size(scene: Scene) -> int:
-    return 0 if scene.listener.crowd is None else len(scene.listener.crowd)
+def size(scene: ListenerHarness) -> int:
+    return 0 if scene.listener.heartbeat_poller is None else len(scene.listener.heartbeat_poller)
 
 
-async def test_polling_starts_at_the_connection_threshold(scene: Scene) -> None:
+async def test_polling_starts_at_the_connection_threshold(scene: ListenerHarness) -> None:
     first, to_first = await scene.connect()
     to_first.write(heartbeat(1))
     await scene.until(lambda: scene.started == [1])
-    assert scene.listener.crowd is None
-    scene.answer(0)
+    assert scene.listener.heartbeat_poller is None
+    scene.respond(0)
     await scene.connect()
     await scene.until(lambda: scene.listener.connections == 2)
     assert size(scene) == 0
     to_first.write(heartbeat(2))
     await scene.until(lambda: size(scene) == 1)
     to_first.write(heartbeat(3))
-    scene.answer(1)
+    scene.respond(1)
     await scene.until(lambda: len(scene.waiting) == 3)
-    scene.answer(2)
+    scene.respond(2)
     assert await correlation_ids(first, 3) == [1, 2, 3]
 
 
-async def test_other_request_removes_the_connection_until_its_next_heartbeat(scene: Scene) -> None:
+async def test_other_request_removes_the_connection_until_its_next_heartbeat(scene: ListenerHarness) -> None:
     await scene.connect()
     reader, writer = await scene.connect()
     for number, (request, together) in enumerate([(heartbeat, 1), (list_groups, 0), (heartbeat, 1), (list_groups, 0)]):
@@ -56,14 +56,14 @@ async def test_other_request_removes_the_connection_until_its_next_heartbeat(sce
         await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited in the same iteration
         assert size(scene) == together
         if together:
-            scene.answer(-1)
+            scene.respond(-1)
         assert await correlation_ids(reader, 1) == [number]
 
 
 async def test_rejoining_the_poller_requires_consecutive_heartbeats(
-    scene: Scene, monkeypatch: pytest.MonkeyPatch
+    scene: ListenerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(heartbeat_poller, "IN_A_ROW", 3)
+    monkeypatch.setattr(heartbeat_poller, "REQUIRED_HEARTBEATS", 3)
     await scene.connect()
     reader, writer = await scene.connect()
     for number, together in enumerate([1, 0, 0, 0, 0, 0, 0, 1]):
@@ -71,19 +71,19 @@ async def test_rejoining_the_poller_requires_consecutive_heartbeats(
         writer.write(request(number))
         await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited in the same iteration
         if request is heartbeat:
-            scene.answer(-1)
+            scene.respond(-1)
         assert await correlation_ids(reader, 1) == [number]
         assert size(scene) == together
 
 
-async def test_produce_request_does_not_wait_for_all_heartbeats(scene: Scene) -> None:
+async def test_produce_request_does_not_wait_for_all_heartbeats(scene: ListenerHarness) -> None:
     members = [await scene.connect() for _ in range(5 * budgets.HEARTBEAT_CONNECTIONS)]
     producer = (await scene.connect())[1]
     for number, (_, writer) in enumerate(members):
         writer.write(heartbeat(number))
     await scene.until(lambda: size(scene) == len(members))
     while scene.waiting:
-        scene.answer(-1)
+        scene.respond(-1)
         scene.waiting.pop()
     scene.started.clear()
     for number, (_, writer) in enumerate(members):
@@ -93,7 +93,7 @@ async def test_produce_request_does_not_wait_for_all_heartbeats(scene: Scene) ->
     assert scene.started.index(-7) <= 2 * budgets.HEARTBEAT_CONNECTIONS
 
 
-async def test_heartbeats_are_read_in_arrival_order(scene: Scene) -> None:
+async def test_heartbeats_are_read_in_arrival_order(scene: ListenerHarness) -> None:
     members = [await scene.connect() for _ in range(budgets.HEARTBEAT_CONNECTIONS // 2)]
     for order in (1, -1, 1):  # The first round adds the connections to the poller.
         was_crowded = size(scene) == len(members)
@@ -108,7 +108,9 @@ async def test_heartbeats_are_read_in_arrival_order(scene: Scene) -> None:
     assert size(scene) == len(members)
 
 
-async def test_busy_connections_do_not_starve_other_members(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_busy_connections_do_not_starve_other_members(
+    scene: ListenerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
     scene.listener.receive_view = memoryview(bytearray(len(list_groups(0))))  # one request is read at a time
     members = [await scene.connect() for _ in range(2 * budgets.HEARTBEAT_CONNECTIONS)]
@@ -122,7 +124,7 @@ async def test_busy_connections_do_not_starve_other_members(scene: Scene, monkey
     assert scene.started.index(2) <= 2 * budgets.HEARTBEAT_CONNECTIONS
 
 
-async def test_disconnects_of_polled_connections_are_detected(scene: Scene) -> None:
+async def test_disconnects_of_polled_connections_are_detected(scene: ListenerHarness) -> None:
     leaving = [await scene.connect() for _ in range(3)]
     for number, (_, writer) in enumerate(leaving):
         writer.write(heartbeat(number))
@@ -133,35 +135,39 @@ async def test_disconnects_of_polled_connections_are_detected(scene: Scene) -> N
     assert [future.cancelled() for future in scene.waiting] == [True, True, False]
 
 
-async def test_poller_is_closed_when_file_descriptors_are_scarce(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_poller_is_closed_when_file_descriptors_are_scarce(
+    scene: ListenerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     await scene.connect()
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
     await scene.until(lambda: size(scene) == 1)
-    monkeypatch.setattr(listener, "are_scarce", lambda descriptor: scene.listener.crowd is not None)
+    monkeypatch.setattr(
+        listener, "is_reserved_descriptor", lambda descriptor: scene.listener.heartbeat_poller is not None
+    )
     await scene.connect()
     await scene.until(lambda: scene.listener.connections == 3)
-    assert scene.listener.crowd is None
-    scene.answer(0)
+    assert scene.listener.heartbeat_poller is None
+    scene.respond(0)
     writer.write(heartbeat(2))
     await scene.until(lambda: len(scene.waiting) == 2)
-    scene.answer(1)
+    scene.respond(1)
     assert await correlation_ids(reader, 2) == [1, 2]
-    assert scene.listener.crowd is None
+    assert scene.listener.heartbeat_poller is None
 
 
-async def test_idle_poller_stops_polling(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(heartbeat_poller, "REST_S", 0.001)
+async def test_idle_poller_stops_polling(scene: ListenerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(heartbeat_poller, "POLL_DELAY_S", 0.001)
     await scene.connect()
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
     await scene.until(lambda: size(scene) == 1)
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(reader, 1) == [1]
     writer.write(heartbeat(2))
     await scene.until(lambda: len(scene.waiting) == 2)
     looks = []
-    crowd_of_one = scene.listener.crowd
+    crowd_of_one = scene.listener.heartbeat_poller
     assert crowd_of_one is not None
     ready = crowd_of_one._descriptors.ready
     monkeypatch.setattr(type(crowd_of_one._descriptors), "ready", lambda _, most: looks.append(1) or ready(most))

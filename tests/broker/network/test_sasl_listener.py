@@ -14,15 +14,15 @@ from typing import Any
 
 import pytest
 
-from blumfeld.broker.api.api_versions import announce
+from blumfeld.broker.api.api_versions import build_api_versions_response
 from blumfeld.broker.api.sasl_authenticate import sasl_authenticate
 from blumfeld.broker.api.sasl_handshake import sasl_handshake
 from blumfeld.broker.dispatch import Api, Dispatcher
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.network import sasl_listener as shared
 from blumfeld.broker.network.listener import Listener
-from blumfeld.broker.network.sasl_connection import LoginConnection
-from blumfeld.broker.network.sasl_listener import Logins
+from blumfeld.broker.network.sasl_connection import SaslConnection
+from blumfeld.broker.network.sasl_listener import SaslListener
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.listeners import Endpoint
 from blumfeld.config.sources import load
@@ -33,8 +33,8 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroups
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
-from blumfeld.rpc.node_client import Link, LinkError
-from blumfeld.security.access import client_access
+from blumfeld.rpc.node_client import LinkError, NodeClient
+from blumfeld.security.access import client_security_from_properties
 from tests.raw import decoded, framed
 
 SETTINGS = (
@@ -48,39 +48,44 @@ ALICE = SaslAuthenticateRequest(auth_bytes=b"\0alice\0secret")
 GROUPS = ListGroupsRequest()
 
 
-class Door:
+class SaslServer:
     """A SASL listener whose ListGroups handler returns the client's principal."""
 
     def __init__(self) -> None:
         rows = (
-            Api(ApiKey.API_VERSIONS, 0, 4, lambda: lambda _, context, request: announce(rows, context, request)),
+            Api(
+                ApiKey.API_VERSIONS,
+                0,
+                4,
+                lambda: lambda _, context, request: build_api_versions_response(rows, context, request),
+            ),
             Api(ApiKey.SASL_HANDSHAKE, 0, 1, lambda: sasl_handshake),
             Api(ApiKey.SASL_AUTHENTICATE, 0, 2, lambda: sasl_authenticate),
-            Api(ApiKey.LIST_GROUPS, 0, 5, lambda: self._who),
+            Api(ApiKey.LIST_GROUPS, 0, 5, lambda: self._list_principal),
         )
         self._dispatcher = Dispatcher(None, {int(row.key): row for row in rows})
         self.listeners: list[Listener] = []
-        self.talks: list[Talk] = []
+        self.clients: list[Talk] = []
 
-    def _who(self, _: Any, context: Any, request: Any) -> ListGroupsResponse:
+    def _list_principal(self, _: Any, context: Any, request: Any) -> ListGroupsResponse:
         group = ListGroupsResponse.Group(group_id=str(context.principal), protocol_type="")
         return ListGroupsResponse(error_code=0, groups=[group])
 
     async def open(self, *settings: str) -> Talk:
         config, env = load(profile="test", settings=[*SETTINGS, *settings]), Env.real()
-        self.logins = Logins(Endpoint("IN", "", 0, "SASL_PLAINTEXT"), config, env, SecurityImage)
+        self.logins = SaslListener(Endpoint("IN", "", 0, "SASL_PLAINTEXT"), config, env, SecurityImage)
         listener = Listener("IN", env, config, self._dispatcher, connect=partial(_connect, self.logins))
         await listener.start("127.0.0.1", 0)
         self.listeners.append(listener)
         return await self.connect()
 
     async def connect(self) -> Talk:
-        self.talks.append(Talk(*await asyncio.open_connection("127.0.0.1", self.listeners[-1].port)))
-        return self.talks[-1]
+        self.clients.append(Talk(*await asyncio.open_connection("127.0.0.1", self.listeners[-1].port)))
+        return self.clients[-1]
 
 
-def _connect(logins: Logins, listener: Listener) -> LoginConnection:
-    return LoginConnection(listener, logins)
+def _connect(logins: SaslListener, listener: Listener) -> SaslConnection:
+    return SaslConnection(listener, logins)
 
 
 class Talk:
@@ -103,36 +108,36 @@ class Talk:
             except (asyncio.IncompleteReadError, ConnectionResetError):
                 return None
 
-    async def log_in(self, version: int = 2) -> Any:
+    async def authenticate(self, version: int = 2) -> Any:
         assert (await self.ask(PLAIN, 1)).error_code == 0
         return await self.ask(ALICE, version)
 
-    async def who(self) -> str | None:
-        answer = await self.ask(GROUPS, 4)
-        return answer and answer.groups[0].group_id
+    async def principal(self) -> str | None:
+        response = await self.ask(GROUPS, 4)
+        return response and response.groups[0].group_id
 
 
 @pytest.fixture
-async def server() -> AsyncIterator[Door]:
-    server = Door()
+async def server() -> AsyncIterator[SaslServer]:
+    server = SaslServer()
     yield server
-    for talk in server.talks:
-        talk.writer.close()
+    for client in server.clients:
+        client.writer.close()
     for listener in server.listeners:
         await listener.stop(0)
 
 
-async def test_authenticated_client_gets_its_principal(server: Door) -> None:
-    talk = await server.open()
-    assert (await talk.ask(VERSIONS, 3)).error_code == 0
-    handshake = await talk.ask(PLAIN, 1)
+async def test_authenticated_client_gets_its_principal(server: SaslServer) -> None:
+    client = await server.open()
+    assert (await client.ask(VERSIONS, 3)).error_code == 0
+    handshake = await client.ask(PLAIN, 1)
     assert (handshake.error_code, handshake.mechanisms) == (0, ["PLAIN"])
-    answer = await talk.ask(ALICE, 2)
-    assert (answer.error_code, answer.auth_bytes, answer.session_lifetime_ms) == (0, b"", 0)
-    assert await talk.who() == "User:alice"
-    assert (await talk.ask(PLAIN, 1)).error_code == 34
-    assert (await talk.ask(ALICE, 1)).error_code == 34
-    assert await talk.who() == "User:alice"
+    response = await client.ask(ALICE, 2)
+    assert (response.error_code, response.auth_bytes, response.session_lifetime_ms) == (0, b"", 0)
+    assert await client.principal() == "User:alice"
+    assert (await client.ask(PLAIN, 1)).error_code == 34
+    assert (await client.ask(ALICE, 1)).error_code == 34
+    assert await client.principal() == "User:alice"
 
 
 @pytest.mark.parametrize(
@@ -150,40 +155,40 @@ async def test_authenticated_client_gets_its_principal(server: Door) -> None:
     ],
 )
 async def test_out_of_order_or_failed_authentication_closes_the_connection(
-    server: Door, steps: list[tuple[Any, int]], codes: list[Any]
+    server: SaslServer, steps: list[tuple[Any, int]], codes: list[Any]
 ) -> None:
-    talk = await server.open()
+    client = await server.open()
     found = []
     for request, version in steps:
-        answer = await talk.ask(request, version)
-        found.append(answer and answer.error_code)
+        response = await client.ask(request, version)
+        found.append(response and response.error_code)
     assert found == codes
 
 
 async def test_unsupported_version_during_authentication_closes_the_connection(
-    server: Door, caplog: pytest.LogCaptureFixture
+    server: SaslServer, caplog: pytest.LogCaptureFixture
 ) -> None:
-    talk = await server.open()
-    assert (await talk.ask(PLAIN, 1)).error_code == 0
-    talk.writer.write(bytes.fromhex("0000000b 003a 0002 00000007 ffff 00"))  # Envelope only has version 0.
-    assert await talk.frame() is None
+    client = await server.open()
+    assert (await client.ask(PLAIN, 1)).error_code == 0
+    client.writer.write(bytes.fromhex("0000000b 003a 0002 00000007 ffff 00"))  # Envelope only has version 0.
+    assert await client.frame() is None
     assert "Envelope version 2 is not supported" in caplog.text
 
 
-async def test_api_versions_can_be_retried_after_an_unknown_version(server: Door) -> None:
-    talk = await server.open()
-    talk.writer.write(framed(VERSIONS, 3, 1).replace(b"\0\x12\0\x03", b"\0\x12\0\x63", 1))
-    assert (await talk.frame() or b"")[4:6] == b"\0\x23"
-    assert (await talk.ask(VERSIONS, 3)).error_code == 0
-    assert (await talk.log_in()).error_code == 0
+async def test_api_versions_can_be_retried_after_an_unknown_version(server: SaslServer) -> None:
+    client = await server.open()
+    client.writer.write(framed(VERSIONS, 3, 1).replace(b"\0\x12\0\x03", b"\0\x12\0\x63", 1))
+    assert (await client.frame() or b"")[4:6] == b"\0\x23"
+    assert (await client.ask(VERSIONS, 3)).error_code == 0
+    assert (await client.authenticate()).error_code == 0
 
 
-async def test_handshake_v0_is_followed_by_raw_sasl_tokens(server: Door) -> None:
-    talk = await server.open()
-    assert (await talk.ask(PLAIN, 0)).error_code == 0
-    talk.writer.write(b"\0\0\0\x04\0b\0b" + framed(GROUPS, 4, 9))  # The pipelined request waits for authentication.
-    assert await talk.frame() == b""
-    assert b"User:b" in (await talk.frame() or b"")
+async def test_handshake_v0_is_followed_by_raw_sasl_tokens(server: SaslServer) -> None:
+    client = await server.open()
+    assert (await client.ask(PLAIN, 0)).error_code == 0
+    client.writer.write(b"\0\0\0\x04\0b\0b" + framed(GROUPS, 4, 9))  # The pipelined request waits for authentication.
+    assert await client.frame() == b""
+    assert b"User:b" in (await client.frame() or b"")
     again = await server.connect()
     assert (await again.ask(PLAIN, 0)).error_code == 0
     again.writer.write(b"\0\0\0\x04\0b\0x")
@@ -191,11 +196,11 @@ async def test_handshake_v0_is_followed_by_raw_sasl_tokens(server: Door) -> None
 
 
 async def test_initial_api_versions_is_size_limited_and_may_be_delayed(
-    server: Door, caplog: pytest.LogCaptureFixture
+    server: SaslServer, caplog: pytest.LogCaptureFixture
 ) -> None:
-    talk = await server.open()
-    talk.writer.write((100_000).to_bytes(4) + framed(VERSIONS, 3, 7)[4:].ljust(100_000, b"\0"))
-    assert await talk.frame() is None
+    client = await server.open()
+    client.writer.write((100_000).to_bytes(4) + framed(VERSIONS, 3, 7)[4:].ljust(100_000, b"\0"))
+    assert await client.frame() is None
     assert "a message of 100" in caplog.text
     assert "Traceback" not in caplog.text
 
@@ -210,14 +215,14 @@ async def test_initial_api_versions_is_size_limited_and_may_be_delayed(
     other = await server.connect()
     assert (await other.ask(VERSIONS, 3)).error_code == 0
     assert await other.ask(VERSIONS, 3) is None
-    assert (await (await server.connect()).log_in()).error_code == 0
+    assert (await (await server.connect()).authenticate()).error_code == 0
 
 
-async def test_large_requests_require_authentication(server: Door) -> None:
-    talk = await server.open("sasl.server.max.receive.size=200")
-    assert (await talk.log_in()).error_code == 0
+async def test_large_requests_require_authentication(server: SaslServer) -> None:
+    client = await server.open("sasl.server.max.receive.size=200")
+    assert (await client.authenticate()).error_code == 0
     large = ListGroupsRequest(states_filter=["x" * 30_000] * 10)
-    assert (await talk.ask(large, 4)).groups
+    assert (await client.ask(large, 4)).groups
     other = await server.connect()
     assert await other.ask(large, 4) is None
 
@@ -232,70 +237,70 @@ async def test_large_requests_require_authentication(server: Door) -> None:
     ],
 )  # fmt: skip
 async def test_misconfigured_client_is_diagnosed_in_the_log(
-    server: Door, first: bytes, says: str, caplog: pytest.LogCaptureFixture
+    server: SaslServer, first: bytes, says: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    talk = await server.open()
-    talk.writer.write(first)
-    while await talk.frame() is not None:
+    client = await server.open()
+    client.writer.write(first)
+    while await client.frame() is not None:
         pass
     assert says in caplog.text
 
 
-async def test_reauthentication_extends_the_session_for_the_same_principal(server: Door) -> None:
-    talk = await server.open("connections.max.reauth.ms=600000")
-    assert (await talk.log_in()).session_lifetime_ms == 600_000
-    assert (await talk.log_in()).session_lifetime_ms == 600_000
-    assert await talk.who() == "User:alice"
-    assert (await talk.ask(PLAIN, 1)).error_code == 34  # within a second
+async def test_reauthentication_extends_the_session_for_the_same_principal(server: SaslServer) -> None:
+    client = await server.open("connections.max.reauth.ms=600000")
+    assert (await client.authenticate()).session_lifetime_ms == 600_000
+    assert (await client.authenticate()).session_lifetime_ms == 600_000
+    assert await client.principal() == "User:alice"
+    assert (await client.ask(PLAIN, 1)).error_code == 34  # within a second
     other = await server.connect()
-    assert (await other.log_in(version=0)).error_code == 0
+    assert (await other.authenticate(version=0)).error_code == 0
     assert (await other.ask(PLAIN, 1)).error_code == 0
-    answer = await other.ask(SaslAuthenticateRequest(auth_bytes=b"\0b\0b"), 2)
-    assert (answer.error_code, answer.error_message.startswith("Cannot change principals")) == (58, True)
-    assert await other.who() is None
+    response = await other.ask(SaslAuthenticateRequest(auth_bytes=b"\0b\0b"), 2)
+    assert (response.error_code, response.error_message.startswith("Cannot change principals")) == (58, True)
+    assert await other.principal() is None
 
 
-async def test_expired_session_closes_on_the_next_request(server: Door) -> None:
-    talk = await server.open("connections.max.reauth.ms=1")
-    assert (await talk.log_in()).session_lifetime_ms == 1
+async def test_expired_session_closes_on_the_next_request(server: SaslServer) -> None:
+    client = await server.open("connections.max.reauth.ms=1")
+    assert (await client.authenticate()).session_lifetime_ms == 1
     await asyncio.sleep(0.01)
-    assert await talk.who() is None
+    assert await client.principal() is None
 
 
 async def test_unauthenticated_connections_are_limited_in_number_and_time(
-    server: Door, monkeypatch: pytest.MonkeyPatch
+    server: SaslServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(shared, "MOST_UNFINISHED", 2)
+    monkeypatch.setattr(shared, "MAX_PENDING", 2)
     first = await server.open()
     assert (await first.ask(VERSIONS, 3)).error_code == 0
     others = [await server.connect() for _ in range(2)]
     assert await first.frame() is None
-    assert (await others[0].log_in()).error_code == 0
-    monkeypatch.setattr(shared, "LONGEST_LOGIN_S", 0.0)
-    server.logins._look()
+    assert (await others[0].authenticate()).error_code == 0
+    monkeypatch.setattr(shared, "AUTHENTICATION_TIMEOUT_S", 0.0)
+    server.logins._expire()
     assert await others[1].frame() is None
-    assert await others[0].who() == "User:alice"
+    assert await others[0].principal() == "User:alice"
 
 
-async def test_closed_connections_are_freed_without_the_garbage_collector(server: Door) -> None:
+async def test_closed_connections_are_freed_without_the_garbage_collector(server: SaslServer) -> None:
     """Old objects are collected so rarely that connections in reference cycles would accumulate."""
     gc.disable()
     try:
         first = await server.open()
-        assert (await first.log_in()).error_code == 0
+        assert (await first.authenticate()).error_code == 0
         other = await server.connect()
         assert (await other.ask(PLAIN, 1)).error_code == 0
         assert (await other.ask(SaslAuthenticateRequest(auth_bytes=b"\0alice\0no"), 2)).error_code == 58
         assert await other.frame() is None
         first.writer.close()
         async with asyncio.timeout(60):
-            while any(isinstance(there, LoginConnection) for there in gc.get_objects()):
+            while any(isinstance(there, SaslConnection) for there in gc.get_objects()):
                 await asyncio.sleep(0.01)
     finally:
         gc.enable()
 
 
-async def test_node_client_authenticates_and_reauthenticates(server: Door) -> None:
+async def test_node_client_authenticates_and_reauthenticates(server: SaslServer) -> None:
     await server.open("connections.max.reauth.ms=2000")
     for protocol, password, says in (
         ("SASL_PLAINTEXT", "secret", None),
@@ -308,16 +313,16 @@ async def test_node_client_authenticates_and_reauthenticates(server: Door) -> No
     ):
         jaas = f'a.PlainLoginModule required username=alice password="{password}";'
         login = {"sasl.mechanism": "PLAIN", "sasl.jaas.config": jaas} if password else {}
-        access = client_access({"security.protocol": protocol, **login}, "a file", Env.real())
-        link = Link(Env.real(), "127.0.0.1", server.listeners[0].port, access=access)
+        access = client_security_from_properties({"security.protocol": protocol, **login}, "a file", Env.real())
+        link = NodeClient(Env.real(), "127.0.0.1", server.listeners[0].port, access=access)
         if says is None:
             assert (await link.send(GROUPS)).groups[0].group_id == "User:alice"
-            conversation, until = link._conversation, link._logs_in_at
-            link._logs_in_at = 0.0
-            answers = await asyncio.gather(link.send(GROUPS), link.send(GROUPS))
-            assert [answer.groups[0].group_id for answer in answers] == ["User:alice"] * 2
-            assert link._conversation is conversation
-            assert (link._logs_in_at or 0) > (until or 0)
+            conversation, until = link._connection, link._reauthenticate_at
+            link._reauthenticate_at = 0.0
+            responses = await asyncio.gather(link.send(GROUPS), link.send(GROUPS))
+            assert [response.groups[0].group_id for response in responses] == ["User:alice"] * 2
+            assert link._connection is conversation
+            assert (link._reauthenticate_at or 0) > (until or 0)
         else:
             with pytest.raises(LinkError, match=says):
                 await link.send(GROUPS)

@@ -7,8 +7,8 @@ import struct
 from collections.abc import Iterable
 from typing import Any
 
-from blumfeld.broker.network.send_buffer import TOGETHER_BYTES, Outbox
-from tests.broker.scene import Scene, correlation_ids, list_groups, produce
+from blumfeld.broker.network.send_buffer import FLUSH_THRESHOLD_BYTES, SendBuffer
+from tests.broker.scene import ListenerHarness, correlation_ids, list_groups, produce
 
 
 class Transport(asyncio.WriteTransport):
@@ -28,7 +28,7 @@ class Transport(asyncio.WriteTransport):
 
 async def test_flush_soon_coalesces_writes_in_the_next_loop_iteration() -> None:
     transport = Transport()
-    outbox = Outbox(transport, lambda: None)
+    outbox = SendBuffer(transport, lambda: None)
     outbox.put([b"a", b"b"])
     outbox.flush_soon()
     outbox.put([b"c"])
@@ -42,7 +42,7 @@ async def test_flush_soon_coalesces_writes_in_the_next_loop_iteration() -> None:
 
 async def test_flush_writes_before_a_scheduled_flush() -> None:
     transport = Transport()
-    outbox = Outbox(transport, lambda: None)
+    outbox = SendBuffer(transport, lambda: None)
     outbox.put([b"a"])
     outbox.flush_soon()
     outbox.put([b"b"])
@@ -55,8 +55,8 @@ async def test_flush_writes_before_a_scheduled_flush() -> None:
 
 async def test_buffer_is_flushed_at_its_size_limit() -> None:
     transport = Transport()
-    outbox = Outbox(transport, lambda: None)
-    outbox.put([bytes(TOGETHER_BYTES - 1)])
+    outbox = SendBuffer(transport, lambda: None)
+    outbox.put([bytes(FLUSH_THRESHOLD_BYTES - 1)])
     assert transport.written == []
     outbox.put([b"x"])
     assert [len(parts) for parts in transport.written] == [2]
@@ -64,7 +64,7 @@ async def test_buffer_is_flushed_at_its_size_limit() -> None:
 
 async def test_nothing_is_written_to_a_closing_transport() -> None:
     transport = Transport()
-    outbox = Outbox(transport, lambda: None)
+    outbox = SendBuffer(transport, lambda: None)
     outbox.put([b"a"])
     outbox.flush_soon()
     transport.closing = True
@@ -73,18 +73,18 @@ async def test_nothing_is_written_to_a_closing_transport() -> None:
 
 
 async def test_responses_to_many_large_requests_stay_in_order() -> None:
-    scene = await Scene().open()
+    scene = await ListenerHarness().open()
     reader, writer = await scene.connect()
     writer.write(b"".join(produce(n, padding=65_000 + n) for n in range(40)))
     await scene.until(lambda: len(scene.waiting) == 40)
     for position in reversed(range(40)):
-        scene.answer(position)
+        scene.respond(position)
     assert await correlation_ids(reader, 40) == list(range(40))
     await scene.close()
 
 
 async def test_response_is_not_delayed_by_a_partly_received_request() -> None:
-    scene = await Scene().open()
+    scene = await ListenerHarness().open()
     reader, writer = await scene.connect()
     receive = len(scene.listener.receive_view)
     whole = list_groups(1)
@@ -95,7 +95,7 @@ async def test_response_is_not_delayed_by_a_partly_received_request() -> None:
 
 
 async def test_buffered_responses_are_written_before_the_connection_closes() -> None:
-    scene = await Scene().open()
+    scene = await ListenerHarness().open()
     reader, writer = await scene.connect()
     unknown = struct.pack(">hhi", 999, 0, 5000) + b"\xff\xff"
     writer.write(b"".join(list_groups(n) for n in range(5000)) + struct.pack(">i", len(unknown)) + unknown)

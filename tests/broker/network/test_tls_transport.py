@@ -20,8 +20,8 @@ from blumfeld.broker.network import tls_listener
 from blumfeld.broker.network import tls_transport as encrypted
 from blumfeld.config.sources import load
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
-from tests.broker.scene import PATIENCE_S, Scene, correlation_ids, is_closed, list_groups, produce
-from tests.certificates import HERE, Certificates
+from tests.broker.scene import TIMEOUT_S, ListenerHarness, correlation_ids, is_closed, list_groups, produce
+from tests.certificates import LOCAL_HOSTS, Certificates
 
 T = TypeVar("T")
 
@@ -31,10 +31,10 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
     return Certificates(tmp_path_factory.mktemp("certificates"))
 
 
-class Encrypted(Scene):
+class TlsHarness(ListenerHarness):
     """A listener harness with TLS enabled."""
 
-    async def serve(self, certificates: Certificates, **others: str) -> Encrypted:
+    async def serve(self, certificates: Certificates, **others: str) -> TlsHarness:
         await self.open(name="SSL", encrypted=True, **certificates.server_properties(**others))
         return self
 
@@ -50,23 +50,23 @@ class Encrypted(Scene):
 
 
 @pytest.fixture
-async def scene() -> AsyncIterator[Encrypted]:
-    scene = Encrypted()
+async def scene() -> AsyncIterator[TlsHarness]:
+    scene = TlsHarness()
     yield scene
     await scene.close()
 
 
-async def test_requests_of_all_sizes_get_ordered_responses(scene: Encrypted, certificates: Certificates) -> None:
+async def test_requests_of_all_sizes_get_ordered_responses(scene: TlsHarness, certificates: Certificates) -> None:
     await scene.serve(certificates)
     reader, writer = await scene.connect_to(certificates)
     writer.write(list_groups(1) + list_groups(2) + produce(3, padding=3_000_000) + list_groups(4)[:7])
     await scene.until(lambda: scene.started == [1, 2, 3])
     writer.write(list_groups(4)[7:])
-    scene.answer(0)
+    scene.respond(0)
     assert await correlation_ids(reader, 4) == [1, 2, 3, 4]
 
 
-class ByHand:
+class ManualTlsClient:
     """A TLS client that controls the record boundaries and when bytes are written to the socket."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, certificates: Certificates) -> None:
@@ -94,10 +94,10 @@ class ByHand:
 
 
 async def test_request_may_be_split_across_any_records_and_segments(
-    scene: Encrypted, certificates: Certificates
+    scene: TlsHarness, certificates: Certificates
 ) -> None:
     await scene.serve(certificates)
-    client = ByHand(*await scene.connect(), certificates)
+    client = ManualTlsClient(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
     n = 0
     for sizes in ((30, 1024), (1,), (16384,), (5000, 1)):
@@ -109,29 +109,29 @@ async def test_request_may_be_split_across_any_records_and_segments(
             await asyncio.sleep(0.001)
             client.writer.write(sent[-left:])
             await scene.until(lambda n=n: len(scene.waiting) == n)
-            scene.answer(n - 1)
+            scene.respond(n - 1)
             assert struct.unpack(">i", (await client.answer(lambda: client.tls.read(1 << 14)))[4:8])[0] == n
 
 
 async def test_close_notify_within_a_request_closes_the_connection(
-    scene: Encrypted, certificates: Certificates
+    scene: TlsHarness, certificates: Certificates
 ) -> None:
     await scene.serve(certificates)
-    client = ByHand(*await scene.connect(), certificates)
+    client = ManualTlsClient(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
     client.writer.write(client.encrypted(produce(1, padding=1_000_000)[:50_000], 1024))
     await scene.until(lambda: any(each._frame is not None for each in scene.listener._connections))
     with suppress(ssl.SSLWantReadError):
         client.tls.unwrap()
     client.writer.write(client.outgoing.read())  # The socket stays open.
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         await client.reader.read()
 
 
-async def test_bytes_after_close_notify_are_not_buffered(scene: Encrypted, certificates: Certificates) -> None:
+async def test_bytes_after_close_notify_are_not_buffered(scene: TlsHarness, certificates: Certificates) -> None:
     await scene.serve(certificates)
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="p") for _ in range(1000)]
-    client = ByHand(*await scene.connect(), certificates)
+    client = ManualTlsClient(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
     client.writer.write(client.encrypted(b"".join(map(list_groups, range(50))), 1024))  # The client reads no responses.
     await scene.until(lambda: any(each.is_waiting for each in scene.listener._connections))
@@ -148,15 +148,15 @@ async def test_bytes_after_close_notify_are_not_buffered(scene: Encrypted, certi
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl to send key updates")
 async def test_client_that_only_sends_key_updates_is_disconnected(
-    scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
+    scene: TlsHarness, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(encrypted, "MOST_NOTICES_BYTES", 100)
+    monkeypatch.setattr(encrypted, "MAX_CONTROL_BYTES", 100)
     await scene.serve(certificates)
     words = ["openssl", "s_client", "-quiet", "-no_ign_eof", "-connect", f"127.0.0.1:{scene.listener.port}"]
     pipe, nowhere = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL
     client = await asyncio.create_subprocess_exec(*words, stdin=pipe, stdout=nowhere, stderr=nowhere)
     assert client.stdin is not None
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while client.returncode is None:  # openssl exits when the connection closes.
             client.stdin.write(b"K\n")  # openssl sends one key update per read.
             await asyncio.sleep(0.01)
@@ -172,7 +172,7 @@ async def test_client_that_only_sends_key_updates_is_disconnected(
     ],
 )
 async def test_client_certificate_determines_the_principal(
-    scene: Encrypted, certificates: Certificates, client_auth: str, shows: bool, principal: str
+    scene: TlsHarness, certificates: Certificates, client_auth: str, shows: bool, principal: str
 ) -> None:
     await scene.serve(certificates, ssl_client_auth=client_auth)
     reader, writer = await scene.connect_to(certificates, shows=certificates.client if shows else None)
@@ -182,7 +182,7 @@ async def test_client_certificate_determines_the_principal(
 
 
 async def refused(
-    scene: Encrypted, certificates: Certificates, shows: str | None, caplog: pytest.LogCaptureFixture
+    scene: TlsHarness, certificates: Certificates, shows: str | None, caplog: pytest.LogCaptureFixture
 ) -> str:
     """Connect a client that must be rejected and return the log text."""
     try:
@@ -197,7 +197,7 @@ async def refused(
 
 
 async def test_handshake_failure_is_diagnosed_in_the_log(
-    scene: Encrypted, certificates: Certificates, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    scene: TlsHarness, certificates: Certificates, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     await scene.serve(certificates, ssl_client_auth="required")
     others = Certificates(tmp_path)
@@ -213,7 +213,7 @@ async def test_handshake_failure_is_diagnosed_in_the_log(
 
 
 async def test_plaintext_client_is_diagnosed_in_the_log(
-    scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
+    scene: TlsHarness, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
     await scene.serve(certificates)
     for first, words in ((list_groups(1), "set security.protocol=SSL"), (b"GET / HTTP/1.1\r\n", "it sent HTTP")):
@@ -224,7 +224,7 @@ async def test_plaintext_client_is_diagnosed_in_the_log(
 
 
 async def test_handshakes_are_bounded_in_time_and_number(
-    scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    scene: TlsHarness, certificates: Certificates, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(tls_listener, "MAX_HANDSHAKES", 2)
     await scene.serve(certificates)
@@ -240,7 +240,7 @@ async def test_handshakes_are_bounded_in_time_and_number(
 
 
 async def test_simultaneous_handshakes_are_limited(
-    scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
+    scene: TlsHarness, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tls_listener, "MAX_HANDSHAKES", 2)
     await scene.serve(certificates)
@@ -252,15 +252,15 @@ async def test_simultaneous_handshakes_are_limited(
 
 
 async def test_replaced_certificate_is_used_for_new_connections(
-    scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
+    scene: TlsHarness, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
     def number(writer: asyncio.StreamWriter) -> str:
         return str(writer.get_extra_info("peercert")["serialNumber"])
 
-    path = certificates.issue("renewed.pem", "localhost", HERE)
+    path = certificates.issue("renewed.pem", "localhost", LOCAL_HOSTS)
     await scene.serve(certificates, ssl_keystore_location=path)
     reader, first = await scene.connect_to(certificates)
-    certificates.issue("renewed.pem", "localhost", HERE)
+    certificates.issue("renewed.pem", "localhost", LOCAL_HOSTS)
     _, second = await scene.connect_to(certificates)
     assert number(first) != number(second)
     certificates.write("renewed.pem", "half a fi")
@@ -275,9 +275,9 @@ async def test_replaced_certificate_is_used_for_new_connections(
 
 
 async def test_expired_certificate_causes_a_warning(
-    scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
+    scene: TlsHarness, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
-    old = certificates.issue("old.pem", "localhost", HERE, valid=-timedelta(days=1))
+    old = certificates.issue("old.pem", "localhost", LOCAL_HOSTS, valid=-timedelta(days=1))
     await scene.serve(certificates, ssl_keystore_location=old)
     assert "The certificate of listener SSL expired on" in caplog.text
 

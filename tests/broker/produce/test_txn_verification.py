@@ -10,26 +10,26 @@ from typing import Any, cast
 import pytest
 
 from blumfeld.broker.api.produce import produce
-from blumfeld.broker.context import InTurn
+from blumfeld.broker.context import OrderedResponse
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.storage.log.log_config import LogConfig
-from tests.broker.scene import Scene, correlation_ids
+from tests.broker.scene import ListenerHarness, correlation_ids
 from tests.broker.scene import produce as produce_frame
-from tests.cluster.world import World, batch, context
+from tests.cluster.world import FakeCluster, batch, context
 
 
 class Coordinator:
     """A fake transaction verifier whose results and timing the test controls."""
 
     def __init__(self) -> None:
-        self.asked: list[tuple[Any, ...]] = []
+        self.requests: list[tuple[Any, ...]] = []
         self.errors: dict[int, ErrorCode] = {}
         self.gate = asyncio.Event()
         self.gate.set()
 
-    async def confirm(
+    async def verify(
         self,
         transactional_id: str,
         producer_id: int,
@@ -38,7 +38,7 @@ class Coordinator:
         *,
         add: bool,
     ) -> Mapping[tuple[str, int], ErrorCode]:
-        self.asked.append((transactional_id, producer_id, producer_epoch, sorted(partitions), add))
+        self.requests.append((transactional_id, producer_id, producer_epoch, sorted(partitions), add))
         await self.gate.wait()
         return {place: self.errors.get(place[1], ErrorCode.NONE) for place in partitions}
 
@@ -47,7 +47,7 @@ class Producer:
     """A transactional producer that calls the Produce handler of a single broker."""
 
     def __init__(self, *, version: int = 12, verify: bool = True) -> None:
-        self.world = World(1)
+        self.world = FakeCluster(1)
         self.topic_id = self.world.create_topic([1], partitions=3)
         for partition in self.world[1].replicas.all():
             partition.log.update_config(LogConfig(verify_transactions=verify))
@@ -83,20 +83,20 @@ async def test_first_records_of_a_transaction_wait_for_verification() -> None:
     producer = Producer()
     producer.coordinator.gate.clear()
     reply = producer.start((0, records()), (2, records()))
-    assert isinstance(reply, InTurn)
-    answer = asyncio.ensure_future(reply)
+    assert isinstance(reply, OrderedResponse)
+    pending = asyncio.ensure_future(reply)
     await asyncio.sleep(0)
-    assert producer.coordinator.asked == [("app", 7, 0, [("t", 0), ("t", 2)], True)]
+    assert producer.coordinator.requests == [("app", 7, 0, [("t", 0), ("t", 2)], True)]
     assert producer.ends == [0, 0, 0]
     producer.coordinator.gate.set()
-    await answer
+    await pending
     assert producer.ends == [1, 0, 1]
 
 
 async def test_local_coordinator_verifies_synchronously() -> None:
     producer = Producer()
     said = {("t", 0): ErrorCode.NONE, ("t", 1): ErrorCode.PRODUCER_FENCED}
-    producer.coordinator.confirm = lambda *_, **__: said  # type: ignore[assignment,method-assign]
+    producer.coordinator.verify = lambda *_, **__: said  # type: ignore[assignment,method-assign]
     response = producer.start((0, records()), (1, records()))
     assert isinstance(response, ProduceResponse)
     assert [p.error_code for p in response.responses[0].partition_responses] == [0, ErrorCode.PRODUCER_FENCED]
@@ -108,23 +108,23 @@ async def test_partition_is_verified_once_per_transaction() -> None:
     await producer.send((0, records()))
     assert isinstance(producer.start((0, records(1))), ProduceResponse)
     assert await producer.send((0, records(2)), (1, records())) == [ErrorCode.NONE] * 2
-    assert [partitions for *_, partitions, _ in producer.coordinator.asked] == [[("t", 0)], [("t", 1)]]
+    assert [partitions for *_, partitions, _ in producer.coordinator.requests] == [[("t", 0)], [("t", 1)]]
     assert producer.ends == [3, 1, 0]
 
 
 async def test_partitions_are_only_verified_before_version_12() -> None:
     producer = Producer(version=11)
     assert await producer.send((0, records())) == [ErrorCode.NONE]
-    assert [add for *_, add in producer.coordinator.asked] == [False]
+    assert [add for *_, add in producer.coordinator.requests] == [False]
     unverified = Producer(version=11, verify=False)
     assert isinstance(unverified.start((0, records())), ProduceResponse)
-    assert unverified.coordinator.asked == []
+    assert unverified.coordinator.requests == []
 
 
 async def test_newer_versions_add_partitions_even_with_verification_disabled() -> None:
     producer = Producer(version=13, verify=False)
     assert await producer.send((0, records())) == [ErrorCode.NONE]
-    assert len(producer.coordinator.asked) == 1
+    assert len(producer.coordinator.requests) == 1
 
 
 @pytest.mark.parametrize(
@@ -150,12 +150,12 @@ async def test_coordinator_error_is_mapped_for_the_request_version(said: ErrorCo
 async def test_transaction_aborted_during_verification_rejects_the_records() -> None:
     producer = Producer()
     producer.coordinator.gate.clear()
-    answer = asyncio.ensure_future(producer.start((0, records())))
+    pending = asyncio.ensure_future(producer.start((0, records())))
     await asyncio.sleep(0)
     partition = producer.world[1].partition()
     partition.log.producers.verifications.clear()  # An abort marker has the same effect.
     producer.coordinator.gate.set()
-    response = await answer
+    response = await pending
     assert response.responses[0].partition_responses[0].error_code == ErrorCode.INVALID_TXN_STATE
 
 
@@ -172,9 +172,9 @@ async def test_acks_0_is_verified_without_a_response() -> None:
 
 
 async def test_later_requests_wait_for_a_pending_verification() -> None:
-    scene = Scene()
+    scene = ListenerHarness()
     handler = scene._later(ProduceResponse(responses=[]))
-    scene._later = lambda _: lambda *asked: InTurn(handler(*asked))  # type: ignore[assignment,method-assign]
+    scene._later = lambda _: lambda *asked: OrderedResponse(handler(*asked))  # type: ignore[assignment,method-assign]
     await scene.open()
     try:
         reader, writer = await scene.connect()
@@ -182,9 +182,9 @@ async def test_later_requests_wait_for_a_pending_verification() -> None:
         await scene.until(lambda: scene.started == [1])
         await asyncio.sleep(0.02)
         assert scene.started == [1]
-        scene.answer(0)
+        scene.respond(0)
         await scene.until(lambda: scene.started == [1, 2])
-        scene.answer(1)
+        scene.respond(1)
         assert await correlation_ids(reader, 2) == [1, 2]
     finally:
         await scene.close()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from blumfeld.broker.share.share_session_cache import MemberKey, ShareSession, ShareSessions, change
+from blumfeld.broker.share.share_session_cache import MemberKey, ShareSession, ShareSessionCache, update_partitions
 from blumfeld.protocol.errors import ErrorCode
 
 ADA, BOB = MemberKey("g", "ada"), MemberKey("g", "bob")
@@ -10,26 +10,26 @@ HERE, THERE = ("PLAINTEXT", 1), ("PLAINTEXT", 2)
 
 
 def test_each_request_carries_the_next_epoch() -> None:
-    sessions = ShareSessions(10)
+    sessions = ShareSessionCache(10)
     session = sessions.open(ADA, HERE)
-    assert sessions.go_on(ADA, 1) is session
-    assert sessions.go_on(ADA, 1) is ErrorCode.INVALID_SHARE_SESSION_EPOCH
-    assert sessions.go_on(ADA, 2) is session
-    assert sessions.go_on(ADA, -1) is session
-    assert sessions.go_on(BOB, 1) is ErrorCode.SHARE_SESSION_NOT_FOUND
+    assert sessions.advance(ADA, 1) is session
+    assert sessions.advance(ADA, 1) is ErrorCode.INVALID_SHARE_SESSION_EPOCH
+    assert sessions.advance(ADA, 2) is session
+    assert sessions.advance(ADA, -1) is session
+    assert sessions.advance(BOB, 1) is ErrorCode.SHARE_SESSION_NOT_FOUND
 
 
 def test_epoch_wraps_to_one() -> None:
-    sessions = ShareSessions(10)
+    sessions = ShareSessionCache(10)
     session = sessions.open(ADA, HERE)
     assert isinstance(session, ShareSession)
     session.epoch = 2**31 - 1
-    assert sessions.go_on(ADA, 2**31 - 1) is session
+    assert sessions.advance(ADA, 2**31 - 1) is session
     assert session.epoch == 1
 
 
 def test_session_count_is_limited() -> None:
-    sessions = ShareSessions(1)
+    sessions = ShareSessionCache(1)
     sessions.open(ADA, HERE)
     assert sessions.open(BOB, HERE) is ErrorCode.SHARE_SESSION_LIMIT_REACHED
     assert isinstance(sessions.open(ADA, THERE), ShareSession), "a member replaces its own session"
@@ -38,7 +38,7 @@ def test_session_count_is_limited() -> None:
 
 
 def test_sessions_are_tracked_by_connection_and_group() -> None:
-    sessions = ShareSessions(10)
+    sessions = ShareSessionCache(10)
     sessions.open(ADA, HERE)
     sessions.open(BOB, THERE)
     assert sessions.of_connection(HERE) == [ADA]
@@ -51,6 +51,6 @@ def test_sessions_are_tracked_by_connection_and_group() -> None:
 
 def test_partitions_are_added_and_forgotten() -> None:
     session = ShareSession(ADA, HERE)
-    change(session, [(b"t", 0), (b"t", 1)], [])
-    change(session, [(b"t", 2)], [(b"t", 0), (b"t", 9)])
+    update_partitions(session, [(b"t", 0), (b"t", 1)], [])
+    update_partitions(session, [(b"t", 2)], [(b"t", 0), (b"t", 9)])
     assert list(session.partitions) == [(b"t", 1), (b"t", 2)]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.client.admin.lag import Standing, _date
+from blumfeld.client.admin.lag import PartitionLag, _estimate_timestamp
 from blumfeld.protocol.batch import RecordBatch, set_append_time
 from blumfeld.protocol.records import Record, build_batch
 
@@ -24,7 +24,7 @@ def test_timestamps_are_interpolated_within_a_batch(offset: int, append_time: in
     data = bytearray(build_batch(records, base_offset=10))
     if append_time is not None:
         set_append_time(data, append_time)
-    assert _date(RecordBatch(data), offset) == date
+    assert _estimate_timestamp(RecordBatch(data), offset) == date
 
 
 @pytest.mark.parametrize(
@@ -34,4 +34,4 @@ def test_timestamps_are_interpolated_within_a_batch(offset: int, append_time: in
 def test_group_at_the_last_stable_offset_is_blocked_by_a_transaction(
     next_offset: int, end: int, stable: int, is_held: bool
 ) -> None:
-    assert Standing("orders", 0, next_offset, end, stable, None, None, None).is_held is is_held
+    assert PartitionLag("orders", 0, next_offset, end, stable, None, None, None).is_held is is_held

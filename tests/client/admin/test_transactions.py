@@ -20,7 +20,7 @@ from blumfeld.testing import Cluster, unique_name
 NOW_MS = 1_797_000_000_000
 
 
-class World:
+class Harness:
     """One topic with two partitions, read by one group."""
 
     def __init__(self, servers: str) -> None:
@@ -41,7 +41,7 @@ class World:
     async def committed(self) -> list[str]:
         """Return the values that a read_committed consumer sees after all transactions have ended."""
         for name in self.names:
-            await self.transactions.ended(name)
+            await self.transactions.wait_until_complete(name)
         consumer = Consumer(self.cluster, read_committed=True)
         positions = await consumer.offsets(self.topic, None, EARLIEST)
         ends = await consumer.offsets(self.topic, None, LATEST)
@@ -49,8 +49,8 @@ class World:
 
 
 @pytest.fixture
-async def world(kafka_bootstrap_servers: str) -> AsyncIterator[World]:
-    world = World(kafka_bootstrap_servers)
+async def world(kafka_bootstrap_servers: str) -> AsyncIterator[Harness]:
+    world = Harness(kafka_bootstrap_servers)
     await world.cluster.create_topic(world.topic, 2)
     yield world
     await world.cluster.delete_topic(world.topic)
@@ -58,7 +58,7 @@ async def world(kafka_bootstrap_servers: str) -> AsyncIterator[World]:
 
 
 @pytest.mark.parametrize("old", [False, True], ids=["KIP-890", "before KIP-890"])
-async def test_records_and_offsets_commit_atomically(world: World, old: bool) -> None:
+async def test_records_and_offsets_commit_atomically(world: Harness, old: bool) -> None:
     producer = world.producer(old=old)
     for number in range(5):
         await world.send(producer, f"a{number}", f"b{number}")
@@ -69,7 +69,7 @@ async def test_records_and_offsets_commit_atomically(world: World, old: bool) ->
     assert await Groups(world.cluster).committed(world.group) == {(world.topic, 0): 3, (world.topic, 1): 3}
 
 
-async def test_old_and_new_protocols_alternate_on_one_transactional_id(world: World) -> None:
+async def test_old_and_new_protocols_alternate_on_one_transactional_id(world: Harness) -> None:
     name = unique_name("transaction")
     for number in range(4):
         producer = world.producer(old=bool(number % 2), name=name)
@@ -78,7 +78,7 @@ async def test_old_and_new_protocols_alternate_on_one_transactional_id(world: Wo
     assert await world.committed() == ["0", "1", "2", "3"]
 
 
-async def test_failed_transaction_can_only_be_aborted(world: World) -> None:
+async def test_failed_transaction_can_only_be_aborted(world: Harness) -> None:
     producer = world.producer()
     await world.send(producer, "before")
     with pytest.raises(ValueError, match="has no partition 7"):
@@ -91,7 +91,7 @@ async def test_failed_transaction_can_only_be_aborted(world: World) -> None:
     assert await world.committed() == ["next"]
 
 
-async def test_groups_blocked_by_an_open_transaction_are_listed_until_it_aborts(world: World) -> None:
+async def test_groups_blocked_by_an_open_transaction_are_listed_until_it_aborts(world: Harness) -> None:
     producer = world.producer()
     await world.send(producer, "first")
     await producer.commit_offsets(world.group, {(world.topic, 0): 2})
@@ -102,7 +102,7 @@ async def test_groups_blocked_by_an_open_transaction_are_listed_until_it_aborts(
     found = await world.transactions.find(producer.transactional_id)
     assert found is not None
     assert found.state == "Ongoing"
-    held = {(h.topic, h.partition): h for h in await world.transactions.held(found)}
+    held = {(h.topic, h.partition): h for h in await world.transactions.blocked_partitions(found)}
     assert held[world.topic, 0].first_offset == 2
     assert held[world.topic, 0].groups == (world.group,)
     assert [h.groups for (topic, _), h in held.items() if topic != world.topic] == [(world.group,)]
@@ -111,38 +111,38 @@ async def test_groups_blocked_by_an_open_transaction_are_listed_until_it_aborts(
     found = await world.transactions.find(producer.transactional_id)
     assert found is not None
     assert not found.is_open
-    assert await world.transactions.held(found) == []
+    assert await world.transactions.blocked_partitions(found) == []
     with pytest.raises(RequestFailed, match=r"EPOCH|FENCED"):
         await world.send(producer, "fenced")
     assert await world.committed() == ["first"]
 
 
 async def test_groups_without_committed_offsets_are_not_listed_as_blocked(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Share groups have no committed offsets, and other groups may be deleted during the query."""
-    listed = Groups._listed
+    listed = Groups._list_by_coordinator
 
     async def with_others(self: Groups) -> dict[int, list[ListGroupsResponse.Group]]:
         sharers = ListGroupsResponse.Group(group_id="sharers", protocol_type="share", group_type="share")
         gone = ListGroupsResponse.Group(group_id="gone", protocol_type="consumer", group_type="classic")
         return {node: [*groups, sharers, gone] for node, groups in (await listed(self)).items()}
 
-    monkeypatch.setattr(Groups, "_listed", with_others)
+    monkeypatch.setattr(Groups, "_list_by_coordinator", with_others)
     producer = world.producer()
     await world.send(producer, "open")
     found = await world.transactions.find(producer.transactional_id)
     assert found is not None
-    assert [held.groups for held in await world.transactions.held(found)] == [()]
+    assert [held.groups for held in await world.transactions.blocked_partitions(found)] == [()]
     await producer.commit_offsets(world.group, {(world.topic, 0): 1})
-    assert {who for held in await world.transactions.held(found) for who in held.groups} <= {world.group}
+    assert {who for held in await world.transactions.blocked_partitions(found) for who in held.groups} <= {world.group}
     await world.transactions.abort(found)
 
 
 async def test_hanging_transaction_is_found_and_aborted() -> None:
     """Faulty clients leave such transactions on brokers that do not verify partitions."""
     with Cluster(config={"transaction.partition.verification.enable": False}) as cluster:
-        world = World(cluster.bootstrap_servers)
+        world = Harness(cluster.bootstrap_servers)
         await world.cluster.create_topic(world.topic, 1)
         careless = world.producer(old=True)
         await careless.begin()

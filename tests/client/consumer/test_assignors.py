@@ -13,7 +13,8 @@ from blumfeld.client.consumer.membership import Partition
 
 def shown(assignment: Mapping[str, list[Partition]]) -> dict[str, str]:
     return {
-        member: " ".join(f"{topic}{partition}" for topic, partition in places) for member, places in assignment.items()
+        member: " ".join(f"{topic}{partition}" for topic, partition in topic_partitions)
+        for member, topic_partitions in assignment.items()
     }
 
 
@@ -61,34 +62,43 @@ def test_latest_generation_wins_an_ownership_conflict() -> None:
 @pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
 def test_every_partition_has_one_owner_and_the_assignment_converges(assignor: Assignor) -> None:
     for seed in range(300):
-        chance = Random(seed)
-        counts = {topic: chance.randrange(1, 7) for topic in "wxyz"}
-        all_alike = chance.random() < 0.5
+        rng = Random(seed)
+        counts = {topic: rng.randrange(1, 7) for topic in "wxyz"}
+        all_alike = rng.random() < 0.5
         members: dict[str, Subscription] = {}
         for generation in range(12):
             if generation < 6:  # members join and leave
-                for member in [m for m in members if chance.random() < 0.2]:
+                for member in [m for m in members if rng.random() < 0.2]:
                     del members[member]
-                for _ in range(chance.randrange(3)):
-                    topics = "wxyz" if all_alike else chance.sample("wxyz", chance.randrange(1, 5))
-                    members[f"m{chance.randrange(100)}"] = Subscription(topics)
+                for _ in range(rng.randrange(3)):
+                    topics = "wxyz" if all_alike else rng.sample("wxyz", rng.randrange(1, 5))
+                    members[f"m{rng.randrange(100)}"] = Subscription(topics)
             if not members:
                 continue
             given = assignor.assign(members, counts)
-            places = [place for got in given.values() for place in got]
-            assert len(places) == len(set(places)), f"seed {seed}"
+            topic_partitions = [topic_partition for got in given.values() for topic_partition in got]
+            assert len(topic_partitions) == len(set(topic_partitions)), f"seed {seed}"
             assert all(topic in members[member].topics for member, got in given.items() for topic, _ in got)
             if assignor.is_cooperative:
                 for member, got in given.items():  # no partition is assigned while another member owns it
-                    others = {place for other, said in members.items() if other != member for place in said.owned}
+                    others = {
+                        topic_partition
+                        for other, subscription in members.items()
+                        if other != member
+                        for topic_partition in subscription.owned
+                    }
                     assert not others & set(got), f"seed {seed}"
             members = {
-                member: said._replace(owned=given[member] if assignor.is_cooperative else (), generation=generation)
-                for member, said in members.items()
+                member: subscription._replace(
+                    owned=given[member] if assignor.is_cooperative else (), generation=generation
+                )
+                for member, subscription in members.items()
             }
         if members:
-            wanted = {(t, p) for said in members.values() for t in said.topics for p in range(counts[t])}
-            assert set(places) == wanted, f"seed {seed}"
+            wanted = {
+                (t, p) for subscription in members.values() for t in subscription.topics for p in range(counts[t])
+            }
+            assert set(topic_partitions) == wanted, f"seed {seed}"
             loads = [len(got) for got in given.values()]
             assert assignor is RANGE or not all_alike or max(loads) - min(loads) <= 1, f"seed {seed}"
             assert not assignor.is_cooperative or assignor.assign(members, counts) == given, f"seed {seed}"

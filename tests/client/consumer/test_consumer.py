@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consumer.consumer import Consumer, _open
+from blumfeld.client.consumer.consumer import Consumer, _decode_records
 from blumfeld.client.producing import Message, Producer
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing.simulation import SimulatedCluster, Universe
@@ -37,7 +37,7 @@ def test_only_aborted_records_are_skipped(fetched_at_once: int) -> None:
     while position < len(batches):
         end = min(position + fetched_at_once, len(batches))
         aborted = {(who, first) for who, first, last in transactions if first < end and last >= position}
-        records, position = _open("t", 0, b"".join(batches[position:end]), position, aborted)
+        records, position = _decode_records("t", 0, b"".join(batches[position:end]), position, aborted)
         read += [record.value for record in records]
     assert read == [b"c", b"e"]
 

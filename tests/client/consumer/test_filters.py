@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from blumfeld.client.consumer.consumer import Consumed
-from blumfeld.client.consumer.filters import MOST_TERMS, Content, Filter
+from blumfeld.client.consumer.filters import MAX_TERMS, Content, Filter
 
 VALUE = """{"amount": 10.50, "customer": {"name": "Ada Lovelace", "vip": null}, "status": "OPEN", "a.b": 1, "ok": true,
 "items": [{"sku": "x1", "count": 2}, {"sku": "y2", "count": 12}], "day": "2026-12-24", "city": "Köln"}"""
@@ -90,7 +90,7 @@ def test_long_filters_are_handled_and_terms_are_limited() -> None:
     for text in ('"' + "." * 10_000, "." * 10_000 + ":", ".a" * 10_000 + "=1", '"' + '\\"' * 10_000):
         assert not Filter(text).matches(Content(RECORD))
     with pytest.raises(ValueError, match="at most 20 terms"):
-        Filter("a " * (MOST_TERMS + 1))
+        Filter("a " * (MAX_TERMS + 1))
 
 
 def test_deeply_nested_value_does_not_stop_the_search() -> None:

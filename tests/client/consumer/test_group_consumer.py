@@ -25,7 +25,7 @@ from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
 from blumfeld.testing import Cluster, unique_name
 from tests.cluster_e2e.story import wait_for_isr
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +34,7 @@ def brokers() -> Iterator[Cluster]:
         yield cluster
 
 
-class World:
+class Harness:
     """A topic, a group that reads it, and its members."""
 
     def __init__(self, servers: str) -> None:
@@ -67,9 +67,9 @@ class World:
 class Worker:
     """A member that polls and commits until it is stopped."""
 
-    def __init__(self, world: World, membership: ClassicMembership) -> None:
+    def __init__(self, world: Harness, membership: ClassicMembership) -> None:
         self.seen: list[Consumed] = []
-        self.happened: list[tuple[str, frozenset[Partition]]] = []
+        self.events: list[tuple[str, frozenset[Partition]]] = []
         self.consumer = GroupConsumer(
             world.cluster,
             world.group,
@@ -85,7 +85,7 @@ class Worker:
     def _note(self, what: str) -> Callable[[Collection[Partition]], object]:
         async def note(partitions: Collection[Partition]) -> None:
             assert what != "revoked" or frozenset(partitions) <= self.consumer.owned  # offsets can still be committed
-            self.happened.append((what, frozenset(partitions)))
+            self.events.append((what, frozenset(partitions)))
 
         return note
 
@@ -109,10 +109,10 @@ class Worker:
         await self.consumer.close()
 
 
-class Foreigner:
+class LibrdkafkaMember:
     """A group member that uses librdkafka."""
 
-    def __init__(self, world: World, assignor: str) -> None:
+    def __init__(self, world: Harness, assignor: str) -> None:
         self._consumer = confluent_kafka.Consumer(
             {
                 "bootstrap.servers": world.cluster.bootstrap_servers,
@@ -132,13 +132,13 @@ class Foreigner:
         while not self.is_over:
             messages = await asyncio.to_thread(self._consumer.consume, 500, 0.1)
             self.count += sum(message.error() is None for message in messages)
-            self.partitions = {place.partition for place in self._consumer.assignment()}
+            self.partitions = {topic_partition.partition for topic_partition in self._consumer.assignment()}
         await asyncio.to_thread(self._consumer.close)
 
 
 @pytest.fixture
-async def world(brokers: Cluster) -> AsyncIterator[World]:
-    world = World(brokers.bootstrap_servers)
+async def world(brokers: Cluster) -> AsyncIterator[Harness]:
+    world = Harness(brokers.bootstrap_servers)
     await world.cluster.create_topic(world.topic, 6, 3)
     yield world
     for member in world.members:
@@ -149,13 +149,13 @@ async def world(brokers: Cluster) -> AsyncIterator[World]:
             await asyncio.to_thread(broker.restart)
 
 
-async def until(is_so: Callable[[], object], what: str) -> None:
+async def until(condition: Callable[[], object], what: str) -> None:
     try:
-        async with asyncio.timeout(PATIENCE_S):
-            while not is_so():
+        async with asyncio.timeout(TIMEOUT_S):
+            while not condition():
                 await asyncio.sleep(0.02)
     except TimeoutError:
-        pytest.fail(f"Timed out after {PATIENCE_S:g} s waiting until {what}")
+        pytest.fail(f"Timed out after {TIMEOUT_S:g} s waiting until {what}")
 
 
 def shared(*members: Worker) -> bool:
@@ -166,7 +166,7 @@ def shared(*members: Worker) -> bool:
 
 
 @pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
-async def test_every_record_is_consumed_once_as_members_join_and_leave(world: World, assignor: Assignor) -> None:
+async def test_every_record_is_consumed_once_as_members_join_and_leave(world: Harness, assignor: Assignor) -> None:
     await world.produce(600)
     first = world.member([assignor])
     await until(lambda: len(first.seen) == 600, "one member reads everything")
@@ -181,18 +181,18 @@ async def test_every_record_is_consumed_once_as_members_join_and_leave(world: Wo
         lambda: len(first.seen) + len(second.seen) == 1800, "the second member has consumed the remaining records"
     )
     assert len({(r.partition, r.offset) for r in first.seen + second.seen}) == 1800
-    revoked = [len(partitions) for what, partitions in first.happened if what == "revoked"]
+    revoked = [len(partitions) for what, partitions in first.events if what == "revoked"]
     assert revoked == ([3, 3] if assignor.is_cooperative else [6, 3])
-    assert [what for what, _ in first.happened + second.happened if what == "lost"] == []
+    assert [what for what, _ in first.events + second.events if what == "lost"] == []
 
 
 @pytest.mark.parametrize("is_first", [True, False], ids=["leads", "follows"])
 @pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
-async def test_group_can_include_librdkafka_members(world: World, assignor: Assignor, is_first: bool) -> None:
+async def test_group_can_include_librdkafka_members(world: Harness, assignor: Assignor, is_first: bool) -> None:
     if is_first:
         ours = world.member([assignor])
         await until(lambda: len(ours.partitions) == 6, "the Blumfeld member owns all partitions")
-    other = Foreigner(world, assignor.name)  # joins in the background
+    other = LibrdkafkaMember(world, assignor.name)  # joins in the background
     task = asyncio.create_task(other.work())
     try:
         await until(lambda: other.partitions, "the librdkafka member has partitions")
@@ -207,7 +207,7 @@ async def test_group_can_include_librdkafka_members(world: World, assignor: Assi
     await until(lambda: len(ours.partitions) == 6, "the Blumfeld member owns all partitions")
 
 
-async def test_group_survives_a_killed_coordinator(world: World, brokers: Cluster) -> None:
+async def test_group_survives_a_killed_coordinator(world: Harness, brokers: Cluster) -> None:
     members = [world.member(), world.member()]
     await until(lambda: shared(*members), "both have partitions")
     await world.produce(500)
@@ -228,7 +228,7 @@ async def test_group_survives_a_killed_coordinator(world: World, brokers: Cluste
     assert sum(committed.values()) == 1000
 
 
-async def test_removed_member_loses_its_partitions_and_rejoins(world: World) -> None:
+async def test_removed_member_loses_its_partitions_and_rejoins(world: Harness) -> None:
     first = world.member()
     await until(lambda: len(first.partitions) == 6, "the member owns all partitions")
     before = first.consumer.member
@@ -236,14 +236,14 @@ async def test_removed_member_loses_its_partitions_and_rejoins(world: World) -> 
     request = LeaveGroupRequest(group_id=world.group, members=[leaving])
     await world.cluster.broker(await world.cluster.coordinator(world.group), request)
     await until(
-        lambda: ("lost", frozenset((world.topic, p) for p in range(6))) in first.happened,
+        lambda: ("lost", frozenset((world.topic, p) for p in range(6))) in first.events,
         "the member reports its partitions as lost",
     )
     await until(lambda: len(first.partitions) == 6, "the member has rejoined")
     assert first.consumer.member.member_id != before.member_id
 
 
-async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: World) -> None:
+async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: Harness) -> None:
     lost: list[Partition] = []
 
     async def note(partitions: Collection[Partition]) -> None:
@@ -264,7 +264,7 @@ async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: 
         assert idle.member.member_id != before.member_id
 
 
-async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(world: World) -> None:
+async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(world: Harness) -> None:
     first, static = world.member(), world.member(instance_id="static")
     await until(lambda: shared(first, static), "both have partitions")
     generation, partitions = first.consumer.member.generation, static.partitions
@@ -275,13 +275,13 @@ async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(wo
     assert first.consumer.member.generation == generation
     double = world.member(instance_id="static")
     with pytest.raises(RequestFailed) as fenced:
-        await asyncio.wait_for(asyncio.shield(again._task), PATIENCE_S)
+        await asyncio.wait_for(asyncio.shield(again._task), TIMEOUT_S)
     assert fenced.value.code == ErrorCode.FENCED_INSTANCE_ID
     assert again.partitions == set()
     await until(lambda: double.partitions == partitions, "the newer instance owns the partitions")
 
 
-async def test_former_member_cannot_commit_and_committed_offsets_are_read_back(world: World) -> None:
+async def test_former_member_cannot_commit_and_committed_offsets_are_read_back(world: Harness) -> None:
     await world.produce(60)
     async with GroupConsumer(world.cluster, world.group, [world.topic], reset=EARLIEST) as consumer:
         records = []
@@ -289,19 +289,21 @@ async def test_former_member_cannot_commit_and_committed_offsets_are_read_back(w
             found = await consumer.poll(max_records=7)
             assert len(found) <= 7
             records += found
-        place = world.topic, records[-1].partition
-        await consumer.commit({place: 1})
+        topic_partition = world.topic, records[-1].partition
+        await consumer.commit({topic_partition: 1})
     membership = ClassicMembership(world.cluster, world.group, [world.topic])
     membership.member = Member("gone", 1)
     with pytest.raises(RequestFailed, match="UNKNOWN_MEMBER_ID"):
-        await GroupConsumer(world.cluster, world.group, [world.topic], membership=membership).commit({place: 5})
-    assert await Groups(world.cluster).committed(world.group) == {place: 1}
+        await GroupConsumer(world.cluster, world.group, [world.topic], membership=membership).commit(
+            {topic_partition: 5}
+        )
+    assert await Groups(world.cluster).committed(world.group) == {topic_partition: 1}
     async with GroupConsumer(world.cluster, world.group, [world.topic], reset=None) as consumer:
         with pytest.raises(ClientError, match="has no committed offset"):
-            await consumer.poll(PATIENCE_S, max_records=0)
+            await consumer.poll(TIMEOUT_S, max_records=0)
 
 
-async def test_offsets_commit_in_a_transaction_and_aborted_records_are_skipped(world: World) -> None:
+async def test_offsets_commit_in_a_transaction_and_aborted_records_are_skipped(world: Harness) -> None:
     producer = TransactionalProducer(world.cluster, unique_name("transaction"))
     async with GroupConsumer(
         world.cluster, world.group, [world.topic], reset=EARLIEST, read_committed=True

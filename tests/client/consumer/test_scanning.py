@@ -12,7 +12,7 @@ from blumfeld.client.admin.quotas import CLIENT_ID, change_quotas
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer import scanning
 from blumfeld.client.consumer.consumer import Consumed
-from blumfeld.client.consumer.scanning import Scan, look_up, positions_at
+from blumfeld.client.consumer.scanning import Scan, describe_topic, positions_at
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import Message, Producer
 from blumfeld.protocol.compression import Codec
@@ -22,7 +22,7 @@ from blumfeld.testing.simulation import SimulatedCluster, Universe
 RECORDS = 600
 
 
-def in_a_world(story: Callable[[ClusterClient], Awaitable[None]], seed: int = 1) -> None:
+def run_in_simulation(story: Callable[[ClusterClient], Awaitable[None]], seed: int = 1) -> None:
     universe = Universe(seed)
     cluster = SimulatedCluster(universe)
 
@@ -68,7 +68,7 @@ def test_scan_returns_every_record_once_and_in_order(
 ) -> None:
     random = Random(seed)
     monkeypatch.setattr(scanning, "FETCH_BYTES", random.choice((500, 5000, 500_000)))
-    monkeypatch.setattr(scanning, "LEAST_FETCH_BYTES", 100)
+    monkeypatch.setattr(scanning, "MIN_FETCH_BYTES", 100)
 
     async def story(client: ClusterClient) -> None:
         partitions = random.choice((1, 3, 8))
@@ -79,14 +79,14 @@ def test_scan_returns_every_record_once_and_in_order(
                 time = value_of(record)
                 return time > 0 and time % step == 0
 
-            topic = await look_up(client, "t")
+            topic = await describe_topic(client, "t")
             assert (topic.partitions, len(topic.extents)) == (partitions, partitions)
             at = {each: extent.end if is_backward else extent.start for each, extent in topic.extents.items()}
             read: list[int] = []
             passed = 0
             async with Scan(client, topic, value_of, is_wanted, is_backward=is_backward) as scan:
                 for _ in range(10_000):
-                    piece = await scan.piece(at, random.choice((1, 10, 100)), random.choice((0, 0.01, 10)))
+                    piece = await scan.next_page(at, random.choice((1, 10, 100)), random.choice((0, 0.01, 10)))
                     assert piece.positions != at
                     at = piece.positions
                     read += piece.found
@@ -100,13 +100,13 @@ def test_scan_returns_every_record_once_and_in_order(
         at = {each: extent.end if is_backward else extent.start for each, extent in topic.extents.items()}
         async with Scan(client, topic, lambda record: record.timestamp, is_backward=is_backward) as scan:
             for _ in range(5):
-                piece = await scan.piece(at, 50, 1e6)
+                piece = await scan.next_page(at, 50, 1e6)
                 at = piece.positions
                 everything += piece.found
         assert everything == sorted(everything, reverse=is_backward)
         assert len(everything) == 250
 
-    in_a_world(story, seed)
+    run_in_simulation(story, seed)
 
 
 @pytest.mark.parametrize("is_backward", [False, True])
@@ -116,14 +116,14 @@ def test_throttled_scan_misses_no_records(is_backward: bool) -> None:
         await change_quotas(client, {CLIENT_ID: None}, {"consumer_byte_rate": 5_000.0})
         await asyncio.sleep(1)  # let the broker apply the quota
         began = client.env.clock.monotonic()
-        topic = await look_up(client, "t")
+        topic = await describe_topic(client, "t")
         at = {0: topic.extents[0].end if is_backward else 0}
         async with Scan(client, topic, value_of, value_of, is_backward=is_backward) as scan:
-            piece = await scan.piece(at, RECORDS * 2, 1e6)
+            piece = await scan.next_page(at, RECORDS * 2, 1e6)
         assert sorted(piece.found) == times
         assert client.env.clock.monotonic() - began > 1
 
-    in_a_world(story)
+    run_in_simulation(story)
 
 
 def test_scan_seeks_by_timestamp_and_reports_unreadable_batches(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -132,14 +132,14 @@ def test_scan_seeks_by_timestamp_and_reports_unreadable_batches(monkeypatch: pyt
         producer = Producer(client)
         for time in range(1000, 1010):
             await producer.send("t", [Message(b"x" * 1000, None, (), time, 0)], now_ms=time, codec=Codec.GZIP)
-        topic = await look_up(client, "t")
+        topic = await describe_topic(client, "t")
         assert await positions_at(client, topic, 1004) == {0: 4, 1: 0}
         assert await positions_at(client, topic, 2000) == {0: 10, 1: 0}
-        monkeypatch.setattr(scanning, "UNPACKED_BYTES", 500)
+        monkeypatch.setattr(scanning, "MAX_DECOMPRESSED_BYTES", 500)
         async with Scan(client, topic, lambda record: record) as scan:
-            piece = await scan.piece({0: 8, 1: 0}, 10, 1)
+            piece = await scan.next_page({0: 8, 1: 0}, 10, 1)
         assert (piece.found, piece.positions, piece.passed, piece.time_ms) == ([], {0: 10, 1: 0}, 2, None)
         assert len(piece.damage) == 2
         assert piece.damage[0].startswith("partition 0, offsets 8 to 8: ")
 
-    in_a_world(story)
+    run_in_simulation(story)

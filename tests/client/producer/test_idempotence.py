@@ -8,96 +8,98 @@ from random import Random
 import pytest
 
 from blumfeld.client.producer.idempotence import (
-    LAST_EPOCH,
-    LAST_SEQUENCE,
+    MAX_EPOCH,
     MAX_IN_FLIGHT,
-    NOBODY,
+    MAX_SEQUENCE,
+    NO_PRODUCER_ID,
     Batch,
-    Fate,
-    Identity,
-    Lane,
+    DeliveryStatus,
+    PartitionQueue,
+    ProducerIdAndEpoch,
 )
 from blumfeld.protocol.errors import ErrorCode as E
 
-ME = Identity(7, 0)
+ME = ProducerIdAndEpoch(7, 0)
 
 
-def lane_with(count: int, identity: Identity = ME, **arguments: bool) -> Lane[Batch]:
-    lane: Lane[Batch] = Lane(identity, **arguments)
+def lane_with(count: int, identity: ProducerIdAndEpoch = ME, **arguments: bool) -> PartitionQueue[Batch]:
+    lane: PartitionQueue[Batch] = PartitionQueue(identity, **arguments)
     lane.waiting.extend(Batch(count=10) for _ in range(count))
     return lane
 
 
-def sendable(lane: Lane[Batch]) -> list[Batch]:
+def sendable(lane: PartitionQueue[Batch]) -> list[Batch]:
     """Return all batches that can be sent now."""
     return list(iter(lane.next_to_send, None))
 
 
-def known(count: int) -> Lane[Batch]:
+def known(count: int) -> PartitionQueue[Batch]:
     """Return partition state with one acknowledged batch and `count` queued batches."""
     lane = lane_with(count + 1)
     (first,) = sendable(lane)
-    assert lane.answered(first, E.NONE) is Fate.ACKNOWLEDGED
+    assert lane.on_response(first, E.NONE) is DeliveryStatus.ACKNOWLEDGED
     return lane
 
 
 def test_one_batch_is_in_flight_until_the_first_acknowledgement() -> None:
     lane = known(8)
-    flying = sendable(lane)
-    assert [batch.sequence for batch in flying] == [10, 20, 30, 40, 50]
-    assert len(flying) == MAX_IN_FLIGHT
+    in_flight = sendable(lane)
+    assert [batch.sequence for batch in in_flight] == [10, 20, 30, 40, 50]
+    assert len(in_flight) == MAX_IN_FLIGHT
 
 
 def test_retried_batch_keeps_its_sequence_and_is_sent_first() -> None:
     lane = known(5)
     a, b, c, *_ = sendable(lane)
-    assert lane.answered(a, E.NOT_LEADER_OR_FOLLOWER) is None
+    assert lane.on_response(a, E.NOT_LEADER_OR_FOLLOWER) is None
     assert sendable(lane) == [a]
     assert a.sequence == 10
-    assert lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER) is None  # caused by the failure of batch a
+    assert lane.on_response(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER) is None  # caused by the failure of batch a
     assert sendable(lane) == []
-    assert lane.answered(a, E.NONE) is Fate.ACKNOWLEDGED
+    assert lane.on_response(a, E.NONE) is DeliveryStatus.ACKNOWLEDGED
     assert sendable(lane) == [b]
-    assert lane.answered(c, E.OUT_OF_ORDER_SEQUENCE_NUMBER) is None
-    assert lane.renumber() == []
+    assert lane.on_response(c, E.OUT_OF_ORDER_SEQUENCE_NUMBER) is None
+    assert lane.bump_epoch_if_needed() == []
 
 
 @pytest.mark.parametrize(
     ("codes", "fate"),
     [
-        ([E.NONE], Fate.ACKNOWLEDGED),
-        ([E.REQUEST_TIMED_OUT, E.DUPLICATE_SEQUENCE_NUMBER], Fate.ACKNOWLEDGED),
-        ([E.MESSAGE_TOO_LARGE], Fate.REFUSED),
-        ([E.NOT_ENOUGH_REPLICAS, E.MESSAGE_TOO_LARGE], Fate.REFUSED),
-        ([E.NOT_ENOUGH_REPLICAS_AFTER_APPEND, E.TOPIC_AUTHORIZATION_FAILED], Fate.UNKNOWN),
-        ([E.NOT_LEADER_OR_FOLLOWER, E.INVALID_TOPIC_EXCEPTION], Fate.UNKNOWN),
-        ([E.UNKNOWN_SERVER_ERROR], Fate.UNKNOWN),
+        ([E.NONE], DeliveryStatus.ACKNOWLEDGED),
+        ([E.REQUEST_TIMED_OUT, E.DUPLICATE_SEQUENCE_NUMBER], DeliveryStatus.ACKNOWLEDGED),
+        ([E.MESSAGE_TOO_LARGE], DeliveryStatus.REJECTED),
+        ([E.NOT_ENOUGH_REPLICAS, E.MESSAGE_TOO_LARGE], DeliveryStatus.REJECTED),
+        ([E.NOT_ENOUGH_REPLICAS_AFTER_APPEND, E.TOPIC_AUTHORIZATION_FAILED], DeliveryStatus.UNKNOWN),
+        ([E.NOT_LEADER_OR_FOLLOWER, E.INVALID_TOPIC_EXCEPTION], DeliveryStatus.UNKNOWN),
+        ([E.UNKNOWN_SERVER_ERROR], DeliveryStatus.UNKNOWN),
     ],
 )
-@pytest.mark.parametrize("identity", [ME, NOBODY], ids=["numbered", "plain"])
-def test_error_codes_determine_the_delivery_outcome(codes: list[E], fate: Fate, identity: Identity) -> None:
+@pytest.mark.parametrize("identity", [ME, NO_PRODUCER_ID], ids=["numbered", "plain"])
+def test_error_codes_determine_the_delivery_outcome(
+    codes: list[E], fate: DeliveryStatus, identity: ProducerIdAndEpoch
+) -> None:
     lane = lane_with(1, identity)
     for code in codes[:-1]:
         (batch,) = sendable(lane)
-        assert lane.answered(batch, code) is None
+        assert lane.on_response(batch, code) is None
     (batch,) = sendable(lane)
-    assert lane.answered(batch, codes[-1]) is fate
+    assert lane.on_response(batch, codes[-1]) is fate
     assert not lane.is_busy
 
 
 def test_permanent_sequence_gap_bumps_the_epoch() -> None:
     lane = known(3)
     a, b, c = sendable(lane)
-    assert lane.answered(a, E.MESSAGE_TOO_LARGE) is Fate.REFUSED
-    lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
-    lane.answered(c, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
+    assert lane.on_response(a, E.MESSAGE_TOO_LARGE) is DeliveryStatus.REJECTED
+    lane.on_response(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
+    lane.on_response(c, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
     assert sendable(lane) == [b]
-    lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
+    lane.on_response(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
     assert sendable(lane) == []
-    assert lane.renumber() == []
+    assert lane.bump_epoch_if_needed() == []
     assert sendable(lane) == [b]
-    assert (b.identity, b.sequence) == (Identity(7, 1), 0)
-    lane.answered(b, E.NONE)
+    assert (b.identity, b.sequence) == (ProducerIdAndEpoch(7, 1), 0)
+    lane.on_response(b, E.NONE)
     assert sendable(lane) == [c]
     assert c.sequence == 10
 
@@ -105,11 +107,11 @@ def test_permanent_sequence_gap_bumps_the_epoch() -> None:
 def test_possibly_written_batch_is_not_resequenced() -> None:
     lane = known(2)
     a, b = sendable(lane)
-    assert lane.drop(a) is Fate.UNKNOWN  # delivery timeout
-    lane.returned(b, unseen=False)
+    assert lane.drop(a) is DeliveryStatus.UNKNOWN  # delivery timeout
+    lane.on_no_response(b, never_sent=False)
     assert sendable(lane) == [b]
-    lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
-    assert lane.renumber() == [(b, Fate.UNKNOWN)]
+    lane.on_response(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
+    assert lane.bump_epoch_if_needed() == [(b, DeliveryStatus.UNKNOWN)]
 
 
 def test_later_acknowledgement_closes_a_sequence_gap() -> None:
@@ -118,32 +120,32 @@ def test_later_acknowledgement_closes_a_sequence_gap() -> None:
     lane.drop(a)
     lane.waiting.append(Batch(count=1))
     assert sendable(lane) == []
-    assert lane.answered(b, E.NONE) is Fate.ACKNOWLEDGED
+    assert lane.on_response(b, E.NONE) is DeliveryStatus.ACKNOWLEDGED
     (following,) = sendable(lane)
     assert (following.identity, following.sequence) == (ME, 50)
-    assert lane.renumber() == []
+    assert lane.bump_epoch_if_needed() == []
 
 
 def test_sequence_gap_fails_a_transaction() -> None:
-    lane = lane_with(2, goes_on=False)
+    lane = lane_with(2, may_bump_epoch=False)
     (first,) = sendable(lane)
-    assert lane.answered(first, E.INVALID_RECORD) is Fate.REFUSED
+    assert lane.on_response(first, E.INVALID_RECORD) is DeliveryStatus.REJECTED
     assert sendable(lane) == []
-    assert [fate for _, fate in lane.renumber()] == [Fate.REFUSED]
+    assert [fate for _, fate in lane.bump_epoch_if_needed()] == [DeliveryStatus.REJECTED]
     assert not lane.is_busy
 
 
 def test_sequence_wraps_and_exhausted_epoch_needs_a_new_producer_id() -> None:
     lane = known(2)
-    lane._next = LAST_SEQUENCE - 4
-    assert [batch.sequence for batch in sendable(lane)] == [LAST_SEQUENCE - 4, 5]
-    lane = lane_with(2, Identity(7, LAST_EPOCH))
+    lane._next_sequence = MAX_SEQUENCE - 4
+    assert [batch.sequence for batch in sendable(lane)] == [MAX_SEQUENCE - 4, 5]
+    lane = lane_with(2, ProducerIdAndEpoch(7, MAX_EPOCH))
     (first,) = sendable(lane)
-    lane.answered(first, E.INVALID_RECORD)
-    lane.renumber()
+    lane.on_response(first, E.INVALID_RECORD)
+    lane.bump_epoch_if_needed()
     assert lane.identity is None
     assert sendable(lane) == []
-    lane.begin(Identity(8, 0))
+    lane.begin(ProducerIdAndEpoch(8, 0))
     assert [batch.sequence for batch in sendable(lane)] == [0]
 
 
@@ -180,61 +182,61 @@ class Named(Batch):
     name = -1
 
 
-PASSING = (E.NOT_ENOUGH_REPLICAS, E.NOT_LEADER_OR_FOLLOWER)
+RETRIABLE_ERRORS = (E.NOT_ENOUGH_REPLICAS, E.NOT_LEADER_OR_FOLLOWER)
 
 
 def run_seed(seed: int) -> set[str]:
     """Simulate lost, late and rejected requests; check that the log is ordered, duplicate-free and matches the
     outcomes.
     """
-    chance, broker = Random(seed), Broker()
-    lane: Lane[Named] = Lane(Identity(1, 0))
-    on_way: deque[tuple[Named, int, int]] = deque()  # the broker handles requests in order
+    rng, broker = Random(seed), Broker()
+    lane: PartitionQueue[Named] = PartitionQueue(ProducerIdAndEpoch(1, 0))
+    in_flight: deque[tuple[Named, int, int]] = deque()  # the broker handles requests in order
     late: list[tuple[Named, int, int]] = []  # requests of broken connections arrive out of order
-    fates: dict[int, Fate] = {}
+    fates: dict[int, DeliveryStatus] = {}
     seen: set[str] = set()
     given = 0
-    trouble = chance.choice([0.0, 0.1, 0.4])
+    fault_rate = rng.choice([0.0, 0.1, 0.4])
     for step in range(400):
         is_calm = step > 300
-        if given < 60 and chance.random() < 0.5:
-            batch = Named(count=chance.randrange(1, 4))
+        if given < 60 and rng.random() < 0.5:
+            batch = Named(count=rng.randrange(1, 4))
             batch.name = given
             lane.waiting.append(batch)
             given += 1
-        for dropped, fate in lane.renumber():
+        for dropped, fate in lane.bump_epoch_if_needed():
             fates[dropped.name] = fate
             seen.add("dropped by an epoch bump")
         while (sent := lane.next_to_send()) is not None:
-            on_way.append((sent, sent.identity.epoch, sent.sequence))
-        if late and chance.random() < 0.2:
+            in_flight.append((sent, sent.identity.epoch, sent.sequence))
+        if late and rng.random() < 0.2:
             old, epoch, sequence = late.pop(0)
             broker.append(old.name, epoch, sequence, old.count)
             seen.add("late request")
-        if not on_way or chance.random() < 0.3:
+        if not in_flight or rng.random() < 0.3:
             continue
-        if not is_calm and chance.random() < trouble / 4:  # the connection breaks, but sent requests may still arrive
-            for lost, epoch, sequence in on_way:
+        if not is_calm and rng.random() < fault_rate / 4:  # the connection breaks, but sent requests may still arrive
+            for lost, epoch, sequence in in_flight:
                 if lost.name not in fates:
-                    lane.returned(lost, unseen=False)
-                if chance.random() < 0.7:
+                    lane.on_no_response(lost, never_sent=False)
+                if rng.random() < 0.7:
                     late.append((lost, epoch, sequence))
-            on_way.clear()
+            in_flight.clear()
             continue
-        answered, epoch, sequence = on_way.popleft()
-        draw = chance.random()
-        if is_calm or draw > trouble:
+        answered, epoch, sequence = in_flight.popleft()
+        draw = rng.random()
+        if is_calm or draw > fault_rate:
             code = broker.append(answered.name, epoch, sequence, answered.count)
-        elif draw > trouble / 10:
-            code = chance.choice(PASSING)
-            if code == E.NOT_LEADER_OR_FOLLOWER and chance.random() < 0.5:
+        elif draw > fault_rate / 10:
+            code = rng.choice(RETRIABLE_ERRORS)
+            if code == E.NOT_LEADER_OR_FOLLOWER and rng.random() < 0.5:
                 broker.append(answered.name, epoch, sequence, answered.count)  # appended, but possibly not replicated
         else:
             code = E.MESSAGE_TOO_LARGE
         if answered.name in fates:
             continue
-        fate = lane.answered(answered, code)
-        if fate is None and not is_calm and chance.random() < trouble / 5:
+        fate = lane.on_response(answered, code)
+        if fate is None and not is_calm and rng.random() < fault_rate / 5:
             fate = lane.drop(answered)
             seen.add("given up")
         if fate is not None:
@@ -243,10 +245,10 @@ def run_seed(seed: int) -> set[str]:
     for old, epoch, sequence in late:
         broker.append(old.name, epoch, sequence, old.count)
     assert len(set(broker.log)) == len(broker.log), f"seed {seed}: duplicate batch in the log"
-    acknowledged = [name for name in broker.log if fates[name] is Fate.ACKNOWLEDGED]
+    acknowledged = [name for name in broker.log if fates[name] is DeliveryStatus.ACKNOWLEDGED]
     assert acknowledged == sorted(acknowledged), f"seed {seed}: out of order"
     for name, fate in fates.items():
-        assert fate is Fate.UNKNOWN or (name in broker.log) == (fate is Fate.ACKNOWLEDGED), (
+        assert fate is DeliveryStatus.UNKNOWN or (name in broker.log) == (fate is DeliveryStatus.ACKNOWLEDGED), (
             f"seed {seed}: {name} {fate}"
         )
     return seen | {fate.name for fate in fates.values()}
@@ -254,5 +256,5 @@ def run_seed(seed: int) -> set[str]:
 
 def test_log_has_no_duplicates_and_matches_delivery_outcomes() -> None:
     seen = [run_seed(seed) for seed in range(600)]
-    for what in ("dropped by an epoch bump", "late request", "given up", *Fate.__members__):
-        assert sum(what in happened for happened in seen) > 10, what
+    for what in ("dropped by an epoch bump", "late request", "given up", *DeliveryStatus.__members__):
+        assert sum(what in events for events in seen) > 10, what

@@ -15,9 +15,9 @@ from blumfeld.cluster.controller.activation import activation_records, feature_r
 from blumfeld.cluster.controller.api_table import decider
 from blumfeld.cluster.controller.config_rules import ConfigRules
 from blumfeld.cluster.controller.context import ControllerContext
-from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.decision import ControllerState, Decision
 from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
-from blumfeld.cluster.controller.periodic import Periodic
+from blumfeld.cluster.controller.periodic import PeriodicTasks
 from blumfeld.cluster.controller.settings import ControllerSettings
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.image import MetadataImage
@@ -72,7 +72,7 @@ class Controller:
         self.principal = ANONYMOUS
         self.entropy = SeededEntropy(7)
         self.sessions = BrokerSessions(self.settings.session_timeout_s, own_id=9)
-        self.periodic = Periodic(self.settings, self.sessions, self.now)
+        self.periodic = PeriodicTasks(self.settings, self.sessions, self.now)
         self.image = MetadataImage()
         self.offset = 0
         self.written: list[Record] = []
@@ -92,10 +92,12 @@ class Controller:
         self.apply(decision)
         return type(request).RESPONSE.decode(decision.response.encode(version), version)
 
-    def turn(self, version: int = 0) -> Turn:
+    def turn(self, version: int = 0) -> ControllerState:
         context = ControllerContext(version, self.principal)
         time_ms = round(self.now * 1000)
-        return Turn(self.image, self.sessions, self.settings, self.entropy, context, self.now, self.offset, time_ms)
+        return ControllerState(
+            self.image, self.sessions, self.settings, self.entropy, context, self.now, self.offset, time_ms
+        )
 
     def apply(self, decision: Decision[Any]) -> None:
         self.append(decision.records)
@@ -170,20 +172,20 @@ class Controller:
     def unfence(self, broker_id: int) -> None:
         assert not self.heartbeat(broker_id).is_fenced
 
-    def pass_time(self, seconds: float) -> None:
+    def advance_time(self, seconds: float) -> None:
         """Advance the clock, running each periodic task at its deadline."""
         end = self.now + seconds
         while (deadline := self.periodic.next_deadline(self.image)) is not None and deadline <= end:
             self.now = max(self.now, deadline)
-            self.take_turns(self.now)
+            self.run_periodic_tasks(self.now)
         self.now = end
 
-    def take_turns(self, deadline: float) -> None:
-        for decide in self.periodic.on_time(self.image, self.now, deadline):
+    def run_periodic_tasks(self, deadline: float) -> None:
+        for decide in self.periodic.due_tasks(self.image, self.now, deadline):
             decision = decide(self.turn())
             self.apply(decision)
             if decision.response:
-                self.periodic.again(decide, self.now)
+                self.periodic.reschedule(decide, self.now)
 
     # Topics.
 

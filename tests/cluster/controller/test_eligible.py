@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.metadata.features import first_levels
+from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
@@ -25,7 +25,7 @@ State = tuple[int, tuple[int, ...], tuple[int, ...], tuple[int, ...]]
 
 def of_three(min_in_sync: int = 2, **configs: str) -> Controller:
     """Return a controller with one partition on three brokers."""
-    controller = Controller(levels=first_levels()).with_brokers(1, 2, 3)
+    controller = Controller(levels=default_levels()).with_brokers(1, 2, 3)
     return controller.with_topic("orders", assignments=[[1, 2, 3]], configs={MIN_IN_SYNC: str(min_in_sync), **configs})
 
 
@@ -43,7 +43,7 @@ def restart(controller: Controller, broker_id: int, *, clean: bool) -> None:
     assert response.error_code == ErrorCode.NONE
 
 
-STORIES: dict[str, list[tuple[str, State]]] = {
+SCENARIOS: dict[str, list[tuple[str, State]]] = {
     "replicas join the ELR below min.insync.replicas and lead when the ISR is empty": [
         ("fence 3", (1, (1, 2), (), ())),
         ("fence 2", (1, (1,), (2,), ())),
@@ -82,11 +82,11 @@ STORIES: dict[str, list[tuple[str, State]]] = {
 }
 
 
-@pytest.mark.parametrize("story", STORIES)
+@pytest.mark.parametrize("story", SCENARIOS)
 def test_eligible_leader_replicas(story: str) -> None:
     controller = of_three()
-    for deed, expected in STORIES[story]:
-        what, *numbers = deed.split()
+    for action, expected in SCENARIOS[story]:
+        what, *numbers = action.split()
         brokers = [int(number) for number in numbers]
         if what == "fence" and not controller.is_fenced(brokers[0]):
             controller.fence(brokers[0])
@@ -100,7 +100,7 @@ def test_eligible_leader_replicas(story: str) -> None:
             controller.send(UnregisterBrokerRequest(broker_id=brokers[0]))
         elif what == "assign":
             reassign(controller, brokers)
-        assert state(controller) == expected, deed
+        assert state(controller) == expected, action
 
 
 def reassign(controller: Controller, replicas: list[int]) -> None:
@@ -110,7 +110,7 @@ def reassign(controller: Controller, replicas: list[int]) -> None:
 
 
 def test_single_replica_leads_in_recovering_state_after_unclean_shutdown() -> None:
-    controller = Controller(levels=first_levels()).with_brokers(1).with_topic("orders", 1, 1)
+    controller = Controller(levels=default_levels()).with_brokers(1).with_topic("orders", 1, 1)
     restart(controller, 1, clean=False)
     assert state(controller) == (-1, (), (), (1,))
     controller.unfence(1)
@@ -166,13 +166,13 @@ def test_enabling_elr_makes_min_isr_a_cluster_level_config() -> None:
     assert controller.written[:2] == [config("", "2"), config("1", None)]
     assert update(controller, (ELIGIBLE, 1, UPGRADE)) == (ErrorCode.NONE, None)
     assert len(controller.written) == 1
-    refused = f"{{}} {MIN_IN_SYNC} cannot be {{}} while ELR is enabled."
+    rejected = f"{{}} {MIN_IN_SYNC} cannot be {{}} while ELR is enabled."
     for resource, operation, value, told in (
-        ("1", SET, "2", refused.format("Broker-level", "altered")),
-        ("", DELETE, None, refused.format("Cluster-level", "removed")),
+        ("1", SET, "2", rejected.format("Broker-level", "altered")),
+        ("", DELETE, None, rejected.format("Cluster-level", "removed")),
     ):
-        answer = change(controller, BROKER, resource, (MIN_IN_SYNC, operation, value))
-        assert answer == (ErrorCode.INVALID_CONFIG, told)
+        response = change(controller, BROKER, resource, (MIN_IN_SYNC, operation, value))
+        assert response == (ErrorCode.INVALID_CONFIG, told)
     everything = AlterConfigsRequest.Resource(resource_type=BROKER, resource_name="", configs=[])
     [answered] = controller.send(AlterConfigsRequest(resources=[everything])).responses
     assert answered.error_code == ErrorCode.INVALID_CONFIG
@@ -185,7 +185,7 @@ def config(broker: str, value: str | None) -> ConfigRecord:
 @pytest.mark.parametrize(("configured", "standing"), [("2", "2"), ("1", "1")])
 def test_second_broker_applies_the_configured_min_isr(configured: str, standing: str) -> None:
     properties: Any = {MIN_IN_SYNC: configured}
-    controller = Controller(properties, levels=first_levels())
+    controller = Controller(properties, levels=default_levels())
     assert controller.image.configs.cluster_defaults == {MIN_IN_SYNC: "1"}
     controller.with_brokers(1)
     assert controller.image.configs.cluster_defaults == {MIN_IN_SYNC: "1"}

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.controller.api_table import SERVED, Answers, decider
+from blumfeld.cluster.controller.api_table import CONTROLLER_APIS, HandlerKind, decider
 from blumfeld.cluster.controller.context import ControllerContext
-from blumfeld.cluster.controller.envelope import Enclosed, open_envelope, seal
+from blumfeld.cluster.controller.envelope import ForwardedRequest, unwrap_envelope, wrap_response
 from blumfeld.cluster.membership.envelope import unwrap, wrap
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey, request_class
@@ -30,22 +30,22 @@ def header(version: int) -> RequestHeader:
 @pytest.mark.parametrize("version", range(2, 8))
 def test_envelope_round_trip(version: int) -> None:
     envelope = wrap(REQUEST, header(version), client_host="10.1.2.3", principal=ALICE)
-    enclosed = open_envelope(envelope)
-    assert isinstance(enclosed, Enclosed)
+    enclosed = unwrap_envelope(envelope)
+    assert isinstance(enclosed, ForwardedRequest)
     assert enclosed.request == REQUEST
     assert (enclosed.header.correlation_id, enclosed.header.request_api_version) == (77, version)
     assert enclosed.context == ControllerContext(
         version, principal=ALICE, client_host="10.1.2.3", client_id="me", forwarded=True
     )
     response = CreateTopicsResponse(topics=[])
-    assert unwrap(seal(enclosed, response), ApiKey.CREATE_TOPICS, version) == response
+    assert unwrap(wrap_response(enclosed, response), ApiKey.CREATE_TOPICS, version) == response
 
 
 def test_envelope_with_ipv6_address_and_no_principal() -> None:
     envelope = wrap(REQUEST, header(7), client_host="::1", principal=ALICE)
     envelope.request_principal = None
-    enclosed = open_envelope(envelope)
-    assert isinstance(enclosed, Enclosed)
+    enclosed = unwrap_envelope(envelope)
+    assert isinstance(enclosed, ForwardedRequest)
     assert (enclosed.context.client_host, enclosed.context.principal) == ("::1", ANONYMOUS)
 
 
@@ -64,13 +64,13 @@ def test_malformed_envelope_is_rejected(changes: dict[str, Any], code: ErrorCode
     envelope = wrap(REQUEST, header(7), client_host="127.0.0.1", principal=ALICE)
     for name, value in changes.items():
         setattr(envelope, name, value)
-    assert open_envelope(envelope) is code
+    assert unwrap_envelope(envelope) is code
 
 
 def test_api_table_matches_message_versions_and_handlers() -> None:
-    keys = list(SERVED)
+    keys = list(CONTROLLER_APIS)
     assert keys == sorted(keys)
-    for key, row in SERVED.items():
+    for key, row in CONTROLLER_APIS.items():
         low, high = request_class(key).VERSIONS
         assert low <= row.first_version <= row.last_version <= high
-        assert (decider(key) is not None) == (row.answers is Answers.DECIDER)
+        assert (decider(key) is not None) == (row.handler_kind is HandlerKind.DECIDER)

@@ -37,10 +37,10 @@ def create(controller: Controller, prefix: str, *settings: str) -> None:
 
 def join(controller: Controller, *brokers: int, **changes: Any) -> None:
     """Add brokers, and let the new replicas catch up."""
-    controller.with_brokers(*brokers, **changes).pass_time(0.1)
+    controller.with_brokers(*brokers, **changes).advance_time(0.1)
     if controller.partition("t").is_reassigning:
         assert controller.alter_isr("t", controller.partition("t").replicas).error_code == ErrorCode.NONE
-    controller.pass_time(0.1)
+    controller.advance_time(0.1)
 
 
 def min_isr(controller: Controller) -> int:
@@ -53,7 +53,7 @@ def test_an_internal_topic_expands_to_three_replicas(prefix: str, final: dict[st
     create(controller, prefix)
     join(controller, 2)
     assert (controller.partition("t").replicas, min_isr(controller)) == ((1, 2), 1)
-    controller.with_brokers(3).pass_time(0.1)
+    controller.with_brokers(3).advance_time(0.1)
     assert (controller.partition("t").adding_replicas, min_isr(controller)) == ((3,), 1)
     join(controller, 4)
     assert (controller.partition("t").replicas, min_isr(controller)) == ((1, 2, 3), 2)

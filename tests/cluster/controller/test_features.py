@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from blumfeld.cluster.controller.activation import activation_records, feature_records
-from blumfeld.cluster.metadata.features import UnsupportedFeature, first_levels
+from blumfeld.cluster.metadata.features import UnsupportedFeature, default_levels
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
@@ -71,7 +71,7 @@ def test_feature_requires_its_minimum_metadata_version() -> None:
     assert controller.image.features.has_eligible_replicas
 
 
-REFUSED = {
+REJECTED = {
     "unknown type": (("metadata.version", 24, 7), "The controller does not support the given upgrade type."),
     "negative": (("metadata.version", -1, SAFE), "A feature version cannot be less than 0."),
     "not supported here": (("metadata.version", 31, UPGRADE), "Local controller 9 only supports versions 17-30"),
@@ -88,12 +88,12 @@ REFUSED = {
 }
 
 
-@pytest.mark.parametrize("case", REFUSED)
+@pytest.mark.parametrize("case", REJECTED)
 def test_invalid_updates_are_rejected(case: str) -> None:
     controller = Controller().with_brokers(1, features={"metadata.version": (7, 30), "kraft.version": (0, 1)})
     if case == "not supported there":
         controller.with_brokers(2)
-    change, reason = REFUSED[case]
+    change, reason = REJECTED[case]
     error, message = update(controller, change)
     assert error is ErrorCode.INVALID_UPDATE_VERSION
     assert str(message).endswith(f"Invalid update version {change[1]} for feature {change[0]}. {reason}")
@@ -187,7 +187,7 @@ def test_bootstrap_records_match_apache_kafka_4_3() -> None:
         FeatureLevelRecord(name="transaction.version", feature_level=2),
         ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2"),
     ]
-    said = feature_records(first_levels(25))
+    said = feature_records(default_levels(25))
     assert activation_records(EMPTY_IMAGE, in_transaction=False, first=said) == [
         FeatureLevelRecord(name="metadata.version", feature_level=25),
         FeatureLevelRecord(name="group.version", feature_level=1),

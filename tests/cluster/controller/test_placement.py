@@ -8,12 +8,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from blumfeld.cluster.controller.decision import ApiError
-from blumfeld.cluster.controller.placement import Placement, UsableBroker
+from blumfeld.cluster.controller.placement import ReplicaPlacer, UsableBroker
 from blumfeld.env.entropy import SeededEntropy
 
 
 def place(brokers: list[UsableBroker], partitions: int, factor: int, seed: int = 1) -> list[list[int]]:
-    placed = Placement(brokers, SeededEntropy(seed)).place(partitions, factor)
+    placed = ReplicaPlacer(brokers, SeededEntropy(seed)).place(partitions, factor)
     assert isinstance(placed, list)
     return placed
 
@@ -51,7 +51,7 @@ def test_followers_of_one_leader_spread_too() -> None:
 
 
 def test_placement_errors_state_the_cause() -> None:
-    placement = Placement([UsableBroker(1, None, True)], SeededEntropy(1))
+    placement = ReplicaPlacer([UsableBroker(1, None, True)], SeededEntropy(1))
     error = placement.place(1, 1)
     assert isinstance(error, ApiError)
     assert error.message == "All brokers are currently fenced, or have all their log directories cordoned."
@@ -72,7 +72,7 @@ def test_replicas_are_distinct_and_leaders_are_unfenced(
     brokers: dict[int, tuple[str | None, bool]], factor: int, partitions: int, seed: int
 ) -> None:
     usable = [UsableBroker(broker, rack, fenced) for broker, (rack, fenced) in brokers.items()]
-    placement = Placement(usable, SeededEntropy(seed))
+    placement = ReplicaPlacer(usable, SeededEntropy(seed))
     unfenced = {broker.id for broker in usable if not broker.fenced}
     for _topic in range(2):
         placed = placement.place(partitions, factor)

@@ -16,14 +16,14 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from tests.cluster.controller.story import Controller, new_topic
-from tests.cluster.controller.test_quorum_controller import Story, eventually
+from tests.cluster.controller.test_quorum_controller import Harness, eventually
 
-PARTITIONS = precompute.LONG + 1
+PARTITIONS = precompute.EXPENSIVE_PARTITION_COUNT + 1
 
 
 @pytest.fixture
-async def harness() -> AsyncIterator[Story]:
-    harness = await Story().active().with_broker()
+async def harness() -> AsyncIterator[Harness]:
+    harness = await Harness().active().with_broker()
     yield harness
     await harness.controller.stop()
 
@@ -31,19 +31,19 @@ async def harness() -> AsyncIterator[Story]:
 def watched(monkeypatch: pytest.MonkeyPatch, meanwhile: Callable[[int], None]) -> list[int]:
     """Call `meanwhile` on the event loop, with the run count, each time the thread computes an operation."""
     times: list[int] = []
-    loop, work_out = asyncio.get_running_loop(), precompute.work_out
+    loop, work_out = asyncio.get_running_loop(), precompute.precompute_decision
 
-    def work(*arguments: Any) -> precompute.Ahead:
+    def work(*arguments: Any) -> precompute.PrecomputedDecision:
         times.append(len(times) + 1)
         loop.call_soon_threadsafe(meanwhile, len(times))
         return work_out(*arguments)
 
-    monkeypatch.setattr(precompute, "work_out", work)
+    monkeypatch.setattr(precompute, "precompute_decision", work)
     return times
 
 
-async def test_precomputed_image_equals_the_replayed_image(harness: Story, monkeypatch: pytest.MonkeyPatch) -> None:
-    creating = harness.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+async def test_precomputed_image_equals_the_replayed_image(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
+    creating = harness.send(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
     await eventually(lambda: harness.controller.image.topics.get("wide") is not None)
     assert harness.loader.image.topics.get("wide") is None
     with monkeypatch.context() as patched:
@@ -61,7 +61,7 @@ async def test_precomputed_image_equals_the_replayed_image(harness: Story, monke
 
 @pytest.mark.parametrize(("changes", "times"), [(1, 2), (9, 3)])
 async def test_precomputed_result_is_discarded_after_a_concurrent_change(
-    harness: Story, monkeypatch: pytest.MonkeyPatch, changes: int, times: int
+    harness: Harness, monkeypatch: pytest.MonkeyPatch, changes: int, times: int
 ) -> None:
     harness.quorum.at_once = True
     others = []
@@ -71,7 +71,7 @@ async def test_precomputed_result_is_discarded_after_a_concurrent_change(
             others.append(harness.create(f"other-{time}"))
 
     worked = watched(monkeypatch, meanwhile)
-    response = await harness.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    response = await harness.send(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
     assert [topic.error_code for topic in response.topics] == [ErrorCode.NONE]
     assert len(worked) == times
     assert len(await asyncio.gather(*others)) == min(changes, times)
@@ -79,10 +79,10 @@ async def test_precomputed_result_is_discarded_after_a_concurrent_change(
 
 
 async def test_registration_of_a_broker_in_many_isrs_is_precomputed(
-    harness: Story, monkeypatch: pytest.MonkeyPatch
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     harness.quorum.at_once = True
-    await harness.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    await harness.send(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
     harness.controller.broker_unreachable(1)
     worked = watched(monkeypatch, lambda _: None)
     await harness.with_broker(incarnation=2)
@@ -90,11 +90,11 @@ async def test_registration_of_a_broker_in_many_isrs_is_precomputed(
 
 
 async def test_controller_deposed_during_precomputation_writes_nothing(
-    harness: Story, monkeypatch: pytest.MonkeyPatch
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     watched(monkeypatch, lambda _: harness.quorum.depose(2))
     written = harness.quorum.log_end_offset
-    response = await harness.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    response = await harness.send(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
     assert [topic.error_code for topic in response.topics] == [ErrorCode.NOT_CONTROLLER]
     assert harness.quorum.log_end_offset == written
 

@@ -12,7 +12,7 @@ import pytest
 from blumfeld.cluster.controller import liveness_probe
 from blumfeld.cluster.controller.api import brokers
 from blumfeld.cluster.controller.context import ControllerContext
-from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.decision import ControllerState, Decision
 from blumfeld.cluster.controller.quorum_controller import QuorumController
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES, ControllerSettings
 from blumfeld.cluster.membership.controller_registration import controller_registration
@@ -67,8 +67,8 @@ class Quorum:
     def resign(self, epoch: int) -> None:
         self.resigned.append(epoch)
 
-    def upgrade(self, epoch: int, *, is_dry: bool = False) -> str | None:
-        if self.why_no_upgrade is None and not is_dry:
+    def upgrade(self, epoch: int, *, dry_run: bool = False) -> str | None:
+        if self.why_no_upgrade is None and not dry_run:
             self.kraft_version = 1
         return self.why_no_upgrade
 
@@ -100,7 +100,7 @@ class Quorum:
             listener.on_leader_change(LeaderAndEpoch(8, epoch))
 
 
-class Story:
+class Harness:
     """A controller with its loader and quorum."""
 
     def __init__(self, **properties: str) -> None:
@@ -115,21 +115,21 @@ class Story:
         self.controller = QuorumController(self.env, settings, self.quorum, self.loader, on_fault=self.faults.append)
         self.quorum.listeners = [self.loader, self.controller]
 
-    def active(self) -> Story:
+    def active(self) -> Harness:
         self.quorum.elect(1)
         self.quorum.commit()
         return self
 
-    def ask(self, request: Any, connection_id: int = -1) -> asyncio.Future[Any]:
+    def send(self, request: Any, connection_id: int = -1) -> asyncio.Future[Any]:
         context = ControllerContext(type(request).VERSIONS.high, connection_id=connection_id)
         return asyncio.ensure_future(self.controller.handle(request, context))
 
     def create(self, *names: str) -> asyncio.Future[Any]:
-        return self.ask(CreateTopicsRequest(topics=[new_topic(name, 1, 1) for name in names]))
+        return self.send(CreateTopicsRequest(topics=[new_topic(name, 1, 1) for name in names]))
 
     async def with_broker(
         self, broker_id: int = 1, port: int = 9001, connection_id: int = -1, incarnation: int = 1
-    ) -> Story:
+    ) -> Harness:
         request = BrokerRegistrationRequest(
             broker_id=broker_id,
             cluster_id=CLUSTER_ID,
@@ -144,10 +144,10 @@ class Story:
             rack=None,
             log_dirs=[uuid(1000 + broker_id)],
         )
-        registering = self.ask(request)
+        registering = self.send(request)
         self.quorum.commit()
         epoch = (await registering).broker_epoch
-        beating = self.ask(
+        beating = self.send(
             BrokerHeartbeatRequest(
                 broker_id=broker_id,
                 broker_epoch=epoch,
@@ -169,8 +169,8 @@ class Story:
 
 
 @pytest.fixture
-async def harness() -> AsyncIterator[Story]:
-    harness = Story()
+async def harness() -> AsyncIterator[Harness]:
+    harness = Harness()
     yield harness
     await harness.controller.stop()
 
@@ -181,13 +181,13 @@ async def eventually(condition: Callable[[], bool], seconds: float = 3.0) -> Non
             await asyncio.sleep(0.005)
 
 
-async def test_inactive_controller_returns_not_controller(harness: Story) -> None:
+async def test_inactive_controller_returns_not_controller(harness: Harness) -> None:
     assert not harness.controller.is_active
     response = await harness.create("orders")
     assert [topic.error_code for topic in response.topics] == [ErrorCode.NOT_CONTROLLER]
 
 
-async def test_activation_on_an_empty_log_writes_the_latest_feature_levels(harness: Story) -> None:
+async def test_activation_on_an_empty_log_writes_the_latest_feature_levels(harness: Harness) -> None:
     harness.quorum.elect(1)
     assert harness.controller.is_active
     assert harness.controller.image.features.metadata_version == 30
@@ -203,7 +203,7 @@ async def test_activation_on_an_empty_log_writes_the_latest_feature_levels(harne
     }
 
 
-async def test_unreadable_metadata_is_not_treated_as_an_empty_log(harness: Story) -> None:
+async def test_unreadable_metadata_is_not_treated_as_an_empty_log(harness: Harness) -> None:
     harness.quorum.leads_in = 1
     harness.quorum.append([b"no record"], 1)
     harness.quorum.elect(2)
@@ -213,7 +213,7 @@ async def test_unreadable_metadata_is_not_treated_as_an_empty_log(harness: Story
     assert not harness.controller.is_active
 
 
-async def test_response_waits_until_its_records_are_committed_and_published(harness: Story) -> None:
+async def test_response_waits_until_its_records_are_committed_and_published(harness: Harness) -> None:
     await harness.active().with_broker()
     seen: list[set[str]] = []
     creating = harness.create("orders")
@@ -228,7 +228,7 @@ async def test_response_waits_until_its_records_are_committed_and_published(harn
     assert seen == [{"orders"}]
 
 
-async def test_oversized_batch_is_rejected_without_resigning(harness: Story) -> None:
+async def test_oversized_batch_is_rejected_without_resigning(harness: Harness) -> None:
     await harness.active().with_broker()
     harness.quorum.max_batch_bytes = 200
     response = await harness.create("a", "b", "c", "d")
@@ -241,10 +241,10 @@ async def test_oversized_batch_is_rejected_without_resigning(harness: Story) -> 
     assert (await creating).topics[0].error_code == ErrorCode.NONE
 
 
-async def test_operation_sees_uncommitted_earlier_operations(harness: Story) -> None:
+async def test_operation_sees_uncommitted_earlier_operations(harness: Harness) -> None:
     await harness.active().with_broker()
     first, second = harness.create("orders"), harness.create("orders")
-    reading = harness.ask(ListPartitionReassignmentsRequest(topics=None))
+    reading = harness.send(ListPartitionReassignmentsRequest(topics=None))
     await asyncio.sleep(0)
     assert not any(future.done() for future in (first, second, reading))  # the error depends on uncommitted state
     harness.quorum.commit()
@@ -253,7 +253,7 @@ async def test_operation_sees_uncommitted_earlier_operations(harness: Story) -> 
     assert (await reading).topics == []
 
 
-async def test_synchronous_commit_during_append_is_supported(harness: Story) -> None:
+async def test_synchronous_commit_during_append_is_supported(harness: Harness) -> None:
     harness.quorum.at_once = True
     await harness.active().with_broker()
     response = await harness.create("orders")
@@ -261,7 +261,7 @@ async def test_synchronous_commit_during_append_is_supported(harness: Story) -> 
     assert harness.controller.image is harness.loader.image
 
 
-async def test_once_all_is_committed_the_image_is_shared_with_the_loader(harness: Story) -> None:
+async def test_once_all_is_committed_the_image_is_shared_with_the_loader(harness: Harness) -> None:
     await harness.active().with_broker()
     creating = harness.create("orders")
     harness.quorum.commit()
@@ -269,7 +269,7 @@ async def test_once_all_is_committed_the_image_is_shared_with_the_loader(harness
     assert harness.controller.image is harness.loader.image
 
 
-async def test_losing_leadership_fails_pending_requests_and_drops_uncommitted_state(harness: Story) -> None:
+async def test_losing_leadership_fails_pending_requests_and_drops_uncommitted_state(harness: Harness) -> None:
     await harness.active().with_broker()
     creating = harness.create("orders")
     await asyncio.sleep(0)
@@ -283,17 +283,17 @@ async def test_losing_leadership_fails_pending_requests_and_drops_uncommitted_st
     assert (await again).topics[0].error_code == ErrorCode.NONE
 
 
-async def test_new_controller_completes_a_partial_fencing(harness: Story, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_new_controller_completes_a_partial_fencing(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
     await harness.active().with_broker(1)
     await harness.with_broker(2, port=9002)
     topic = new_topic("orders", assignments=[[1, 2], [1, 2]])
-    creating = harness.ask(CreateTopicsRequest(topics=[topic]))
+    creating = harness.send(CreateTopicsRequest(topics=[topic]))
     await asyncio.sleep(0)
     harness.quorum.commit()
     await creating
     monkeypatch.setattr("blumfeld.cluster.controller.quorum_controller.MAX_RECORDS_PER_OPERATION", 2)
 
-    def fence(turn: Turn) -> Decision[bool]:
+    def fence(turn: ControllerState) -> Decision[bool]:
         return Decision(brokers.fencing_records(turn, turn.image.cluster.brokers[2]), False, atomic=False)
 
     harness.controller.write(fence)
@@ -309,7 +309,7 @@ async def test_new_controller_completes_a_partial_fencing(harness: Story, monkey
     await eventually(lambda: in_sync() == [(1,), (1,)])
 
 
-async def test_failed_append_makes_the_controller_resign(harness: Story) -> None:
+async def test_failed_append_makes_the_controller_resign(harness: Harness) -> None:
     await harness.active().with_broker()
     harness.quorum.leads_in = None
     response = await harness.create("orders")
@@ -319,7 +319,7 @@ async def test_failed_append_makes_the_controller_resign(harness: Story) -> None
 
 
 async def test_handler_exception_changes_nothing(
-    harness: Story, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    harness: Harness, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     await harness.active().with_broker()
 
@@ -336,7 +336,7 @@ async def test_handler_exception_changes_nothing(
     assert (await creating).topics[0].error_code == ErrorCode.NONE
 
 
-async def test_an_open_transaction_of_a_former_controller_is_aborted(harness: Story) -> None:
+async def test_an_open_transaction_of_a_former_controller_is_aborted(harness: Harness) -> None:
     harness.quorum.leads_in = 1
     harness.active()
     harness.quorum.append([encode_metadata_record(BeginTransactionRecord(name="x"), 0)], 1)
@@ -349,12 +349,12 @@ async def test_an_open_transaction_of_a_former_controller_is_aborted(harness: St
     assert harness.loader.image.offset == harness.quorum.log_end_offset - 1
 
 
-async def test_describe_quorum_is_delegated_to_raft(harness: Story) -> None:
-    answer = await harness.ask(DescribeQuorumRequest(topics=[]))
-    assert answer == "DescribeQuorumRequest answered by the quorum"
+async def test_describe_quorum_is_delegated_to_raft(harness: Harness) -> None:
+    response = await harness.send(DescribeQuorumRequest(topics=[]))
+    assert response == "DescribeQuorumRequest answered by the quorum"
 
 
-async def test_cancelled_request_does_not_affect_other_requests(harness: Story) -> None:
+async def test_cancelled_request_does_not_affect_other_requests(harness: Harness) -> None:
     await harness.active().with_broker()
     creating = harness.create("orders")
     await asyncio.sleep(0)
@@ -365,7 +365,7 @@ async def test_cancelled_request_does_not_affect_other_requests(harness: Story) 
 
 
 async def test_a_controller_that_takes_over_registers_itself_once() -> None:
-    harness = Story()
+    harness = Harness()
     registration = controller_registration(9, uuid(9), [Endpoint("CONTROLLER", "localhost", 9093)], SUPPORTED_FEATURES)
     harness.controller = QuorumController(
         harness.env,
@@ -386,21 +386,21 @@ async def test_a_controller_that_takes_over_registers_itself_once() -> None:
 
 
 async def test_feature_update_checks_the_voters_of_the_quorum() -> None:
-    harness = Story()
+    harness = Harness()
     harness.quorum.voters = VoterSet([Voter(ReplicaKey(8), ()), Voter(ReplicaKey(9), ())])
     await harness.active().with_broker(9)
     update = UpdateFeaturesRequest.FeatureUpdate(feature="metadata.version", max_version_level=24, upgrade_type=3)
-    answering = asyncio.ensure_future(
+    pending = asyncio.ensure_future(
         harness.controller.handle(UpdateFeaturesRequest(feature_updates=[update]), ControllerContext(api_version=1))
     )
     await asyncio.sleep(0)
     harness.quorum.commit()
-    response = await answering
+    response = await pending
     texts = [response.error_message, *(result.error_message for result in response.results)]
     assert any("controller 8 has not registered" in (text or "") for text in texts)
 
 
-async def test_added_voter_is_noticed_and_starts_the_timer(harness: Story) -> None:
+async def test_added_voter_is_noticed_and_starts_the_timer(harness: Harness) -> None:
     await harness.active().with_broker(9)
     assert harness.controller._timer is None
     harness.quorum.voters = VoterSet([Voter(ReplicaKey(8), ()), Voter(ReplicaKey(9), ())])
@@ -409,27 +409,27 @@ async def test_added_voter_is_noticed_and_starts_the_timer(harness: Story) -> No
     assert harness.controller._timer is not None, "a quorum of several nodes needs no-op records"
 
 
-async def test_kraft_version_upgrade_is_delegated_to_raft(harness: Story) -> None:
+async def test_kraft_version_upgrade_is_delegated_to_raft(harness: Harness) -> None:
     harness.quorum.kraft_version = 0
     harness.active()
     update = UpdateFeaturesRequest.FeatureUpdate(feature="kraft.version", max_version_level=1, upgrade_type=1)
-    for why_not, is_dry, level in (("not yet", False, 0), ("not yet", True, 0), (None, True, 0), (None, False, 1)):
+    for why_not, dry_run, level in (("not yet", False, 0), ("not yet", True, 0), (None, True, 0), (None, False, 1)):
         harness.quorum.why_no_upgrade = why_not
-        request = UpdateFeaturesRequest(feature_updates=[update], validate_only=is_dry)
-        answering = asyncio.ensure_future(harness.controller.handle(request, ControllerContext(api_version=2)))
+        request = UpdateFeaturesRequest(feature_updates=[update], validate_only=dry_run)
+        pending = asyncio.ensure_future(harness.controller.handle(request, ControllerContext(api_version=2)))
         await asyncio.sleep(0)
         harness.quorum.commit()
-        assert (await answering).error_message == why_not
+        assert (await pending).error_message == why_not
         assert harness.quorum.kraft_version == level
 
 
-async def test_single_node_has_no_timer(harness: Story) -> None:
+async def test_single_node_has_no_timer(harness: Harness) -> None:
     await harness.active().with_broker(9)
     assert harness.controller._timer is None
 
 
 async def test_timer_fences_a_broker_whose_session_expired() -> None:
-    harness = Story(broker_session_timeout_ms="50")
+    harness = Harness(broker_session_timeout_ms="50")
     await harness.active().with_broker(1)
     assert not harness.is_fenced()
     harness.clock.advance(0.06)
@@ -442,16 +442,16 @@ async def test_failing_periodic_task_does_not_stop_the_others(
 ) -> None:
     fence = brokers.fencing_records
 
-    def fail_for_the_first(turn: Turn, broker: BrokerRegistration) -> list[Record]:
+    def fail_for_the_first(turn: ControllerState, broker: BrokerRegistration) -> list[Record]:
         if broker.id == 1:
             raise LookupError("unheard of")
         return fence(turn, broker)
 
     monkeypatch.setattr(brokers, "fencing_records", fail_for_the_first)
-    harness = Story(broker_session_timeout_ms="50")
+    harness = Harness(broker_session_timeout_ms="50")
     await harness.active().with_broker(1)
     await harness.with_broker(2)
-    await eventually(lambda: harness.controller._armed_for > harness.clock.monotonic())
+    await eventually(lambda: harness.controller._timer_deadline > harness.clock.monotonic())
     harness.clock.advance(0.06)
     await eventually(lambda: harness.is_fenced(2))
     assert "unheard of" in caplog.text
@@ -460,17 +460,17 @@ async def test_failing_periodic_task_does_not_stop_the_others(
 
 @pytest.fixture
 def quick_probes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(liveness_probe, "PAUSES_S", (0.0, 0.02))
+    monkeypatch.setattr(liveness_probe, "PROBE_DELAYS_S", (0.0, 0.02))
 
 
 @pytest.mark.usefixtures("quick_probes")
-async def test_disconnected_broker_is_fenced_if_its_listener_refuses_connections(harness: Story) -> None:
+async def test_disconnected_broker_is_fenced_if_its_listener_refuses_connections(harness: Harness) -> None:
     server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     await harness.active().with_broker(1, port, connection_id=5)
     harness.controller.connection_lost(4)
     harness.controller.connection_lost(5)
-    await eventually(lambda: not harness.controller._watch._probes)
+    await eventually(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(1)
     await asyncio.sleep(0.05)
     assert not harness.is_fenced()  # the listener still accepts connections
@@ -478,13 +478,13 @@ async def test_disconnected_broker_is_fenced_if_its_listener_refuses_connections
     server.close()
     await server.wait_closed()
     harness.controller.connection_lost(6)
-    await eventually(lambda: not harness.controller._watch._probes)
+    await eventually(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(0.101)
     await eventually(harness.is_fenced)
 
 
 @pytest.mark.usefixtures("quick_probes")
-async def test_probe_is_repeated_because_a_dying_process_may_still_accept(harness: Story) -> None:
+async def test_probe_is_repeated_because_a_dying_process_may_still_accept(harness: Harness) -> None:
     taken = asyncio.Event()
 
     def take(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -498,27 +498,27 @@ async def test_probe_is_repeated_because_a_dying_process_may_still_accept(harnes
     await taken.wait()
     server.close()
     await server.wait_closed()
-    await eventually(lambda: not harness.controller._watch._probes)
+    await eventually(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(0.101)
     await eventually(harness.is_fenced)
 
 
-async def test_heartbeat_on_a_new_connection_cancels_the_probe(harness: Story) -> None:
+async def test_heartbeat_on_a_new_connection_cancels_the_probe(harness: Harness) -> None:
     await harness.active().with_broker(1, port=1, connection_id=5)
     harness.controller.connection_lost(5)
     await harness.with_broker(1, port=1, connection_id=6)
-    await eventually(lambda: not harness.controller._watch._probes)
+    await eventually(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(0.101)
     await asyncio.sleep(0.02)
     assert not harness.is_fenced()
 
 
 async def test_brokers_inherited_from_a_former_controller_are_probed() -> None:
-    harness = Story()
+    harness = Harness()
     await harness.active().with_broker(1, port=1)  # a closed port
     harness.quorum.depose(2)
     harness.quorum.elect(3)
-    await eventually(lambda: not harness.controller._watch._probes)
+    await eventually(lambda: not harness.controller._liveness_probe._probes)
     harness.clock.advance(0.101)
     await eventually(harness.is_fenced)
     await harness.controller.stop()

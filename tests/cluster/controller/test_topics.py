@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.controller.placement import Placement
+from blumfeld.cluster.controller.placement import ReplicaPlacer
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
@@ -47,7 +47,7 @@ def test_a_topic_is_deleted_by_its_id(controller: Controller) -> None:
 def test_delete_errors_are_reported_per_topic(controller: Controller) -> None:
     controller.with_topic("a", 1, 1).with_topic("b", 1, 1)
     topic_id = controller.topic_id("orders")
-    answers = delete(
+    responses = delete(
         controller,
         (None, ZERO_UUID),
         ("orders", topic_id),
@@ -57,7 +57,7 @@ def test_delete_errors_are_reported_per_topic(controller: Controller) -> None:
         ("a", ZERO_UUID),
         ("b", ZERO_UUID),
     )
-    assert {(name, error) for name, error, _ in answers} == {
+    assert {(name, error) for name, error, _ in responses} == {
         (None, "INVALID_REQUEST"),
         ("orders", "INVALID_REQUEST"),
         ("nowhere", "UNKNOWN_TOPIC_OR_PARTITION"),
@@ -69,8 +69,8 @@ def test_delete_errors_are_reported_per_topic(controller: Controller) -> None:
 
 
 def test_a_topic_named_by_name_and_by_id_is_not_deleted(controller: Controller) -> None:
-    answers = delete(controller, (None, controller.topic_id("orders")), ("orders", ZERO_UUID))
-    assert answers == [
+    responses = delete(controller, (None, controller.topic_id("orders")), ("orders", ZERO_UUID))
+    assert responses == [
         ("orders", "INVALID_REQUEST", "The provided topic name maps to an ID that was already supplied.")
     ]
 
@@ -171,13 +171,13 @@ def test_placement_is_skipped_beyond_the_partition_limit_of_a_request(
     controller: Controller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     placed: list[int] = []
-    place = Placement.place
+    place = ReplicaPlacer.place
 
-    def count(placement: Placement, wanted: int, factor: int) -> Any:
+    def count(placement: ReplicaPlacer, wanted: int, factor: int) -> Any:
         placed.append(wanted)
         return place(placement, wanted, factor)
 
-    monkeypatch.setattr(Placement, "place", count)
+    monkeypatch.setattr(ReplicaPlacer, "place", count)
     names = [f"topic{number}" for number in range(5)]
     for name in names:
         controller.with_topic(name, assignments=[[1]])
@@ -214,8 +214,8 @@ def assign(
         return ErrorCode(response.error_code)
     return [
         ErrorCode(partition.error_code)
-        for answer in response.directories
-        for topic in answer.topics
+        for response in response.directories
+        for topic in response.topics
         for partition in topic.partitions
     ]
 

@@ -9,7 +9,7 @@ import pytest
 
 from blumfeld.cluster.log_ends import LOG_ENDS_TAG, MAX_ENTRIES, UNUSABLE, LogEnd, decode_log_ends, encode_log_end
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
-from blumfeld.cluster.metadata.features import first_levels
+from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
@@ -35,7 +35,7 @@ class Outage(Controller):
         has_elr: bool = True,
         unclean: bool = False,
     ) -> None:
-        super().__init__(levels=first_levels() if has_elr else AT_KAFKA_4_0)
+        super().__init__(levels=default_levels() if has_elr else AT_KAFKA_4_0)
         self.logs: dict[int, tuple[int, int] | None] = dict.fromkeys(BROKERS, COMPLETE)
         self.running = set(BROKERS)
         configs = {"min.insync.replicas": str(min_in_sync), "unclean.leader.election.enable": str(unclean)}
@@ -56,13 +56,13 @@ class Outage(Controller):
         for _ in range(3):
             for broker_id in sorted(self.running):
                 self.heartbeat(broker_id)
-            self.pass_time(0.5)
+            self.advance_time(0.5)
 
     def kill(self, *broker_ids: int) -> None:
         """Kill brokers at the same moment. The controller fences them in the given order."""
         for number, broker_id in enumerate(broker_ids):
             self.running.remove(broker_id)
-            self.sessions.shorten(broker_id, self.now + number / 100)
+            self.sessions.mark_unreachable(broker_id, self.now + number / 100)
         self.settle()
 
     def start(
@@ -118,7 +118,7 @@ def test_the_only_complete_log_wins_in_every_fencing_and_start_order(damage: str
 
 def test_brokers_whose_sessions_expire_together_all_remain_candidates() -> None:
     cluster = Outage()
-    cluster.pass_time(20)
+    cluster.advance_time(20)
     partition = cluster.partition("orders")
     assert {*partition.elr, *partition.last_known_elr} == set(BROKERS)
 
@@ -167,7 +167,7 @@ def test_a_lone_candidate_waits_one_session_timeout_for_the_other_replicas(other
 
 def test_candidates_are_dropped_when_the_leader_turns_out_to_be_alive() -> None:
     cluster = Outage()
-    cluster.sessions.out_of_touch(1)
+    cluster.sessions.mark_disconnected(1)
     cluster.fence(3)
     assert cluster.partition("orders").last_known_elr == (3,)
     cluster.running.remove(3)
@@ -315,7 +315,7 @@ def test_the_second_to_last_broker_leaves_alone_if_the_last_one_keeps_running() 
     cluster.kill(3)
     assert not cluster.heartbeat(1, want_shut_down=True).should_shut_down
     assert cluster.partition("orders").isr == (1, 2)
-    cluster.pass_time(0.6)
+    cluster.advance_time(0.6)
     cluster.heartbeat(1, want_shut_down=True)
     partition = cluster.partition("orders")
     assert (partition.leader, partition.isr, partition.elr, partition.last_known_elr) == (2, (2,), (), ())

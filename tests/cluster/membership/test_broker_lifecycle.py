@@ -8,7 +8,12 @@ from typing import Any, cast
 
 import pytest
 
-from blumfeld.cluster.membership.broker_lifecycle import BrokerLifecycle, Identity, RegistrationRefused, State
+from blumfeld.cluster.membership.broker_lifecycle import (
+    BrokerIdentity,
+    BrokerLifecycle,
+    BrokerState,
+    RegistrationRejected,
+)
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable, NoController
 from blumfeld.cluster.metadata.cluster import Endpoint, VersionRange
 from blumfeld.config.sources import Config, Layer
@@ -27,7 +32,7 @@ class Controller:
     def __init__(self) -> None:
         self.registrations: list[BrokerRegistrationRequest] = []
         self.heartbeats: list[BrokerHeartbeatRequest] = []
-        self.refusals: list[ErrorCode] = []
+        self.errors: list[ErrorCode] = []
         self.unreachable = 0
         self.gone = False
         self.heartbeat_errors: list[ErrorCode] = []
@@ -35,16 +40,16 @@ class Controller:
         self.leads = 0
         """How many heartbeats it takes to move the broker's leaderships away."""
 
-    async def send(self, request: Any, *, timeout_ms: float, while_possible: bool = False) -> Any:
+    async def send(self, request: Any, *, timeout_ms: float, fail_fast: bool = False) -> Any:
         await asyncio.sleep(0)
-        if self.gone and while_possible:
+        if self.gone and fail_fast:
             raise NoController("most of them are gone")
         if self.unreachable:
             self.unreachable -= 1
             raise ControllerUnavailable("nobody there")
         if isinstance(request, BrokerRegistrationRequest):
             self.registrations.append(request)
-            error = self.refusals.pop(0) if self.refusals else ErrorCode.NONE
+            error = self.errors.pop(0) if self.errors else ErrorCode.NONE
             return BrokerRegistrationResponse(error_code=error, broker_epoch=EPOCH if not error else -1)
         assert isinstance(request, BrokerHeartbeatRequest)
         self.heartbeats.append(request)
@@ -63,14 +68,14 @@ class Controller:
         )
 
 
-class Life:
+class Harness:
     """A lifecycle, its controller, and the broker's metadata offset."""
 
     def __init__(self, **properties: str) -> None:
         self.controller = Controller()
         self.offset = -1
         self.epochs: list[int] = []
-        identity = Identity(
+        identity = BrokerIdentity(
             3,
             "cluster",
             {"metadata.version": VersionRange(1, 25)},
@@ -94,8 +99,8 @@ class Life:
 
 
 @pytest.fixture
-async def harness() -> AsyncIterator[Life]:
-    harness = Life()
+async def harness() -> AsyncIterator[Harness]:
+    harness = Harness()
     yield harness
     await harness.lifecycle.stop()
 
@@ -106,7 +111,7 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.001)
 
 
-async def test_registration_carries_the_broker_identity(harness: Life) -> None:
+async def test_registration_carries_the_broker_identity(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: bool(harness.controller.registrations))
     (request,) = harness.controller.registrations
@@ -118,7 +123,7 @@ async def test_registration_carries_the_broker_identity(harness: Life) -> None:
     await until(lambda: harness.epochs == [EPOCH])
 
 
-async def test_broker_is_caught_up_once_its_registration_is_applied(harness: Life) -> None:
+async def test_broker_is_caught_up_once_its_registration_is_applied(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH - 1)
@@ -126,11 +131,13 @@ async def test_broker_is_caught_up_once_its_registration_is_applied(harness: Lif
     assert harness.controller.heartbeats == [], "no heartbeat is sent before catch-up"
     harness.apply(EPOCH)
     await asyncio.wait_for(harness.lifecycle.caught_up(), 2)
-    assert harness.lifecycle.state is State.RECOVERY
+    assert harness.lifecycle.state is BrokerState.RECOVERY
     assert harness.controller.heartbeats[0].want_fence
 
 
-async def test_unexpected_exception_does_not_stop_heartbeats(harness: Life, caplog: pytest.LogCaptureFixture) -> None:
+async def test_unexpected_exception_does_not_stop_heartbeats(
+    harness: Harness, caplog: pytest.LogCaptureFixture
+) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.controller.defect = LookupError("unheard of")
@@ -141,7 +148,7 @@ async def test_unexpected_exception_does_not_stop_heartbeats(harness: Life, capl
     assert "unheard of" in caplog.text
 
 
-async def test_broker_requests_unfencing_when_ready(harness: Life) -> None:
+async def test_broker_requests_unfencing_when_ready(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
@@ -149,11 +156,11 @@ async def test_broker_requests_unfencing_when_ready(harness: Life) -> None:
     assert harness.lifecycle.is_fenced
     harness.lifecycle.ready()
     await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
-    assert harness.lifecycle.state is State.RUNNING
+    assert harness.lifecycle.state is BrokerState.RUNNING
     assert not harness.controller.heartbeats[-1].want_fence
 
 
-async def test_periodic_heartbeats_report_the_metadata_offset(harness: Life) -> None:
+async def test_periodic_heartbeats_report_the_metadata_offset(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
@@ -166,8 +173,8 @@ async def test_periodic_heartbeats_report_the_metadata_offset(harness: Life) -> 
     assert harness.controller.heartbeats[-1].broker_epoch == EPOCH
 
 
-async def test_duplicate_registration_is_retried(harness: Life) -> None:
-    harness.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 2
+async def test_duplicate_registration_is_retried(harness: Harness) -> None:
+    harness.controller.errors = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 2
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     assert len(harness.controller.registrations) == 3
@@ -175,22 +182,22 @@ async def test_duplicate_registration_is_retried(harness: Life) -> None:
 
 
 @pytest.mark.parametrize("error", [ErrorCode.INCONSISTENT_CLUSTER_ID, ErrorCode.UNSUPPORTED_VERSION])
-async def test_fatal_registration_error_is_raised_to_waiters(harness: Life, error: ErrorCode) -> None:
-    harness.controller.refusals = [error]
+async def test_fatal_registration_error_is_raised_to_waiters(harness: Harness, error: ErrorCode) -> None:
+    harness.controller.errors = [error]
     harness.lifecycle.start(LISTENERS)
-    with pytest.raises(RegistrationRefused, match=error.name):
+    with pytest.raises(RegistrationRejected, match=error.name):
         await asyncio.wait_for(harness.lifecycle.caught_up(), 2)
 
 
 async def test_registration_times_out() -> None:
-    harness = Life(**{"initial.broker.registration.timeout.ms": "100"})
-    harness.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 100
+    harness = Harness(**{"initial.broker.registration.timeout.ms": "100"})
+    harness.controller.errors = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 100
     harness.lifecycle.start(LISTENERS)
     with pytest.raises(ControllerUnavailable, match=r"initial\.broker\.registration"):
         await asyncio.wait_for(harness.lifecycle.caught_up(), 2)
 
 
-async def test_heartbeats_survive_unreachable_controllers_and_errors(harness: Life) -> None:
+async def test_heartbeats_survive_unreachable_controllers_and_errors(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
@@ -202,7 +209,7 @@ async def test_heartbeats_survive_unreachable_controllers_and_errors(harness: Li
     await until(lambda: len(harness.controller.heartbeats) >= count + 3)
 
 
-async def test_a_broker_that_the_controller_does_not_know_registers_again(harness: Life) -> None:
+async def test_a_broker_that_the_controller_does_not_know_registers_again(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
@@ -215,30 +222,30 @@ async def test_a_broker_that_the_controller_does_not_know_registers_again(harnes
     await until(lambda: harness.epochs == [EPOCH, EPOCH])
 
 
-async def test_superseded_broker_has_no_epoch_until_it_registers_again(harness: Life) -> None:
+async def test_superseded_broker_has_no_epoch_until_it_registers_again(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
     harness.lifecycle.ready()
     await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
-    harness.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 3
+    harness.controller.errors = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 3
     harness.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
     await until(lambda: harness.epochs == [EPOCH, -1, EPOCH])
-    assert not harness.lifecycle.refusal
+    assert not harness.lifecycle.registration_error
 
 
-async def test_running_broker_survives_a_failed_reregistration(harness: Life) -> None:
+async def test_running_broker_survives_a_failed_reregistration(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
     harness.lifecycle.ready()
     await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
-    harness.controller.refusals = [ErrorCode.INCONSISTENT_CLUSTER_ID]
+    harness.controller.errors = [ErrorCode.INCONSISTENT_CLUSTER_ID]
     harness.controller.heartbeat_errors = [ErrorCode.BROKER_ID_NOT_REGISTERED] * 2
     await until(lambda: harness.epochs == [EPOCH, -1, EPOCH])
 
 
-async def test_fenced_broker_is_unfenced_after_catching_up_again(harness: Life) -> None:
+async def test_fenced_broker_is_unfenced_after_catching_up_again(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
@@ -250,7 +257,7 @@ async def test_fenced_broker_is_unfenced_after_catching_up_again(harness: Life) 
     await until(lambda: not harness.lifecycle.is_fenced)
 
 
-async def test_controlled_shutdown_waits_until_the_leaderships_are_gone(harness: Life) -> None:
+async def test_controlled_shutdown_waits_until_the_leaderships_are_gone(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
@@ -259,10 +266,10 @@ async def test_controlled_shutdown_waits_until_the_leaderships_are_gone(harness:
     harness.controller.leads = 3
     assert await harness.lifecycle.controlled_shutdown(2.0)
     assert sum(request.want_shut_down for request in harness.controller.heartbeats) == 3
-    assert harness.lifecycle.state is State.SHUTTING_DOWN
+    assert harness.lifecycle.state is BrokerState.SHUTTING_DOWN
 
 
-async def test_controlled_shutdown_times_out(harness: Life) -> None:
+async def test_controlled_shutdown_times_out(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
@@ -270,7 +277,7 @@ async def test_controlled_shutdown_times_out(harness: Life) -> None:
     assert not await harness.lifecycle.controlled_shutdown(0.1)
 
 
-async def test_controlled_shutdown_gives_up_without_a_controller_majority(harness: Life) -> None:
+async def test_controlled_shutdown_gives_up_without_a_controller_majority(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.controller.gone = True
@@ -278,7 +285,7 @@ async def test_controlled_shutdown_gives_up_without_a_controller_majority(harnes
 
 
 async def test_heartbeat_can_be_sent_ahead_of_its_interval() -> None:
-    harness = Life(**{"broker.heartbeat.interval.ms": "60000"})
+    harness = Harness(**{"broker.heartbeat.interval.ms": "60000"})
     harness.lifecycle.start(LISTENERS)
     await until(lambda: harness.epochs == [EPOCH])
     harness.apply(EPOCH)
@@ -286,11 +293,11 @@ async def test_heartbeat_can_be_sent_ahead_of_its_interval() -> None:
     await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
     count = len(harness.controller.heartbeats)
     harness.offset = EPOCH + 5
-    harness.lifecycle.hurry()
+    harness.lifecycle.heartbeat_now()
     await until(lambda: len(harness.controller.heartbeats) > count)
     assert harness.controller.heartbeats[-1].current_metadata_offset == EPOCH + 5
     await harness.lifecycle.stop()
 
 
-async def test_unregistered_broker_skips_controlled_shutdown(harness: Life) -> None:
+async def test_unregistered_broker_skips_controlled_shutdown(harness: Harness) -> None:
     assert not await harness.lifecycle.controlled_shutdown(5.0)

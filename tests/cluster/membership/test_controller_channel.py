@@ -10,7 +10,7 @@ import pytest
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.membership.controller_channel import ControllerChannel, ControllerUnavailable, NoController
 from blumfeld.cluster.membership.envelope import serialize_principal
-from blumfeld.cluster.membership.producer_id_manager import ProducerIds
+from blumfeld.cluster.membership.producer_id_manager import ProducerIdManager
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import decode_request_header, encode_response
@@ -54,15 +54,15 @@ class Local:
 
     async def handle(self, request: Any, context: ControllerContext) -> Any:
         self.seen.append((request, context))
-        return heartbeat_answer()
+        return heartbeat_response()
 
 
-def heartbeat_answer(error: ErrorCode = ErrorCode.NONE) -> BrokerHeartbeatResponse:
+def heartbeat_response(error: ErrorCode = ErrorCode.NONE) -> BrokerHeartbeatResponse:
     return BrokerHeartbeatResponse(error_code=error, should_shut_down=False)
 
 
-def controller(answer: Any = None) -> Peer:
-    return Peer(VERSIONS, {ApiKey.BROKER_HEARTBEAT: answer or (lambda request: heartbeat_answer())})
+def controller(response: Any = None) -> Peer:
+    return Peer(VERSIONS, {ApiKey.BROKER_HEARTBEAT: response or (lambda request: heartbeat_response())})
 
 
 async def test_local_active_controller_is_called_directly() -> None:
@@ -99,24 +99,24 @@ async def test_request_waits_for_a_leader() -> None:
 
 
 async def test_not_controller_is_retried() -> None:
-    answers = [ErrorCode.NOT_CONTROLLER, ErrorCode.NOT_CONTROLLER, ErrorCode.NONE]
-    async with listening(controller(lambda request: heartbeat_answer(answers.pop(0)))) as node:
+    responses = [ErrorCode.NOT_CONTROLLER, ErrorCode.NOT_CONTROLLER, ErrorCode.NONE]
+    async with listening(controller(lambda request: heartbeat_response(responses.pop(0)))) as node:
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port))
         assert (await channel.send(HEARTBEAT, timeout_ms=5000)).error_code == 0
-        assert answers == []
+        assert responses == []
         channel.close()
 
 
 async def test_other_errors_are_not_retried() -> None:
-    async with listening(controller(lambda request: heartbeat_answer(ErrorCode.STALE_BROKER_EPOCH))) as node:
+    async with listening(controller(lambda request: heartbeat_response(ErrorCode.STALE_BROKER_EPOCH))) as node:
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port))
         assert (await channel.send(HEARTBEAT, timeout_ms=5000)).error_code == ErrorCode.STALE_BROKER_EPOCH
         channel.close()
 
 
 async def test_broken_connection_is_retried() -> None:
-    answers: list[Any] = [CUT, heartbeat_answer()]
-    async with listening(controller(lambda request: answers.pop(0))) as node:
+    responses: list[Any] = [CUT, heartbeat_response()]
+    async with listening(controller(lambda request: responses.pop(0))) as node:
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port))
         assert (await channel.send(HEARTBEAT, timeout_ms=5000)).error_code == 0
         channel.close()
@@ -135,17 +135,17 @@ async def test_request_moves_to_the_new_controller_after_failover() -> None:
 
 
 async def test_forwarded_request_timeout_does_not_affect_other_requests() -> None:
-    answers: list[asyncio.Future[BrokerHeartbeatResponse]] = []
+    responses: list[asyncio.Future[BrokerHeartbeatResponse]] = []
 
     def later(request: Any) -> asyncio.Future[BrokerHeartbeatResponse]:
-        answers.append(asyncio.get_running_loop().create_future())
-        return answers[-1]
+        responses.append(asyncio.get_running_loop().create_future())
+        return responses[-1]
 
     node = Peer(VERSIONS, {ApiKey.BROKER_HEARTBEAT: later, ApiKey.ENVELOPE: lambda request: None})
     async with listening(node):
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port))
         beating = asyncio.ensure_future(channel.send(HEARTBEAT, timeout_ms=5000))
-        while not answers:
+        while not responses:
             await asyncio.sleep(0.001)
         header = RequestHeader(
             request_api_key=ApiKey.CREATE_TOPICS, request_api_version=6, correlation_id=1, client_id="cli"
@@ -155,9 +155,9 @@ async def test_forwarded_request_timeout_does_not_affect_other_requests() -> Non
         with pytest.raises(ControllerUnavailable):
             await channel.forward(request, header, client_host="::1", timeout_ms=30)
         assert ENV.clock.monotonic() - begun < 0.5
-        answers[0].set_result(heartbeat_answer())
+        responses[0].set_result(heartbeat_response())
         assert (await beating).error_code == 0
-        assert len(answers) == 1
+        assert len(responses) == 1
         channel.close()
 
 
@@ -183,9 +183,9 @@ async def test_client_request_is_forwarded_in_an_envelope() -> None:
     )
     async with listening(node):
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port))
-        answer = await channel.forward(request, header, client_host="10.0.0.7", timeout_ms=5000)
-        assert isinstance(answer, CreateTopicsResponse)
-        assert answer.topics[0].name == "new"
+        response = await channel.forward(request, header, client_host="10.0.0.7", timeout_ms=5000)
+        assert isinstance(response, CreateTopicsResponse)
+        assert response.topics[0].name == "new"
         channel.close()
 
 
@@ -216,20 +216,20 @@ async def test_producer_ids_are_allocated_in_blocks_without_duplicates() -> None
 
 
 async def test_failed_block_allocation_fails_all_waiters_at_once() -> None:
-    asked = 0
+    calls = 0
 
     async def allocate() -> AllocateProducerIdsResponse:
-        nonlocal asked
-        asked += 1
+        nonlocal calls
+        calls += 1
         await asyncio.sleep(0.02)
-        if asked == 1:
+        if calls == 1:
             raise ControllerUnavailable("away")
         return AllocateProducerIdsResponse(error_code=0, producer_id_start=7, producer_id_len=1)
 
-    ids = ProducerIds(allocate)
+    ids = ProducerIdManager(allocate)
     outcomes = await asyncio.gather(*(ids.next() for _ in range(20)), return_exceptions=True)
     assert all(isinstance(outcome, ControllerUnavailable) for outcome in outcomes)
-    assert asked == 1
+    assert calls == 1
     assert await ids.next() == 7
 
 
@@ -247,9 +247,9 @@ async def test_block_allocation_error_is_returned() -> None:
 async def test_optional_request_fails_when_the_voter_majority_is_down() -> None:
     quorum = Quorum(None)
     channel = ControllerChannel(Env.real(), 1, quorum)
-    asking = asyncio.ensure_future(channel.send(HEARTBEAT, timeout_ms=30_000, while_possible=True))
+    pending = asyncio.ensure_future(channel.send(HEARTBEAT, timeout_ms=30_000, fail_fast=True))
     await asyncio.sleep(0.05)
-    assert not asking.done()
+    assert not pending.done()
     quorum.majority_is_gone = True
     with pytest.raises(NoController):
-        await asyncio.wait_for(asking, 2)
+        await asyncio.wait_for(pending, 2)

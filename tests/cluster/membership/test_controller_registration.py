@@ -16,7 +16,7 @@ from blumfeld.cluster.metadata.delta import MetadataDelta
 from tests.cluster.controller.story import Controller, uuid
 
 
-class Story:
+class Harness:
     """The registrar of node 8, with node 9 as the active controller."""
 
     def __init__(self) -> None:
@@ -44,11 +44,11 @@ class Story:
 
 @pytest.fixture(autouse=True)
 def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "RETRY_S", 0.001)
+    monkeypatch.setattr(module, "RETRY_BACKOFF_S", 0.001)
 
 
 async def test_registration_is_sent_once() -> None:
-    harness = Story()
+    harness = Harness()
     for _ in range(3):
         harness.publish()
     await harness.settle()
@@ -59,7 +59,7 @@ async def test_registration_is_sent_once() -> None:
 
 
 async def test_registration_is_retried_without_an_active_controller() -> None:
-    harness = Story()
+    harness = Harness()
     harness.failures = 2
     harness.publish()
     await harness.settle()
@@ -68,7 +68,7 @@ async def test_registration_is_retried_without_an_active_controller() -> None:
 
 
 async def test_active_controller_sends_no_registration() -> None:
-    harness = Story()
+    harness = Harness()
     harness.active = True
     harness.publish()
     await harness.settle()
@@ -77,7 +77,7 @@ async def test_active_controller_sends_no_registration() -> None:
 
 
 async def test_stop_ends_the_retries() -> None:
-    harness = Story()
+    harness = Harness()
     harness.failures = 10**6
     harness.publish()
     await harness.settle()

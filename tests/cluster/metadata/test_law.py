@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from blumfeld.cluster.metadata.delta import MetadataDelta, difference
-from blumfeld.cluster.metadata.features import first_levels
+from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
 from blumfeld.cluster.metadata.versions import encode_record
 from blumfeld.protocol.messages.metadata_log import (
@@ -136,7 +136,7 @@ def replayed(records: list[Record]) -> MetadataImage:
     return delta.apply(len(records) - 1, 1)
 
 
-def check_law(image: MetadataImage) -> None:
+def check_round_trip(image: MetadataImage) -> None:
     again = replayed(list(image.to_records()))
     assert again.same_content(image)
     assert list(again.to_records()) == list(image.to_records())
@@ -145,22 +145,22 @@ def check_law(image: MetadataImage) -> None:
 @given(records=st.lists(independent_records, max_size=20))
 def test_image_round_trips_through_its_records(records: list[Record]) -> None:
     image = replayed(records)
-    check_law(image)
+    check_round_trip(image)
 
 
 @given(data=st.data())
 @settings(max_examples=60, deadline=None)
 def test_image_round_trips_after_random_cluster_operations(data: st.DataObject) -> None:
-    controller = Controller(levels=first_levels(data.draw(st.sampled_from([25, 30])))).with_brokers(1, 2, 3)
+    controller = Controller(levels=default_levels(data.draw(st.sampled_from([25, 30])))).with_brokers(1, 2, 3)
     for _ in range(data.draw(st.integers(1, 25))):
         before = controller.image
-        live(controller, data)
-        check_law(controller.image)
+        apply_random_operation(controller, data)
+        check_round_trip(controller.image)
         if controller.image is not before:
             check_difference(before, controller.image)
 
 
-def live(controller: Controller, data: st.DataObject) -> None:
+def apply_random_operation(controller: Controller, data: st.DataObject) -> None:
     """Apply one random operation to the cluster."""
     topics = sorted(controller.image.topics.ids)
     action = data.draw(st.sampled_from(["create", "delete", "fence", "unfence", "isr", "config", "leave", "return"]))
@@ -211,4 +211,4 @@ def test_snapshot_keeps_eligible_leader_replicas() -> None:
     partition = image.topics.partition(uuid(1), 0)
     assert partition is not None
     assert (partition.elr, partition.last_known_elr) == ((2,), (1,))
-    check_law(image)
+    check_round_trip(image)

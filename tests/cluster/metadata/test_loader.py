@@ -22,14 +22,14 @@ from blumfeld.protocol.messages.metadata_log import (
 from blumfeld.protocol.schema import Record
 
 
-class Stage:
+class LoaderHarness:
     """A loader with a recording publisher and an append-only log."""
 
     def __init__(self) -> None:
         self.faults: list[str] = []
         self.loader = MetadataLoader(self.faults.append)
         self.published: list[tuple[MetadataDelta, MetadataImage]] = []
-        self.loader.publish_to(lambda delta, image: self.published.append((delta, image)))
+        self.loader.add_publisher(lambda delta, image: self.published.append((delta, image)))
         self._next = 0
 
     def batch(self, *records: Record) -> CommittedBatch:
@@ -51,29 +51,29 @@ def topic(name: str) -> TopicRecord:
 
 
 @pytest.fixture
-def harness() -> Stage:
-    return Stage()
+def harness() -> LoaderHarness:
+    return LoaderHarness()
 
 
-def test_each_commit_is_published_once_with_the_offset_of_its_last_record(harness: Stage) -> None:
+def test_each_commit_is_published_once_with_the_offset_of_its_last_record(harness: LoaderHarness) -> None:
     harness.loader.on_commit([harness.batch(topic("a"), topic("b")), harness.batch(topic("c"))])
     assert harness.topics == {"a", "b", "c"}
     assert [image.offset for _, image in harness.published] == [2]
     assert harness.published[0][0].image.offset == -1
 
 
-def test_a_batch_without_records_moves_the_offset(harness: Stage) -> None:
+def test_a_batch_without_records_moves_the_offset(harness: LoaderHarness) -> None:
     harness.commit()
     assert harness.loader.image.offset == 0
 
 
-def test_locally_computed_deltas_are_reused_until_the_log_diverges(harness: Stage) -> None:
+def test_locally_computed_deltas_are_reused_until_the_log_diverges(harness: LoaderHarness) -> None:
     image, batches = harness.loader.image, []
     for name in "abcd":
         delta = MetadataDelta(image).replay_all([topic(name)])
         batches.append(harness.batch(topic(name.upper())))  # upper case shows that the batch was decoded
         image = delta.apply(batches[-1].last_offset, 1)
-        harness.loader.foresee(delta, image)
+        harness.loader.add_precomputed(delta, image)
     harness.loader.on_commit(batches[:2])
     assert [set(image.topics.ids) for _, image in harness.published] == [{"a"}, {"a", "b"}]
     harness.loader.on_commit([batches[2]._replace(epoch=2)])  # written by another controller
@@ -83,7 +83,7 @@ def test_locally_computed_deltas_are_reused_until_the_log_diverges(harness: Stag
     assert [image.offset for _, image in harness.published] == [0, 1, 2, 3]
 
 
-def test_a_metadata_transaction_is_published_at_its_end(harness: Stage) -> None:
+def test_a_metadata_transaction_is_published_at_its_end(harness: LoaderHarness) -> None:
     harness.commit(BeginTransactionRecord(), topic("a"))
     harness.commit(topic("b"))
     assert harness.topics == set()
@@ -93,29 +93,29 @@ def test_a_metadata_transaction_is_published_at_its_end(harness: Stage) -> None:
     assert len(harness.published) == 1
 
 
-def test_aborted_metadata_transaction_is_discarded(harness: Stage) -> None:
+def test_aborted_metadata_transaction_is_discarded(harness: LoaderHarness) -> None:
     harness.commit(BeginTransactionRecord(), topic("a"))
     harness.commit(AbortTransactionRecord(reason="changed its mind"))
     harness.commit(topic("b"))
     assert harness.topics == {"b"}
 
 
-def test_a_record_that_cannot_be_replayed_stops_the_node(harness: Stage) -> None:
+def test_a_record_that_cannot_be_replayed_stops_the_node(harness: LoaderHarness) -> None:
     harness.loader.on_commit([CommittedBatch(0, 0, 1, 0, [b"\x01\xff\xff\x03\x00"], 5)])
     assert "offset 0" in harness.faults[0]
     harness.commit(topic("a"))
     assert not harness.published
 
 
-def test_late_publisher_receives_the_full_image_first(harness: Stage) -> None:
+def test_late_publisher_receives_the_full_image_first(harness: LoaderHarness) -> None:
     harness.commit(topic("a"))
     late: list[MetadataDelta] = []
-    harness.loader.publish_to(lambda delta, image: late.append(delta))
+    harness.loader.add_publisher(lambda delta, image: late.append(delta))
     assert late[0].topics is not None
     assert len(late[0].topics.changed) == 1
 
 
-def test_snapshot_replaces_the_image(harness: Stage) -> None:
+def test_snapshot_replaces_the_image(harness: LoaderHarness) -> None:
     class Snapshot:
         id = OffsetAndEpoch(50, 3)
         last_contained_log_timestamp = 0
@@ -135,7 +135,9 @@ def test_snapshot_replaces_the_image(harness: Stage) -> None:
 
 
 @pytest.mark.parametrize(("name", "level"), [("metadata.version", 31), ("transaction.version", 3)])
-def test_unsupported_feature_level_stops_the_node_with_a_downgrade_hint(harness: Stage, name: str, level: int) -> None:
+def test_unsupported_feature_level_stops_the_node_with_a_downgrade_hint(
+    harness: LoaderHarness, name: str, level: int
+) -> None:
     harness.loader = MetadataLoader(harness.faults.append, SUPPORTED_FEATURES)
     harness.commit(FeatureLevelRecord(name="metadata.version", feature_level=25))
     harness.commit(FeatureLevelRecord(name="transaction.version", feature_level=0))

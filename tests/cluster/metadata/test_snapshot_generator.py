@@ -10,7 +10,7 @@ import pytest
 
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.loader import MetadataLoader
-from blumfeld.cluster.metadata.snapshot_generator import Snapshots
+from blumfeld.cluster.metadata.snapshot_generator import SnapshotGenerator
 from blumfeld.cluster.raft.listener import CommittedBatch, LeaderAndEpoch, OffsetAndEpoch
 from blumfeld.protocol.messages.metadata_log import (
     BeginTransactionRecord,
@@ -43,11 +43,11 @@ class Writer:
         return True
 
 
-class Story:
+class Harness:
     def __init__(self) -> None:
         self.writer = Writer()
         self.loader = MetadataLoader(lambda what: None)
-        self.snapshots = Snapshots(self.writer, self.loader)
+        self.snapshots = SnapshotGenerator(self.writer, self.loader)
         self.offset = 0
 
     def commit(self, *records: Record, at_ms: int = 5) -> None:
@@ -63,7 +63,7 @@ class Story:
 
 
 async def test_a_snapshot_is_the_image_at_the_end_of_a_batch() -> None:
-    harness = Story()
+    harness = Harness()
     harness.topic(1)
     harness.writer.snapshot_due = True
     harness.topic(2, at_ms=77)
@@ -75,7 +75,7 @@ async def test_a_snapshot_is_the_image_at_the_end_of_a_batch() -> None:
 
 
 async def test_snapshots_are_written_one_at_a_time_and_only_when_due() -> None:
-    harness = Story()
+    harness = Harness()
     harness.topic(1)
     harness.writer.snapshot_due = True
     harness.writer.may_finish.clear()
@@ -90,7 +90,7 @@ async def test_snapshots_are_written_one_at_a_time_and_only_when_due() -> None:
 
 
 async def test_no_snapshot_is_written_inside_a_metadata_transaction() -> None:
-    harness = Story()
+    harness = Harness()
     harness.topic(1)
     harness.writer.snapshot_due = True
     harness.commit(BeginTransactionRecord())
@@ -103,7 +103,7 @@ async def test_no_snapshot_is_written_inside_a_metadata_transaction() -> None:
 
 
 async def test_disk_error_fails_only_that_snapshot(caplog: pytest.LogCaptureFixture) -> None:
-    harness = Story()
+    harness = Harness()
     harness.writer.snapshot_due = True
     harness.writer.error = OSError(28, "no space")
     with caplog.at_level(logging.ERROR):

@@ -48,7 +48,7 @@ class Recorder:
         self.leaders: list[LeaderAndEpoch] = []
         self.snapshots: list[OffsetAndEpoch] = []
         self.next_offset = 0
-        self.story: list[str] = []
+        self.events: list[str] = []
 
     def on_commit(self, batches: Sequence[CommittedBatch]) -> None:
         for batch in batches:
@@ -56,17 +56,17 @@ class Recorder:
             self.next_offset = batch.last_offset + 1
             self.batches.append(batch)
             self.records.extend(batch.records)
-        self.story.append("commit")
+        self.events.append("commit")
 
     def on_load_snapshot(self, snapshot: Snapshot) -> None:
         self.records = [record for batch in snapshot.batches() for record in batch]
         self.next_offset = snapshot.id.offset
         self.snapshots.append(snapshot.id)
-        self.story.append("snapshot")
+        self.events.append("snapshot")
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         self.leaders.append(leader)
-        self.story.append(f"leader {leader.leader_id}")
+        self.events.append(f"leader {leader.leader_id}")
 
     @property
     def end(self) -> OffsetAndEpoch:
@@ -87,7 +87,7 @@ class Machine:
         self.driver: RaftDriver
         self.recorder: Recorder
 
-    def make(self) -> RaftDriver:
+    def create_driver(self) -> RaftDriver:
         self.recorder = Recorder()
         self.driver = RaftDriver(
             self.env,
@@ -105,7 +105,7 @@ class Machine:
         return self.driver
 
     async def start(self) -> RaftDriver:
-        driver = self.make()
+        driver = self.create_driver()
         self.machines.up[self.id] = driver
         await driver.start()
         return driver
@@ -113,16 +113,16 @@ class Machine:
     async def stop(self) -> None:
         """Shut the driver down gracefully."""
         await self.driver.stop(timeout_ms=1_000)
-        self.machines.gone(self.id)
+        self.machines.mark_down(self.id)
 
     async def kill(self) -> None:
         """Stop the driver as a crash would, without notifying peers or flushing."""
-        self.machines.gone(self.id)
+        self.machines.mark_down(self.id)
         driver = self.driver
         assert driver._pump is not None
-        driver._over = True
+        driver._stopped = True
         driver._pump.stop()
-        await driver._calls.close()
+        await driver._channel.close()
         await driver._threads.close()
         self.driver._storage.log.abandon()
 
@@ -152,7 +152,7 @@ class Machines:
     ) -> None:
         self.voter_ids = range(1, voters + 1)
         self.up: dict[int, RaftDriver] = {}
-        self.cut_off: set[int] = set()
+        self.partitioned: set[int] = set()
         self.connections: dict[int, set[asyncio.Future[Any]]] = {}
         self.nodes = {
             node_id: Machine(self, node_id, disk(node_id), clock or SystemClock(), options)
@@ -167,7 +167,7 @@ class Machines:
     def __getitem__(self, node_id: int) -> Machine:
         return self.nodes[node_id]
 
-    def gone(self, node_id: int) -> None:
+    def mark_down(self, node_id: int) -> None:
         """Mark a node as down and break its connections."""
         self.up.pop(node_id, None)
         for connection in self.connections.pop(node_id, set()):
@@ -183,7 +183,7 @@ class Machines:
 
         def leader() -> Machine | None:
             for node in self.nodes.values():
-                if node.id in self.up and node.id not in self.cut_off and node.leads:
+                if node.id in self.up and node.id not in self.partitioned and node.leads:
                     return node
             return None
 
@@ -213,7 +213,7 @@ class _Links:
         if isinstance(request, ApiVersionsRequest) and driver is not None:  # normally served by the listener
             known = ApiVersionsResponse.SupportedFeature(name="kraft.version", min_version=0, max_version=1)
             return ApiVersionsResponse(error_code=0, api_keys=[], supported_features=[known])
-        if machines.cut_off & {self._id, target}:
+        if machines.partitioned & {self._id, target}:
             await asyncio.sleep(timeout_ms / 1000)
             raise TimedOut(f"{host} did not respond")
         if driver is None:
@@ -231,7 +231,7 @@ class _Links:
             raise
         finally:
             connections.discard(answer)
-        if machines.cut_off & {self._id, target}:
+        if machines.partitioned & {self._id, target}:
             raise TimedOut(f"{host} did not respond")
         return type(response).decode(response.encode(version), version)
 

@@ -17,7 +17,6 @@ from typing import Any, NamedTuple, TypeVar
 
 from blumfeld.cluster.raft.core.events import (
     AdvanceLogStart,
-    Answered,
     Append,
     AppendEpochStart,
     AppendFetched,
@@ -25,7 +24,6 @@ from blumfeld.cluster.raft.core.events import (
     AppendVoters,
     Effect,
     Event,
-    Failed,
     Failure,
     Flush,
     Flushed,
@@ -34,11 +32,13 @@ from blumfeld.cluster.raft.core.events import (
     LeaderChanged,
     PeerUnreachable,
     PersistElection,
-    Received,
     Reply,
     ReplyWithRecords,
     ReplyWithSnapshot,
+    RequestFailed,
+    RequestReceived,
     ResetLog,
+    ResponseReceived,
     Send,
     SnapshotInstalled,
     SnapshotTaken,
@@ -51,7 +51,7 @@ from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.roles import Follower, Leader, Role
 from blumfeld.cluster.raft.core.state_machine import RaftCore
 from blumfeld.cluster.raft.core.voters import NO_VOTERS, Endpoint, ReplicaKey, Voter, VoterSet
-from blumfeld.cluster.raft.io.recovery import FoundSnapshot, recover
+from blumfeld.cluster.raft.io.recovery import SnapshotInfo, recover
 from blumfeld.cluster.raft.listener import LeaderAndEpoch, OffsetAndEpoch
 from blumfeld.cluster.raft.quorum_state import ElectionState
 from blumfeld.protocol.errors import ErrorCode
@@ -81,7 +81,7 @@ class Entry(NamedTuple):
 
 
 @dataclass
-class Parcel:
+class Envelope:
     """A message in flight."""
 
     source: int
@@ -104,16 +104,16 @@ class Node:
         self.persisted: ElectionState | None = None
         self.entries: list[Entry] = []
         self.start_offset = 0
-        self.snapshots: dict[OffsetAndEpoch, FoundSnapshot] = {}
+        self.snapshots: dict[OffsetAndEpoch, SnapshotInfo] = {}
         if voters is not None and not len(quorum.static_voters):
-            self.snapshots[OffsetAndEpoch(0, 0)] = FoundSnapshot(voters, 1)
+            self.snapshots[OffsetAndEpoch(0, 0)] = SnapshotInfo(voters, 1)
         self.holds_flushes = False
         self.flushing: Flush | None = None
         self.effects: list[Effect] = []
         self.sent: list[Request | Response] = []
         self.committed: list[Any] = []
         self.leaders: list[LeaderAndEpoch] = []
-        self.answer: Any = None
+        self.last_response: Any = None
         self.start()
 
     # Lifecycle.
@@ -145,7 +145,7 @@ class Node:
             bootstrap=self.quorum.bootstrap,
         )
         self.flushing = None
-        self.carry_out(self.core.start(self.quorum.now))
+        self.execute(self.core.start(self.quorum.now))
 
     def restart(self) -> None:
         """Kill and restart the node, breaking its connections."""
@@ -174,7 +174,7 @@ class Node:
     # Events.
 
     def step(self, event: Event) -> None:
-        self.carry_out(self.core.step(self.quorum.now, event))
+        self.execute(self.core.step(self.quorum.now, event))
 
     def tick(self) -> None:
         self.step(Tick())
@@ -207,13 +207,13 @@ class Node:
         offset = self.core.high_watermark if offset is None else offset
         epoch = next(entry.batch.epoch for entry in self.entries if entry.batch.last_offset == offset - 1)
         id_ = OffsetAndEpoch(offset, epoch)
-        self.snapshots[id_] = FoundSnapshot(*self.core.log.voters_at(offset - 1))
+        self.snapshots[id_] = SnapshotInfo(*self.core.log.voters_at(offset - 1))
         self.step(SnapshotTaken(id_))
         return id_
 
     # Effects.
 
-    def carry_out(self, effects: list[Effect]) -> None:
+    def execute(self, effects: list[Effect]) -> None:
         for effect in effects:
             self.effects.append(effect)
             action = _ACTIONS.get(type(effect))
@@ -256,17 +256,17 @@ class Node:
     def _send(self, effect: Send) -> None:
         self.sent.append(effect.request)
         target = int(effect.endpoint.host.removeprefix("host-"))
-        self.quorum.parcels.append(Parcel(self.id, target, effect.request, effect.correlation_id))
+        self.quorum.in_flight_messages.append(Envelope(self.id, target, effect.request, effect.correlation_id))
         self.quorum.calls[self.id, effect.correlation_id] = target
 
     def _reply(self, effect: Reply | ReplyWithRecords | ReplyWithSnapshot, response: Response | None = None) -> None:
         response = response or effect.response
         self.sent.append(response)
         if effect.token is None:
-            self.answer = response
+            self.last_response = response
         else:
             source, correlation_id = effect.token
-            self.quorum.parcels.append(Parcel(self.id, source, response, correlation_id))
+            self.quorum.in_flight_messages.append(Envelope(self.id, source, response, correlation_id))
 
     def _reply_with_records(self, effect: ReplyWithRecords) -> None:
         entries = [entry for entry in self.entries if entry.batch.last_offset >= effect.offset]
@@ -298,9 +298,9 @@ class Node:
 
     def receive(self, request: Request) -> Any:
         """Pass a request to the node and return its response, or None if the response is delayed."""
-        self.answer = None
-        self.step(Received(request, None))
-        return self.answer
+        self.last_response = None
+        self.step(RequestReceived(request, None))
+        return self.last_response
 
     def assert_sent(self, kind: type[T], **fields: Any) -> T:
         """Assert that the last sent message of this type has these fields, and return it."""
@@ -313,13 +313,13 @@ class Node:
     def assert_not_sent(self, kind: type) -> None:
         assert not [message for message in self.sent if isinstance(message, kind)], self.sent
 
-    def forget(self) -> Node:
+    def clear_history(self) -> Node:
         """Clear the recorded messages and effects."""
         self.sent.clear()
         self.effects.clear()
         return self
 
-    def did(self, kind: type[T]) -> list[T]:
+    def effects_of(self, kind: type[T]) -> list[T]:
         """Return the recorded effects of this type."""
         return [effect for effect in self.effects if isinstance(effect, kind)]
 
@@ -331,7 +331,7 @@ class Quorum:
         self.now = 1_000.0
         self.options = RaftOptions()
         self.nodes: dict[int, Node] = {}
-        self.parcels: list[Parcel] = []
+        self.in_flight_messages: list[Envelope] = []
         self.bootstrap: tuple[Endpoint, ...] = ()
         self.static_voters = NO_VOTERS
         """The voters from `controller.quorum.voters`, used when the log has no voter set."""
@@ -357,7 +357,7 @@ class Quorum:
         self.deliver()
         assert node.is_a(Leader), node.role
         for other in self:
-            other.forget()
+            other.clear_history()
         return self
 
     def __iter__(self) -> Iterator[Node]:
@@ -371,7 +371,7 @@ class Quorum:
         (leader,) = [node for node in self.alive if node.is_a(Leader)]
         return leader
 
-    def snapshot(self, id_: OffsetAndEpoch) -> FoundSnapshot:
+    def snapshot(self, id_: OffsetAndEpoch) -> SnapshotInfo:
         return next(node.snapshots[id_] for node in self if id_ in node.snapshots)
 
     def advance(self, ms: float) -> None:
@@ -391,24 +391,26 @@ class Quorum:
     def deliver(self, source: Node | None = None, to: Node | None = None, *, rounds: int = 200) -> None:
         """Deliver the queued messages that match `source` and `to`. With neither, deliver until none are left."""
         if source is not None or to is not None:
-            for parcel in self._take(source, to):
-                self._hand_over(parcel)
+            for envelope in self._take(source, to):
+                self._deliver_one(envelope)
             return
         for _ in range(rounds):
-            if not self.parcels:
+            if not self.in_flight_messages:
                 return
-            self._hand_over(self.parcels.pop(0))
-        raise AssertionError(f"message delivery did not terminate: {self.parcels}")
+            self._deliver_one(self.in_flight_messages.pop(0))
+        raise AssertionError(f"message delivery did not terminate: {self.in_flight_messages}")
 
     def deliver_between(self, *nodes: Node, rounds: int = 200) -> None:
         """Deliver messages among these nodes until none are left, and drop all other messages."""
         ids = {node.id for node in nodes}
         for _ in range(rounds):
-            self.parcels = [parcel for parcel in self.parcels if {parcel.source, parcel.target} <= ids]
-            if not self.parcels:
+            self.in_flight_messages = [
+                envelope for envelope in self.in_flight_messages if {envelope.source, envelope.target} <= ids
+            ]
+            if not self.in_flight_messages:
                 return
-            self._hand_over(self.parcels.pop(0))
-        raise AssertionError(f"message delivery did not terminate: {self.parcels}")
+            self._deliver_one(self.in_flight_messages.pop(0))
+        raise AssertionError(f"message delivery did not terminate: {self.in_flight_messages}")
 
     def lose(self, source: Node | None = None, to: Node | None = None) -> None:
         """Drop the queued messages that match `source` and `to`."""
@@ -424,7 +426,7 @@ class Quorum:
                 del self.calls[source, correlation_id]
             elif target == node.id:
                 del self.calls[source, correlation_id]
-                self.nodes[source].step(Failed(correlation_id, Failure.LOST))
+                self.nodes[source].step(RequestFailed(correlation_id, Failure.LOST))
 
     def revive(self, node: Node) -> None:
         """Restart a killed node."""
@@ -435,28 +437,28 @@ class Quorum:
     def alive(self) -> list[Node]:
         return [node for node in self if node.id not in self.dead]
 
-    def _take(self, source: Node | None, target: Node | None) -> list[Parcel]:
-        def fits(parcel: Parcel) -> bool:
-            return (source is None or parcel.source == source.id) and (target is None or parcel.target == target.id)
+    def _take(self, source: Node | None, target: Node | None) -> list[Envelope]:
+        def fits(envelope: Envelope) -> bool:
+            return (source is None or envelope.source == source.id) and (target is None or envelope.target == target.id)
 
-        taken = [parcel for parcel in self.parcels if fits(parcel)]
-        self.parcels = [parcel for parcel in self.parcels if not fits(parcel)]
+        taken = [envelope for envelope in self.in_flight_messages if fits(envelope)]
+        self.in_flight_messages = [envelope for envelope in self.in_flight_messages if not fits(envelope)]
         return taken
 
-    def _hand_over(self, parcel: Parcel) -> None:
-        target = self.nodes[parcel.target]
+    def _deliver_one(self, envelope: Envelope) -> None:
+        target = self.nodes[envelope.target]
         if target.id in self.dead:
-            source = self.nodes[parcel.source]
+            source = self.nodes[envelope.source]
             source.step(PeerUnreachable(target.id, "refused"))
-            source.step(Failed(parcel.correlation_id, Failure.REFUSED))
-        elif isinstance(parcel.content, VersionsRequest):  # normally served by the listener
+            source.step(RequestFailed(envelope.correlation_id, Failure.REFUSED))
+        elif isinstance(envelope.content, VersionsRequest):  # normally served by the listener
             versions = VersionsResponse(ErrorCode.NONE, 0, None, (), *target.kraft_versions)
-            self.parcels.append(Parcel(target.id, parcel.source, versions, parcel.correlation_id))
-        elif hasattr(parcel.content, "error"):
-            self.calls.pop((target.id, parcel.correlation_id), None)
-            target.step(Answered(parcel.correlation_id, parcel.content))  # type: ignore[arg-type]
+            self.in_flight_messages.append(Envelope(target.id, envelope.source, versions, envelope.correlation_id))
+        elif hasattr(envelope.content, "error"):
+            self.calls.pop((target.id, envelope.correlation_id), None)
+            target.step(ResponseReceived(envelope.correlation_id, envelope.content))  # type: ignore[arg-type]
         else:
-            target.step(Received(parcel.content, (parcel.source, parcel.correlation_id)))
+            target.step(RequestReceived(envelope.content, (envelope.source, envelope.correlation_id)))
 
 
 _ACTIONS: dict[type, Callable[[Node, Any], None]] = {

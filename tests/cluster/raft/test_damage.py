@@ -11,7 +11,7 @@ from blumfeld.cluster.raft.core.messages import BatchInfo
 from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.io import backups, integrity, marks
 from blumfeld.cluster.raft.io.batches import data_batch
-from blumfeld.cluster.raft.io.checkpoint import Contents
+from blumfeld.cluster.raft.io.checkpoint import SnapshotContents
 from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.io.healing import MAX_DAMAGED_BACKUPS, discard_damaged_log
 from blumfeld.cluster.raft.io.integrity import DamagedLogError
@@ -188,7 +188,7 @@ def test_a_segment_that_a_power_cut_brought_back_leaves_no_gap() -> None:
         batch = BatchInfo(offset, offset, 1)
         storage.append(data_batch(batch, [b"x" * 100], timestamp_ms=1), batch)
     for offset in 1, 4:
-        storage.write_snapshot(OffsetAndEpoch(offset, 1), Contents(voters_of(1), 1, 5, [b"x"]))
+        storage.write_snapshot(OffsetAndEpoch(offset, 1), SnapshotContents(voters_of(1), 1, 5, [b"x"]))
     storage.close()
     disk.remove(dict(segment_files(disk, DIRECTORY))[2])
     _, outline = opened(disk)

@@ -58,10 +58,10 @@ async def test_committed_records_are_delivered_to_the_listener() -> None:
 async def test_append_returns_before_anything_is_delivered() -> None:
     machines = Machines(1)
     node = await machines.start()
-    node.recorder.story.clear()
+    node.recorder.events.clear()
     offsets = [node.driver.append([b"x"], 1) for _ in range(3)]
     assert offsets == [3, 4, 5]
-    assert node.recorder.story == []
+    assert node.recorder.events == []
     await wait_for(lambda: node.recorder.next_offset == 6)
     await machines.stop()
 
@@ -81,7 +81,7 @@ async def test_a_listener_may_append_from_its_callbacks() -> None:
             if self.records and len(self.records) < 4:
                 machine.driver.append([b"next %d" % len(self.records)], 1)
 
-    machine.make()
+    machine.create_driver()
     chain = Chain()
     machine.driver.register(chain)
     machines.up[1] = machine.driver
@@ -95,7 +95,7 @@ async def test_invalid_appends_are_rejected() -> None:
     machines = Machines(1)
     node = machines[1]
     with pytest.raises(NotLeaderError):
-        node.make().append([b"a"], 1)
+        node.create_driver().append([b"a"], 1)
     await node.start()
     for epoch in (0, 2):
         with pytest.raises(NotLeaderError):
@@ -119,7 +119,7 @@ async def test_restart_replays_the_log_and_starts_a_new_epoch() -> None:
     await node.start()
     assert node.recorder.records == [b"a"]
     assert node.recorder.leaders == [LeaderAndEpoch(1, 2)]
-    assert node.recorder.story[-1] == "leader 1"  # replay precedes the leader change
+    assert node.recorder.events[-1] == "leader 1"  # replay precedes the leader change
     await node.commit(b"b")
     assert node.recorder.batches[-1].epoch == 2
     await machines.stop()
@@ -152,7 +152,7 @@ async def test_stop_waits_for_a_cancelled_start(tmp_path: Path, monkeypatch: pyt
 
     read_file = RealDisk.read_file
     monkeypatch.setattr(RealDisk, "read_file", read_late)
-    driver = machines[1].make()
+    driver = machines[1].create_driver()
     starting = asyncio.ensure_future(driver.start())
     assert await asyncio.to_thread(opening.wait, 10)
     starting.cancel()
@@ -217,13 +217,13 @@ async def test_partitioned_leader_commits_nothing_and_steps_down() -> None:
     machines = Machines(3)
     leader = await machines.start()
     await leader.commit(b"a")
-    machines.cut_off.add(leader.id)
+    machines.partitioned.add(leader.id)
     leader.driver.append([b"lost"], leader.recorder.leaders[-1].epoch)
     successor = await machines.elected()
     await successor.commit(b"b")
     await wait_for(lambda: not leader.leads)
     assert leader.recorder.records == [b"a"]
-    machines.cut_off.clear()
+    machines.partitioned.clear()
     await wait_for(lambda: leader.recorder.records == [b"a", b"b"])
     await machines.stop()
 
@@ -365,7 +365,7 @@ async def test_voter_is_added_and_the_original_voter_is_removed() -> None:
 
 async def test_requests_before_the_start_wait_for_it() -> None:
     machines = Machines(1)
-    driver = machines[1].make()
+    driver = machines[1].create_driver()
     answer = asyncio.ensure_future(driver.handle(_describe_request(), 2))
     await asyncio.sleep(0)
     await driver.start()
@@ -400,18 +400,18 @@ async def test_committed_records_survive_a_power_loss(seed: int) -> None:
     machines = Machines(1, disk=lambda node_id: FaultyDisk(seed))
     disk = machines[1].disk
     assert isinstance(disk, FaultyDisk)
-    promised: list[bytes] = []
+    committed: list[bytes] = []
     epochs: set[int] = set()
-    for life in range(3):
+    for run in range(3):
         node = await machines.start()
-        assert node.recorder.records[: len(promised)] == promised
+        assert node.recorder.records[: len(committed)] == committed
         assert node.recorder.leaders[-1].epoch not in epochs
         epochs.add(node.recorder.leaders[-1].epoch)
         for number in range(5):
-            await node.commit(b"%d %d" % (life, number))
-        if life == 1:
+            await node.commit(b"%d %d" % (run, number))
+        if run == 1:
             await node.driver.write_snapshot(node.recorder.end, 1, list(node.recorder.records))
-        promised = list(node.recorder.records)
+        committed = list(node.recorder.records)
         node.driver.append([b"never promised"], node.recorder.leaders[-1].epoch)
         await node.kill()  # first, or its flush thread would outlive the power cut and reopen the files
         disk.kill() if seed % 3 == 0 else disk.crash()

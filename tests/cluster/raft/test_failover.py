@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.raft.core.events import PeerUnreachable, Resign, Shutdown, ShutdownComplete, Stalled
+from blumfeld.cluster.raft.core.events import LoopStalled, PeerUnreachable, Resign, Shutdown, ShutdownComplete
 from blumfeld.cluster.raft.core.messages import (
     EndQuorumEpochRequest,
     EndQuorumEpochResponse,
@@ -42,9 +42,9 @@ def test_unreachable_peer_shortens_only_the_fetch_timeout_for_the_leader(quorum:
     leader.step(PeerUnreachable(follower.id, "refused"))
     leader.step(PeerUnreachable(other.id, "refused"))
     assert leader.as_a(Leader).check_quorum_deadline == before
-    patient = follower.as_a(Follower).fetch_deadline
+    deadline_before = follower.as_a(Follower).fetch_deadline
     follower.step(PeerUnreachable(other.id, "refused"))
-    assert follower.as_a(Follower).fetch_deadline == patient
+    assert follower.as_a(Follower).fetch_deadline == deadline_before
     follower.step(PeerUnreachable(leader.id, "refused"))
     assert follower.as_a(Follower).fetch_deadline <= quorum.now + 250
 
@@ -72,20 +72,20 @@ def test_a_leader_that_comes_back_in_time_keeps_leading(quorum: Quorum) -> None:
 def test_event_loop_stall_does_not_count_towards_timeouts(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     quorum.now += 5_000
-    follower.step(Stalled(5_000))
+    follower.step(LoopStalled(5_000))
     assert follower.is_a(Follower)
-    leader.step(Stalled(5_000))
+    leader.step(LoopStalled(5_000))
     assert leader.is_a(Leader)
 
 
 def test_without_a_majority_of_fetches_the_leader_resigns(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     quorum.now += quorum.options.check_quorum_timeout_ms - 1
     leader.tick()
     assert leader.is_a(Leader)
     quorum.now += 1
-    leader.forget().tick()
+    leader.clear_history().tick()
     assert leader.is_a(Resigned)
     assert leader.leaders[-1] == LeaderAndEpoch(None, 1)
     leader.assert_sent(EndQuorumEpochRequest, epoch=1, leader_id=1, preferred=(follower.key, other.key))
@@ -121,7 +121,7 @@ def test_most_up_to_date_successor_starts_an_election_immediately(quorum: Quorum
     quorum.deliver()
     assert other.is_a(Leader)
     assert other.committed == ["a"]
-    assert leader.did(ShutdownComplete)
+    assert leader.effects_of(ShutdownComplete)
 
 
 def test_successor_backoff_depends_on_its_rank(quorum: Quorum) -> None:
@@ -146,7 +146,7 @@ def test_end_quorum_epoch_with_an_old_epoch_is_fenced(quorum: Quorum) -> None:
 
 def test_resigned_leader_becomes_prospective_in_the_next_epoch(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     leader.step(Resign(1))
     assert leader.is_a(Resigned)
     quorum.lose(leader)
@@ -162,19 +162,19 @@ def test_resign_for_an_old_epoch_is_ignored(quorum: Quorum) -> None:
 
 def test_resigned_leader_retries_end_quorum_epoch_until_acknowledged(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
-    leader.forget().step(Shutdown())
-    assert leader.did(ShutdownComplete) == []
+    leader.clear_history().step(Shutdown())
+    assert leader.effects_of(ShutdownComplete) == []
     quorum.lose(leader, to=other)
     quorum.deliver(leader, to=follower)
     quorum.deliver(follower, to=leader)
-    assert leader.did(ShutdownComplete) == []
+    assert leader.effects_of(ShutdownComplete) == []
     quorum.now += quorum.options.request_timeout_ms
     leader.tick()
     quorum.now += 100
     leader.tick()
     quorum.deliver(leader, to=other)
     quorum.deliver(other, to=leader)
-    assert leader.did(ShutdownComplete)
+    assert leader.effects_of(ShutdownComplete)
 
 
 def test_leader_shutdown_does_not_wait_for_dead_voters(quorum: Quorum) -> None:
@@ -183,14 +183,14 @@ def test_leader_shutdown_does_not_wait_for_dead_voters(quorum: Quorum) -> None:
     quorum.kill(other)
     leader.step(Shutdown())
     quorum.deliver()
-    assert leader.did(ShutdownComplete)
+    assert leader.effects_of(ShutdownComplete)
 
 
 @pytest.mark.parametrize("voters", [1, 3])
 def test_follower_or_single_voter_shuts_down_immediately(quorum: Quorum, voters: int) -> None:
     node = quorum.of(voters).with_leader(1)[voters] if voters > 1 else next(iter(quorum.of(1)))
     node.step(Shutdown())
-    assert node.did(ShutdownComplete) == [ShutdownComplete()]
+    assert node.effects_of(ShutdownComplete) == [ShutdownComplete()]
 
 
 def test_node_in_shutdown_rejects_fetches(quorum: Quorum) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.raft.core.events import AppendVoters, SnapshotInstalled, Upgrade
+from blumfeld.cluster.raft.core.events import AppendVoters, SnapshotInstalled, UpgradeKRaftVersion
 from blumfeld.cluster.raft.core.messages import (
     AddVoterRequest,
     BeginQuorumEpochRequest,
@@ -15,7 +15,7 @@ from blumfeld.cluster.raft.core.messages import (
     VoteRequest,
 )
 from blumfeld.cluster.raft.core.roles import Candidate, Follower, Leader, Prospective, Resigned, Unattached
-from blumfeld.cluster.raft.core.voter_changes import voters_told
+from blumfeld.cluster.raft.core.voter_changes import voters_for_upgrade
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
@@ -40,11 +40,11 @@ def with_observers(quorum: Quorum, voters: int, observers: int, *, auto_join: bo
     """Return a quorum in which node 1 is the leader and the observers have discovered it."""
     quorum.of(voters, observers=observers, auto_join=auto_join).with_leader(1).settle(600)
     for node in quorum:
-        node.forget()
+        node.clear_history()
     return quorum
 
 
-def known_to(*nodes: Node) -> list[list[int]]:
+def voter_ids_on(*nodes: Node) -> list[list[int]]:
     return [sorted(node.core.log.voters.ids) for node in nodes]
 
 
@@ -54,11 +54,11 @@ def test_added_observer_becomes_a_voter(quorum: Quorum) -> None:
     for _ in range(2):  # ApiVersions, then the new voter set
         quorum.deliver(leader, to=joining)
         quorum.deliver(joining, to=leader)
-    assert known_to(leader, joining) == [[1, 2, 3, 4]] * 2, "a voter set applies as soon as it is appended"
-    assert leader.answer is None, "two of four voters are not a majority"
+    assert voter_ids_on(leader, joining) == [[1, 2, 3, 4]] * 2, "a voter set applies as soon as it is appended"
+    assert leader.last_response is None, "two of four voters are not a majority"
     quorum.settle(600)
-    assert leader.answer == ChangeVotersResponse(ErrorCode.NONE)
-    assert known_to(*quorum) == [[1, 2, 3, 4]] * 4
+    assert leader.last_response == ChangeVotersResponse(ErrorCode.NONE)
+    assert voter_ids_on(*quorum) == [[1, 2, 3, 4]] * 4
     quorum.kill(leader)
     quorum.lose(to=joining)
     quorum.settle(3_000)
@@ -69,8 +69,8 @@ def test_removed_voter_becomes_an_observer(quorum: Quorum) -> None:
     leader, second, third = quorum.of(3).with_leader(1)
     leader.receive(remove(3))
     quorum.settle(600)
-    assert leader.answer == ChangeVotersResponse(ErrorCode.NONE)
-    assert known_to(*quorum) == [[1, 2]] * 3
+    assert leader.last_response == ChangeVotersResponse(ErrorCode.NONE)
+    assert voter_ids_on(*quorum) == [[1, 2]] * 3
     assert third.key in leader.as_a(Leader).observers
     quorum.kill(second)
     offset = leader.append("a")
@@ -106,8 +106,8 @@ def test_invalid_voter_changes_are_rejected(
     end = leader.core.log.end_offset
     leader.receive(request_)
     quorum.deliver()
-    assert leader.answer.error == error
-    assert text in leader.answer.message
+    assert leader.last_response.error == error
+    assert text in leader.last_response.message
     assert leader.core.log.end_offset == end
     assert leader.receive(remove(2)) is None, "the leader must accept the next change"
 
@@ -122,19 +122,19 @@ def test_only_the_leader_changes_voters_and_one_at_a_time(quorum: Quorum) -> Non
         assert leader.receive(request).error == ErrorCode.REQUEST_TIMED_OUT, (
             "the first change is waiting for ApiVersions"
         )
-    leader.answer = None
+    leader.last_response = None
     quorum.deliver(leader, to=quorum[4])
     quorum.deliver(quorum[4], to=leader)
-    assert leader.answer == ChangeVotersResponse(ErrorCode.NONE), "written, not committed"
-    assert len(leader.did(AppendVoters)) == 1
-    quorum.parcels.clear()
+    assert leader.last_response == ChangeVotersResponse(ErrorCode.NONE), "written, not committed"
+    assert len(leader.effects_of(AppendVoters)) == 1
+    quorum.in_flight_messages.clear()
     quorum.now += quorum.options.request_timeout_ms
     for request in (add(5), remove(3), moved):
         assert leader.receive(request).error == ErrorCode.REQUEST_TIMED_OUT, "the first change is still uncommitted"
     quorum.settle(600)
     leader.receive(remove(3))
     quorum.settle(600)
-    assert known_to(*quorum) == [[1, 2, 4]] * 5
+    assert voter_ids_on(*quorum) == [[1, 2, 4]] * 5
 
 
 def test_new_leader_must_commit_in_its_epoch_before_changing_voters(quorum: Quorum) -> None:
@@ -155,9 +155,9 @@ def test_pending_voter_change_fails_and_is_reverted_when_the_leader_steps_down(q
     leader.receive(add(4, ack_when_committed=True))
     quorum.deliver(leader, to=joining)
     quorum.deliver(joining, to=leader)
-    assert known_to(leader) == [[1, 2, 3, 4]]
-    quorum.parcels.clear()  # the change is not replicated
-    leader.answer = None
+    assert voter_ids_on(leader) == [[1, 2, 3, 4]]
+    quorum.in_flight_messages.clear()  # the change is not replicated
+    leader.last_response = None
     for _ in range(500):
         quorum.now += 10
         for node in (second, third):
@@ -165,25 +165,25 @@ def test_pending_voter_change_fails_and_is_reverted_when_the_leader_steps_down(q
         quorum.deliver_between(second, third)
     assert second.is_a(Leader) or third.is_a(Leader)
     leader.tick()
-    assert leader.answer.error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.REQUEST_TIMED_OUT)
+    assert leader.last_response.error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.REQUEST_TIMED_OUT)
     quorum.settle(3_000)
-    assert known_to(*quorum) == [[1, 2, 3]] * 4
+    assert voter_ids_on(*quorum) == [[1, 2, 3]] * 4
 
 
 def test_removed_leader_leads_until_its_removal_commits(quorum: Quorum) -> None:
     leader, second, third = quorum.of(3).with_leader(1)
     leader.receive(remove(1))
-    assert known_to(leader) == [[2, 3]]
+    assert voter_ids_on(leader) == [[2, 3]]
     quorum.deliver_between(leader, second)
     assert leader.is_a(Leader), "one of two voters is not a majority"
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     quorum.now += quorum.options.request_timeout_ms  # the RemoveRaftVoter request times out
     quorum.settle(600)
     assert leader.is_a(Resigned, Unattached, Follower)
     quorum.settle(3_000)
     assert quorum.leader in (second, third)
     assert leader.as_a(Follower).leader_id == quorum.leader.id
-    assert known_to(*quorum) == [[2, 3]] * 3
+    assert voter_ids_on(*quorum) == [[2, 3]] * 3
     quorum.leader.append("a")
     quorum.settle(600)
     assert leader.committed == ["a"]
@@ -192,11 +192,13 @@ def test_removed_leader_leads_until_its_removal_commits(quorum: Quorum) -> None:
 def test_removed_leader_discovers_its_successor_without_delaying_the_election(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     leader.receive(remove(1))
-    while with_leader := [parcel for parcel in quorum.parcels if 1 in (parcel.source, parcel.target)]:
-        quorum.parcels.remove(with_leader[0])  # hold messages between the other voters
-        quorum._hand_over(with_leader[0])
+    while with_leader := [
+        envelope for envelope in quorum.in_flight_messages if 1 in (envelope.source, envelope.target)
+    ]:
+        quorum.in_flight_messages.remove(with_leader[0])  # hold messages between the other voters
+        quorum._deliver_one(with_leader[0])
     assert leader.as_a(Resigned).unacknowledged == set()
-    leader.forget()
+    leader.clear_history()
     quorum.advance(100)
     leader.assert_sent(FetchRequest, epoch=1)
     quorum.settle(500)
@@ -211,8 +213,8 @@ def test_new_leader_sends_begin_quorum_epoch_to_the_removed_leader(quorum: Quoru
     quorum.settle(20_000)
     assert quorum.leader is second
     assert leader.as_a(Follower).leader_id == 2
-    told = [message for message in second.sent if isinstance(message, BeginQuorumEpochRequest)]
-    assert [message.voter for message in told] == [ReplicaKey(1)]
+    sent = [message for message in second.sent if isinstance(message, BeginQuorumEpochRequest)]
+    assert [message.voter for message in sent] == [ReplicaKey(1)]
 
 
 def test_quorum_grows_from_one_voter_to_two_and_back(quorum: Quorum) -> None:
@@ -221,17 +223,17 @@ def test_quorum_grows_from_one_voter_to_two_and_back(quorum: Quorum) -> None:
     assert "last voter" in only.receive(remove(1)).message
     only.receive(add(2))
     quorum.settle(600)
-    assert only.answer == ChangeVotersResponse(ErrorCode.NONE)
+    assert only.last_response == ChangeVotersResponse(ErrorCode.NONE)
     assert only.is_a(Leader)
     epoch = only.core.epoch
     quorum.settle(20_000)
-    assert (only.core.epoch, known_to(only, joining)) == (epoch, [[1, 2]] * 2)
+    assert (only.core.epoch, voter_ids_on(only, joining)) == (epoch, [[1, 2]] * 2)
     quorum.kill(joining)
     only.receive(remove(2))
-    assert only.answer == ChangeVotersResponse(ErrorCode.NONE), "the remaining voter is a majority"
+    assert only.last_response == ChangeVotersResponse(ErrorCode.NONE), "the remaining voter is a majority"
 
 
-@pytest.mark.parametrize("how", ["auto_join", "replaces_itself"])
+@pytest.mark.parametrize("how", ["auto_join", "replaces_lost_voter"])
 def test_voter_with_a_new_disk_replaces_its_old_entry(quorum: Quorum, how: str) -> None:
     leader, _, third = quorum.of(3, **{how: True}).with_leader(1)
     third.key = ReplicaKey(3, OTHER)
@@ -253,12 +255,12 @@ def test_auto_join_adds_controllers_but_not_brokers(quorum: Quorum) -> None:
     broker.endpoints = ()  # a broker has no controller endpoints
     broker.restart()
     quorum.settle(3 * quorum.options.fetch_timeout_ms)
-    assert known_to(*quorum) == [[1, 2]] * 3
+    assert voter_ids_on(*quorum) == [[1, 2]] * 3
     leader.receive(remove(2))
     quorum.settle(600)
-    assert known_to(joining) == [[1]]
+    assert voter_ids_on(joining) == [[1]]
     quorum.settle(3 * quorum.options.fetch_timeout_ms)
-    assert known_to(joining) == [[1, 2]]
+    assert voter_ids_on(joining) == [[1, 2]]
 
 
 def test_new_voter_votes_before_it_has_seen_its_own_addition(quorum: Quorum) -> None:
@@ -269,7 +271,7 @@ def test_new_voter_votes_before_it_has_seen_its_own_addition(quorum: Quorum) -> 
     quorum.deliver(joining, to=leader)
     quorum.lose(leader, to=joining)
     quorum.deliver_between(leader, second, third)
-    assert known_to(second, third, joining) == [[1, 2, 3, 4], [1, 2, 3, 4], [1, 2, 3]]
+    assert voter_ids_on(second, third, joining) == [[1, 2, 3, 4], [1, 2, 3, 4], [1, 2, 3]]
     quorum.dead.add(leader.id)
     for _ in range(1_000):
         quorum.now += 10
@@ -291,7 +293,7 @@ def test_candidate_restarts_its_election_after_installing_a_snapshot(quorum: Quo
     assert node.as_a(Unattached).voted == node.key
     assert node.core.epoch == epoch
     node.time_out()
-    assert sorted(node.as_a(Prospective).ballots.voters.ids) == [1, 4, 5]
+    assert sorted(node.as_a(Prospective).tally.voters.ids) == [1, 4, 5]
     assert node.assert_sent(VoteRequest, pre_vote=True).last_offset == 9
 
 
@@ -310,9 +312,9 @@ def test_static_quorum_upgrades_to_a_dynamic_quorum(quorum: Quorum) -> None:
     quorum.static_voters = static
     leader, _, third, _ = quorum.of(3, observers=1).with_leader(1)
     assert leader.receive(remove(3)).error == ErrorCode.UNSUPPORTED_VERSION
-    assert "controller 2 has not reported its directory id" in voters_told(leader.core, leader.as_a(Leader))
+    assert "controller 2 has not reported its directory id" in voters_for_upgrade(leader.core, leader.as_a(Leader))
     quorum.settle(2 * quorum.options.fetch_timeout_ms)
-    leader.step(Upgrade(leader.core.epoch))
+    leader.step(UpgradeKRaftVersion(leader.core.epoch))
     quorum.settle(600)
     for node in quorum:
         assert (node.core.log.voters, node.core.log.kraft_version) == (voters_of(1, 2, 3), 1)
@@ -321,6 +323,6 @@ def test_static_quorum_upgrades_to_a_dynamic_quorum(quorum: Quorum) -> None:
     quorum.settle(600)
     leader.receive(remove(3))
     quorum.settle(600)
-    assert known_to(*quorum) == [[1, 2, 4]] * 4
+    assert voter_ids_on(*quorum) == [[1, 2, 4]] * 4
     third.restart()
-    assert known_to(third) == [[1, 2, 4]], "the log overrides the static voters"
+    assert voter_ids_on(third) == [[1, 2, 4]], "the log overrides the static voters"

@@ -30,10 +30,10 @@ def test_follower_without_leader_contact_grants_a_pre_vote(quorum: Quorum) -> No
 def test_a_pre_vote_changes_nothing(quorum: Quorum) -> None:
     _, follower, _ = quorum.of(3).with_leader(1)
     follower.restart()
-    follower.forget()
+    follower.clear_history()
     assert follower.receive(pre_vote(1, 3, 3, 1)).granted
     assert follower.receive(pre_vote(1, 3, 9, 1)).granted
-    assert follower.did(PersistElection) == []
+    assert follower.effects_of(PersistElection) == []
     assert follower.is_a(Follower)
 
 
@@ -72,7 +72,7 @@ def test_voter_that_loses_a_pre_vote_follows_its_leader_again(quorum: Quorum) ->
 
 def test_voter_that_loses_a_pre_vote_without_a_leader_is_no_candidate(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     for node in (two, three):
         node.receive(VoteRequest(1, key_of(9), 100, 0, False))
         node.core.log.epochs.append((1, 0))  # their logs are ahead of node 1
@@ -85,7 +85,7 @@ def test_voter_that_loses_a_pre_vote_without_a_leader_is_no_candidate(quorum: Qu
 
 def test_a_prospective_grants_pre_votes_and_votes(quorum: Quorum) -> None:
     one, _, _ = quorum.of(3)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     one.time_out()
     assert one.is_a(Prospective)
     assert one.receive(pre_vote(0, 2, 0, 0)).granted
@@ -95,7 +95,7 @@ def test_a_prospective_grants_pre_votes_and_votes(quorum: Quorum) -> None:
 
 def test_candidate_grants_pre_votes_but_not_votes(quorum: Quorum) -> None:
     one, two, _ = quorum.of(3)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     one.time_out()
     quorum.deliver(one, to=two)
     quorum.deliver(two, to=one)
@@ -111,7 +111,7 @@ def test_a_leader_grants_no_pre_votes(quorum: Quorum) -> None:
 
 def test_a_prospective_that_hears_its_leader_follows_it(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     follower.time_out()
     assert follower.is_a(Prospective)
     leader.tick()

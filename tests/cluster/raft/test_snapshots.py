@@ -5,11 +5,11 @@ from __future__ import annotations
 from blumfeld.cluster.raft.core.events import (
     AbandonSnapshot,
     AdvanceLogStart,
-    Answered,
-    Clean,
-    Complaint,
+    CleanLog,
     InstallSnapshot,
+    LogWarning,
     ResetLog,
+    ResponseReceived,
     SnapshotInstalled,
     SnapshotRejected,
     WriteSnapshotPart,
@@ -34,7 +34,7 @@ def cleaned(quorum: Quorum) -> tuple[Node, Node, Node, OffsetAndEpoch]:
     leader.append("b")
     quorum.deliver_between(leader, follower)
     id_ = leader.take_snapshot()
-    leader.step(Clean(id_))
+    leader.step(CleanLog(id_))
     leader.append("c")
     quorum.deliver_between(leader, follower)
     return leader, follower, late, id_
@@ -43,7 +43,7 @@ def cleaned(quorum: Quorum) -> tuple[Node, Node, Node, OffsetAndEpoch]:
 def test_snapshot_advances_the_log_start_offset(quorum: Quorum) -> None:
     leader, _, _, id_ = cleaned(quorum)
     assert id_ == OffsetAndEpoch(5, 1)
-    assert leader.did(AdvanceLogStart) == [AdvanceLogStart(5, (OffsetAndEpoch(0, 0),))]
+    assert leader.effects_of(AdvanceLogStart) == [AdvanceLogStart(5, (OffsetAndEpoch(0, 0),))]
     assert leader.core.log.start_offset == 5
     assert leader.values == ["c"]
 
@@ -58,12 +58,12 @@ def test_fetch_below_the_log_start_returns_the_snapshot_id(quorum: Quorum) -> No
 
 def test_follower_fetches_the_snapshot_in_chunks_and_then_the_log(quorum: Quorum) -> None:
     leader, _, late, id_ = cleaned(quorum)
-    late.forget()
+    late.clear_history()
     quorum.revive(late)
     quorum.deliver()
-    assert [part.position for part in late.did(WriteSnapshotPart)] == [0, 4, 8]
-    assert late.did(InstallSnapshot) == [InstallSnapshot(id_)]
-    assert late.did(ResetLog) == [ResetLog(id_)]
+    assert [part.position for part in late.effects_of(WriteSnapshotPart)] == [0, 4, 8]
+    assert late.effects_of(InstallSnapshot) == [InstallSnapshot(id_)]
+    assert late.effects_of(ResetLog) == [ResetLog(id_)]
     assert late.core.log.start_offset == 5
     assert late.core.high_watermark == leader.core.high_watermark
     assert late.values == ["c"]
@@ -106,40 +106,42 @@ def downloading(quorum: Quorum) -> tuple[Node, Node, int]:
     quorum.deliver(late, to=leader)
     quorum.deliver(leader, to=late)
     assert late.as_a(Follower).download is not None
-    (parcel,) = [p for p in quorum.parcels if p.source == late.id]
-    assert isinstance(parcel.content, FetchSnapshotRequest)
-    return leader, late, parcel.correlation_id
+    (envelope,) = [p for p in quorum.in_flight_messages if p.source == late.id]
+    assert isinstance(envelope.content, FetchSnapshotRequest)
+    return leader, late, envelope.correlation_id
 
 
 def test_snapshot_not_found_restarts_the_fetch(quorum: Quorum) -> None:
     _, late, correlation_id = downloading(quorum)
-    late.forget().step(Answered(correlation_id, FetchSnapshotResponse(ErrorCode.SNAPSHOT_NOT_FOUND, 1, 1)))
+    late.clear_history().step(
+        ResponseReceived(correlation_id, FetchSnapshotResponse(ErrorCode.SNAPSHOT_NOT_FOUND, 1, 1))
+    )
     assert late.as_a(Follower).download is None
-    assert late.did(AbandonSnapshot)
+    assert late.effects_of(AbandonSnapshot)
     late.assert_sent(FetchRequest, offset=3)
 
 
 def test_unexpected_chunk_aborts_the_download(quorum: Quorum) -> None:
     _, late, correlation_id = downloading(quorum)
-    mad = FetchSnapshotResponse(ErrorCode.NONE, 1, 1, (), OffsetAndEpoch(5, 1), size=10, position=0, data=b"x")
-    late.forget().step(Answered(correlation_id, mad))
-    assert late.did(Complaint)
+    invalid = FetchSnapshotResponse(ErrorCode.NONE, 1, 1, (), OffsetAndEpoch(5, 1), size=10, position=0, data=b"x")
+    late.clear_history().step(ResponseReceived(correlation_id, invalid))
+    assert late.effects_of(LogWarning)
     assert late.as_a(Follower).download is None
 
 
 def test_a_new_leader_ends_the_download(quorum: Quorum) -> None:
     _, late, _ = downloading(quorum)
-    late.forget().core.become_unattached(2)
+    late.clear_history().core.become_unattached(2)
     late.tick()
-    assert late.did(AbandonSnapshot) == [AbandonSnapshot(OffsetAndEpoch(5, 1))]
+    assert late.effects_of(AbandonSnapshot) == [AbandonSnapshot(OffsetAndEpoch(5, 1))]
 
 
 def test_corrupt_download_is_retried(quorum: Quorum) -> None:
     leader, late, _ = downloading(quorum)
     late.core.installing = OffsetAndEpoch(5, 1)
     late.as_a(Follower).download = None
-    late.forget().step(SnapshotRejected(OffsetAndEpoch(5, 1)))
-    assert late.did(Complaint)
+    late.clear_history().step(SnapshotRejected(OffsetAndEpoch(5, 1)))
+    assert late.effects_of(LogWarning)
     quorum.lose(late)
     late.core.peers.reset()
     quorum.settle(200)
@@ -151,25 +153,25 @@ def test_nothing_is_fetched_while_a_snapshot_is_being_installed(quorum: Quorum) 
     quorum.lose(late)
     late.core.peers.reset()
     late.core.installing = OffsetAndEpoch(5, 1)
-    late.forget().tick()
+    late.clear_history().tick()
     late.assert_not_sent(FetchRequest)
     late.assert_not_sent(FetchSnapshotRequest)
 
 
 def test_snapshot_behind_the_log_end_is_not_installed(quorum: Quorum) -> None:
     _, follower, _ = quorum.of(3).with_leader(1)
-    follower.forget().step(SnapshotInstalled(OffsetAndEpoch(2, 1), None, 1))
-    assert follower.did(ResetLog) == []
+    follower.clear_history().step(SnapshotInstalled(OffsetAndEpoch(2, 1), None, 1))
+    assert follower.effects_of(ResetLog) == []
 
 
 def test_snapshot_below_the_high_watermark_is_not_downloaded(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     follower.restart()
     follower.core.high_watermark = 3
-    (parcel,) = [p for p in quorum.parcels if p.source == follower.id]
-    mad = FetchResponse(ErrorCode.NONE, 1, leader.id, snapshot=OffsetAndEpoch(2, 1))
-    follower.forget().step(Answered(parcel.correlation_id, mad))
-    assert follower.did(Complaint)
+    (envelope,) = [p for p in quorum.in_flight_messages if p.source == follower.id]
+    invalid = FetchResponse(ErrorCode.NONE, 1, leader.id, snapshot=OffsetAndEpoch(2, 1))
+    follower.clear_history().step(ResponseReceived(envelope.correlation_id, invalid))
+    assert follower.effects_of(LogWarning)
     assert follower.as_a(Follower).download is None
 
 

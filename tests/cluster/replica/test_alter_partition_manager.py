@@ -8,17 +8,17 @@ from typing import Any, cast
 import pytest
 
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
-from blumfeld.cluster.replica.alter_partition_manager import IsrChanges
+from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionManager
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionResponse
-from tests.cluster.world import World
+from tests.cluster.world import FakeCluster
 
 
 class Channel:
     """A fake controller channel that responds while `open` is set."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: FakeCluster) -> None:
         self.world = world
         self.requests: list[Any] = []
         self.failures: list[Any] = []
@@ -33,18 +33,20 @@ class Channel:
             if isinstance(failure, Exception):
                 raise failure
             return failure
-        return self.world.answer_to(request)
+        return self.world.handle_alter_partition(request)
 
 
-def _world_with_changes() -> tuple[World, Channel, IsrChanges]:
-    world = World(3)
+def _world_with_changes() -> tuple[FakeCluster, Channel, AlterPartitionManager]:
+    world = FakeCluster(3)
     channel = Channel(world)
-    changes = IsrChanges(cast(Any, channel), world[1].membership, world.clock, world[1].replicas.settle)
+    changes = AlterPartitionManager(
+        cast(Any, channel), world[1].membership, world.clock, world[1].replicas.notify_waiters
+    )
     world[1].replicas._propose = changes.submit
     return world, channel, changes
 
 
-async def settled(changes: IsrChanges) -> None:
+async def settled(changes: AlterPartitionManager) -> None:
     async with asyncio.timeout(3):
         while changes._sender is not None:
             await asyncio.sleep(0.001)
@@ -55,7 +57,7 @@ async def test_simultaneous_isr_changes_share_one_request() -> None:
     world.create_topic([1, 2], partitions=5)
     for index in range(5):
         world.elect(1, [1], index)
-    world.deaf = {1}
+    world.metadata_blocked = {1}
     world[2].fetch(world[1], times=2)
     await settled(changes)
     assert len(channel.requests) == 1
@@ -70,7 +72,7 @@ async def test_many_isr_changes_are_split_across_requests(monkeypatch: pytest.Mo
     world.create_topic([1, 2], partitions=5)
     for index in range(5):
         world.elect(1, [1], index)
-    world.deaf = {1}
+    world.metadata_blocked = {1}
     world[2].fetch(world[1], times=2)
     await settled(changes)
     assert [len(request.topics[0].partitions) for request in channel.requests] == [2, 2, 1]
@@ -82,7 +84,7 @@ async def test_change_during_an_in_flight_request_goes_in_the_next_one() -> None
     world.create_topic([1, 2], partitions=2)
     world.elect(1, [1], 0)
     world.elect(1, [1], 1)
-    world.deaf = {1}
+    world.metadata_blocked = {1}
     channel.open.clear()
     world[1].produce("a", index=1)
     world[2].fetch(world[1])
@@ -97,7 +99,7 @@ async def test_request_is_retried_while_the_controller_is_unavailable() -> None:
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2])
     world.elect(1, [1])
-    world.deaf = {1}
+    world.metadata_blocked = {1}
     channel.failures = [
         ControllerUnavailable("away"),
         AlterPartitionResponse(error_code=ErrorCode.STALE_BROKER_EPOCH, topics=[]),
@@ -112,7 +114,7 @@ async def test_unexpected_exception_does_not_stop_isr_changes(caplog: pytest.Log
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2])
     world.elect(1, [1])
-    world.deaf = {1}
+    world.metadata_blocked = {1}
     channel.failures = [LookupError("unheard of")]
     world[2].fetch(world[1], times=2)
     await settled(changes)
@@ -124,11 +126,11 @@ async def test_retriable_error_is_retried_with_backoff() -> None:
     world, channel, changes = _world_with_changes()
     topic_id = world.create_topic([1, 2])
     world.elect(1, [1])
-    world.deaf = {1}
-    refusal = AlterPartitionResponse.Topic.Partition(
+    world.metadata_blocked = {1}
+    error_response = AlterPartitionResponse.Topic.Partition(
         partition_index=0, error_code=ErrorCode.NOT_CONTROLLER, leader_id=0, leader_epoch=0, isr=[], partition_epoch=0
     )
-    topic = AlterPartitionResponse.Topic(topic_id=topic_id, partitions=[refusal])
+    topic = AlterPartitionResponse.Topic(topic_id=topic_id, partitions=[error_response])
     channel.failures = [AlterPartitionResponse(error_code=0, topics=[topic]) for _ in range(1000)]
     world[2].fetch(world[1], times=2)
     await asyncio.sleep(0.12)
@@ -150,7 +152,7 @@ async def test_partition_missing_from_the_response_is_retried() -> None:
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2])
     world.elect(1, [1])
-    world.deaf = {1}
+    world.metadata_blocked = {1}
     channel.failures = [AlterPartitionResponse(error_code=0, topics=[])]
     world[2].fetch(world[1], times=2)
     await settled(changes)

@@ -15,11 +15,11 @@ from blumfeld.env.environment import Env
 
 
 async def test_isr_check_runs_again_after_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    turns = 0
+    iterations = 0
 
     def fail() -> Iterator[None]:
-        nonlocal turns
-        turns += 1
+        nonlocal iterations
+        iterations += 1
         yield
         raise LookupError("unheard of")
 
@@ -27,12 +27,12 @@ async def test_isr_check_runs_again_after_a_failure(monkeypatch: pytest.MonkeyPa
     asyncio.get_running_loop().set_exception_handler(lambda _, failure: failures.append(failure["exception"]))
     env = Env.in_memory()
     config = Config([Layer("test", {"replica.lag.time.max.ms": "10"})])
-    nobody = cast(Any, None)
-    plane = DataPlane(env, config, 1, nobody, Purgatory(env.clock), nobody, "PLAINTEXT")
-    monkeypatch.setattr(plane.replicas, "shrinking_isrs", fail)
-    list(plane.starting())
+    unused = cast(Any, None)
+    plane = DataPlane(env, config, 1, unused, Purgatory(env.clock), unused, "PLAINTEXT")
+    monkeypatch.setattr(plane.replicas, "shrink_isrs_steps", fail)
+    list(plane.start_steps())
     async with asyncio.timeout(3):
-        while turns < 2:
+        while iterations < 2:
             await asyncio.sleep(0.001)
     await plane.stop()
     assert all(isinstance(failure, LookupError) for failure in failures)

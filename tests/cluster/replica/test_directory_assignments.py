@@ -11,7 +11,7 @@ from blumfeld.cluster.replica.directory_assignments import DirectoryAssignments
 from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsResponse
-from tests.cluster.world import World
+from tests.cluster.world import FakeCluster
 
 A, B = b"a" * 16, b"b" * 16
 TOPIC = b"t" * 16
@@ -33,7 +33,7 @@ class Controller:
             if isinstance(failure, Exception):
                 raise failure
             return AssignReplicasToDirsResponse(error_code=failure, directories=[])
-        answer = AssignReplicasToDirsResponse.Directory
+        response = AssignReplicasToDirsResponse.Directory
         directories = []
         for directory in request.directories:
             topics = []
@@ -41,10 +41,10 @@ class Controller:
                 for partition in topic.partitions:
                     self.known[topic.topic_id, partition.partition_index] = directory.id
                 partitions = [
-                    answer.Topic.Partition(partition_index=p.partition_index, error_code=0) for p in topic.partitions
+                    response.Topic.Partition(partition_index=p.partition_index, error_code=0) for p in topic.partitions
                 ]
-                topics.append(answer.Topic(topic_id=topic.topic_id, partitions=partitions))
-            directories.append(answer(id=directory.id, topics=topics))
+                topics.append(response.Topic(topic_id=topic.topic_id, partitions=partitions))
+            directories.append(response(id=directory.id, topics=topics))
         return AssignReplicasToDirsResponse(error_code=0, directories=directories)
 
 
@@ -53,49 +53,49 @@ def assignments() -> tuple[Controller, DirectoryAssignments]:
     return controller, DirectoryAssignments(cast(Any, controller), Membership(1, ClusterImage()))
 
 
-async def settled(noted: DirectoryAssignments) -> None:
+async def settled(manager: DirectoryAssignments) -> None:
     async with asyncio.timeout(3):
-        while noted._sender is not None:
+        while manager._sender is not None:
             await asyncio.sleep(0.001)
 
 
 async def test_simultaneous_assignments_share_one_request() -> None:
-    controller, noted = assignments()
+    controller, manager = assignments()
     for index in range(3):
-        noted.note(TOPIC, index, A if index else B)
-    await settled(noted)
+        manager.submit(TOPIC, index, A if index else B)
+    await settled(manager)
     assert controller.known == {(TOPIC, 0): B, (TOPIC, 1): A, (TOPIC, 2): A}
     assert len(controller.requests) == 1
 
 
 async def test_assignment_changed_during_a_request_is_sent_again() -> None:
-    controller, noted = assignments()
-    noted.note(TOPIC, 0, A)
+    controller, manager = assignments()
+    manager.submit(TOPIC, 0, A)
     await asyncio.sleep(0)
-    noted.note(TOPIC, 0, B)
-    await settled(noted)
+    manager.submit(TOPIC, 0, B)
+    await settled(manager)
     assert controller.known == {(TOPIC, 0): B}
 
 
 async def test_assignment_is_retried_until_it_succeeds() -> None:
-    controller, noted = assignments()
+    controller, manager = assignments()
     controller.failures = [ControllerUnavailable("away"), ErrorCode.STALE_BROKER_EPOCH]
-    noted.note(TOPIC, 0, A)
-    await settled(noted)
+    manager.submit(TOPIC, 0, A)
+    await settled(manager)
     assert controller.known == {(TOPIC, 0): A}
     assert len(controller.requests) == 3
 
 
 async def test_stop_leaves_no_task() -> None:
-    _, noted = assignments()
-    noted.note(TOPIC, 0, A)
-    await noted.stop()
-    noted.note(TOPIC, 1, A)
+    _, manager = assignments()
+    manager.submit(TOPIC, 0, A)
+    await manager.stop()
+    manager.submit(TOPIC, 1, A)
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
 def test_replica_in_another_directory_than_in_metadata_is_reported() -> None:
-    world = World(1)
+    world = FakeCluster(1)
     world[1].logs.directory_of = lambda log: A  # type: ignore[method-assign]
     topic_id = world.create_topic([1])
     assert world[1].directories == {(topic_id, 0): A}

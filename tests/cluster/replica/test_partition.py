@@ -9,27 +9,27 @@ from blumfeld.cluster.replica.partition import Role
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
-from tests.cluster.world import World
+from tests.cluster.world import FakeCluster
 
 
 @pytest.fixture
-def world() -> World:
-    return World(3)
+def world() -> FakeCluster:
+    return FakeCluster(3)
 
 
 # --- roles --------------------------------------------------------------------------------------------------------
 
 
-def test_metadata_sets_leader_and_follower_roles(world: World) -> None:
+def test_metadata_sets_leader_and_follower_roles(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     assert world[1].partition().role is Role.LEADER
     assert world[2].partition().role is Role.FOLLOWER
     assert world[3].replicas.find_by_name("t", 0) is None
-    assert world[3].replicas.why_missing("t", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
-    assert world[3].replicas.why_missing("t", 1) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert world[3].replicas.missing_partition_error("t", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert world[3].replicas.missing_partition_error("t", 1) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_single_replica_commits_immediately(world: World) -> None:
+def test_single_replica_commits_immediately(world: FakeCluster) -> None:
     world.create_topic([1])
     result = world[1].produce("a", "b", acks=-1)
     assert (result.error, result.base_offset, result.last_offset) == (ErrorCode.NONE, 0, 1)
@@ -37,12 +37,12 @@ def test_single_replica_commits_immediately(world: World) -> None:
     assert world[1].partition().commit_state(2) is ErrorCode.NONE
 
 
-def test_only_the_leader_appends(world: World) -> None:
+def test_only_the_leader_appends(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     assert world[2].produce("a").error is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_append_checks_the_expected_leader_epoch(world: World) -> None:
+def test_append_checks_the_expected_leader_epoch(world: FakeCluster) -> None:
     world.create_topic([1])
     world.elect(1, [1])
     assert world[1].produce("a", leader_epoch=0).error is ErrorCode.FENCED_LEADER_EPOCH
@@ -50,7 +50,7 @@ def test_append_checks_the_expected_leader_epoch(world: World) -> None:
     assert world[1].produce("a", leader_epoch=1).error is ErrorCode.NONE
 
 
-def test_new_leader_records_its_epoch_before_any_append(world: World) -> None:
+def test_new_leader_records_its_epoch_before_any_append(world: FakeCluster) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world.elect(1, [1])
@@ -58,7 +58,7 @@ def test_new_leader_records_its_epoch_before_any_append(world: World) -> None:
     assert world[1].partition().log.end_offset_for_epoch(0) == (0, 1)
 
 
-def test_metadata_of_an_older_partition_epoch_is_ignored(world: World) -> None:
+def test_metadata_of_an_older_partition_epoch_is_ignored(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     old = world.image.topics.partition_by_name("t", 0)
     assert old is not None
@@ -71,7 +71,7 @@ def test_metadata_of_an_older_partition_epoch_is_ignored(world: World) -> None:
 # --- commit -------------------------------------------------------------------------------------------------------
 
 
-def test_high_watermark_is_the_lowest_log_end_in_the_isr(world: World) -> None:
+def test_high_watermark_is_the_lowest_log_end_in_the_isr(world: FakeCluster) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a", acks=-1)
     leader = world[1].partition()
@@ -84,14 +84,14 @@ def test_high_watermark_is_the_lowest_log_end_in_the_isr(world: World) -> None:
     assert leader.commit_state(1) is ErrorCode.NONE
 
 
-def test_leader_resets_follower_state_after_missing_a_leader_epoch(world: World) -> None:
+def test_leader_resets_follower_state_after_missing_a_leader_epoch(world: FakeCluster) -> None:
     """The followers may have truncated their logs under another leader in between."""
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     world.replicate()
     world[1].produce("b")
     world[2].fetch(world[1], times=2)  # broker 2 has both records, broker 3 only one
-    world.deaf.add(1)
+    world.metadata_blocked.add(1)
     world.elect(3, [1, 2, 3])
     world[2].fetch(world[3], times=2)
     assert world[2].values() == ["a"], "truncated under the new leader"
@@ -103,7 +103,7 @@ def test_leader_resets_follower_state_after_missing_a_leader_epoch(world: World)
     assert world[1].partition().high_watermark == 2
 
 
-def test_reelected_leader_keeps_its_follower_state(world: World) -> None:
+def test_reelected_leader_keeps_its_follower_state(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     world.replicate()
@@ -111,16 +111,16 @@ def test_reelected_leader_keeps_its_follower_state(world: World) -> None:
     assert world[1].partition().followers[2].log_end_offset == 1
 
 
-def test_follower_state_is_reset_after_a_missed_removal_and_re_add(world: World) -> None:
+def test_follower_state_is_reset_after_a_missed_removal_and_re_add(world: FakeCluster) -> None:
     world.create_topic([1, 2, 3])
     world.create_topic([1, 2, 3], name="other")  # keeps the follower fetching
     world[1].produce("a")
     world.replicate()
-    world.deaf = {1}
+    world.metadata_blocked = {1}
     world.change(replicas=[1, 3], isr=[1, 3], leader=1)
     world.change(replicas=[1, 3, 2])
     assert world[2].partition().log_end_offset == 0
-    world.deaf = set()
+    world.metadata_blocked = set()
     world.publish(1)
     assert world[1].proposals == [], "the follower's log is empty now"
     world.replicate()
@@ -128,7 +128,7 @@ def test_follower_state_is_reset_after_a_missed_removal_and_re_add(world: World)
     assert world[2].values() == ["a"]
 
 
-def test_follower_learns_the_high_watermark_from_its_fetch_responses(world: World) -> None:
+def test_follower_learns_the_high_watermark_from_its_fetch_responses(world: FakeCluster) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     for follower in (world[2], world[3]):
@@ -138,7 +138,7 @@ def test_follower_learns_the_high_watermark_from_its_fetch_responses(world: Worl
     assert world[2].partition().high_watermark == 1
 
 
-def test_acks_all_is_rejected_before_the_append_below_min_isr(world: World) -> None:
+def test_acks_all_is_rejected_before_the_append_below_min_isr(world: FakeCluster) -> None:
     world.create_topic([1, 2, 3], min_isr=2)
     world.elect(1, [1])
     assert world[1].produce("a", acks=-1).error is ErrorCode.NOT_ENOUGH_REPLICAS
@@ -146,7 +146,7 @@ def test_acks_all_is_rejected_before_the_append_below_min_isr(world: World) -> N
     assert world[1].produce("a", acks=1).error is ErrorCode.NONE
 
 
-def test_high_watermark_does_not_advance_below_min_isr(world: World) -> None:
+def test_high_watermark_does_not_advance_below_min_isr(world: FakeCluster) -> None:
     world.create_topic([1, 2, 3], min_isr=2)
     world.elect(1, [1])
     world[1].produce("a", acks=1)
@@ -156,13 +156,13 @@ def test_high_watermark_does_not_advance_below_min_isr(world: World) -> None:
     assert world[1].partition().high_watermark == 1
 
 
-def test_min_isr_is_capped_at_the_replication_factor(world: World) -> None:
+def test_min_isr_is_capped_at_the_replication_factor(world: FakeCluster) -> None:
     world.create_topic([1, 2], min_isr=3)
     world.replicate()
     assert world[1].produce("a", acks=-1).error is ErrorCode.NONE
 
 
-def test_isr_shrink_after_the_append_gives_not_enough_replicas_after_append(world: World) -> None:
+def test_isr_shrink_after_the_append_gives_not_enough_replicas_after_append(world: FakeCluster) -> None:
     world.create_topic([1, 2], min_isr=2)
     world[1].produce("a", acks=-1)
     world[2].fetch(world[1], times=2)
@@ -171,14 +171,14 @@ def test_isr_shrink_after_the_append_gives_not_enough_replicas_after_append(worl
     assert world[1].partition().commit_state(1) is ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND
 
 
-def test_a_leader_that_is_deposed_cannot_commit(world: World) -> None:
+def test_a_leader_that_is_deposed_cannot_commit(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world[1].produce("a", acks=-1)
     world.elect(2, [1, 2])
     assert world[1].partition().commit_state(1) is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_lowering_min_isr_advances_the_high_watermark(world: World) -> None:
+def test_lowering_min_isr_advances_the_high_watermark(world: FakeCluster) -> None:
     world.create_topic([1, 2], min_isr=2)
     world.elect(1, [1])
     world[1].produce("a")
@@ -188,7 +188,7 @@ def test_lowering_min_isr_advances_the_high_watermark(world: World) -> None:
     assert partition.high_watermark == 1
 
 
-def test_cluster_default_of_min_isr_applies_dynamically(world: World) -> None:
+def test_cluster_default_of_min_isr_applies_dynamically(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world.commit(ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2"))
@@ -199,7 +199,7 @@ def test_cluster_default_of_min_isr_applies_dynamically(world: World) -> None:
     assert world[1].produce("a", acks=-1).error is ErrorCode.NONE
 
 
-def test_invalid_stored_config_logs_a_warning(world: World, caplog: pytest.LogCaptureFixture) -> None:
+def test_invalid_stored_config_logs_a_warning(world: FakeCluster, caplog: pytest.LogCaptureFixture) -> None:
     world.create_topic([1])
     world.commit(ConfigRecord(resource_type=4, resource_name="", name="log.retention.ms", value="0"))
     assert "log.retention.ms: '0' (dynamic config of the cluster) is not allowed" in caplog.text
@@ -208,7 +208,7 @@ def test_invalid_stored_config_logs_a_warning(world: World, caplog: pytest.LogCa
 # ISR changes.
 
 
-def test_caught_up_follower_is_proposed_and_joins_the_maximal_isr(world: World) -> None:
+def test_caught_up_follower_is_proposed_and_joins_the_maximal_isr(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     world[1].produce("a")
@@ -220,26 +220,26 @@ def test_caught_up_follower_is_proposed_and_joins_the_maximal_isr(world: World) 
     assert dict(proposal.isr)[2] == world[2].membership.broker_epoch
     world[1].produce("b")
     assert leader.high_watermark == 1, "the pending ISR member must already hold back the high watermark"
-    world.decide_isr(world[1])
+    world.complete_isr_change(world[1])
     assert leader.isr.committed == {1, 2}
     assert leader.isr.proposal is None
 
 
-def test_a_follower_must_have_reached_the_start_of_this_leader_epoch(world: World) -> None:
+def test_a_follower_must_have_reached_the_start_of_this_leader_epoch(world: FakeCluster) -> None:
     """Otherwise records that the previous leader committed above this leader's high watermark could be lost."""
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     world[2].fetch(world[1], times=2)
     world.elect(2, [1, 2])
     new_leader = world[2].partition()
-    assert (new_leader.high_watermark, new_leader.leadership.epoch_start) == (0, 1)
+    assert (new_leader.high_watermark, new_leader.leader_state.epoch_start_offset) == (0, 1)
     world[3].fetch(world[2])  # offset 0 is the high watermark, but below the epoch's start offset
     assert world[2].proposals == []
     world[3].fetch(world[2])
     assert [member for member, _ in world[2].proposals[0].isr] == [1, 2, 3]
 
 
-def test_fenced_follower_is_not_proposed_until_it_is_unfenced(world: World) -> None:
+def test_fenced_follower_is_not_proposed_until_it_is_unfenced(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     world.fence(2)
@@ -249,7 +249,7 @@ def test_fenced_follower_is_not_proposed_until_it_is_unfenced(world: World) -> N
     assert len(world[1].proposals) == 1, "no further fetch is needed, because fetches omit idle partitions"
 
 
-def test_caught_up_follower_in_a_failed_directory_is_not_proposed(world: World) -> None:
+def test_caught_up_follower_in_a_failed_directory_is_not_proposed(world: FakeCluster) -> None:
     world.create_topic([1, 2, 3])
     world.create_topic([1, 2, 3], name="other")  # keeps the follower fetching
     world[1].produce("a")
@@ -261,43 +261,43 @@ def test_caught_up_follower_in_a_failed_directory_is_not_proposed(world: World) 
     assert [member for member, _ in world[1].proposals[0].isr] == [1, 2, 3]
 
 
-def test_fetch_with_a_stale_broker_epoch_is_rejected(world: World) -> None:
+def test_fetch_with_a_stale_broker_epoch_is_rejected(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     old_epoch = world[2].membership.broker_epoch
     world.register(2)
     world[2].membership.broker_epoch = old_epoch
-    answer = world[2].fetch(world[1])
-    assert answer is not None
-    assert answer.responses[0].partitions[0].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    response = world[2].fetch(world[1])
+    assert response is not None
+    assert response.responses[0].partitions[0].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert world[1].proposals == []
 
 
-def test_late_fetch_does_not_lower_the_followers_broker_epoch(world: World) -> None:
+def test_late_fetch_does_not_lower_the_followers_broker_epoch(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     old_epoch = world[2].membership.broker_epoch
-    late = world[2].ask(world[1])
+    late = world[2].next_fetch_request(world[1])
     assert late is not None
     assert late.replica_state.replica_epoch == old_epoch
-    world.deaf.add(1)
+    world.metadata_blocked.add(1)
     world.register(2)
-    world[2].replication(1).failed()
+    world[2].replication(1).handle_disconnect()
     world[2].fetch(world[1])
     world[1].serve(late)
     assert world[1].partition().followers[2].broker_epoch == world[2].membership.broker_epoch
 
 
-def test_unknown_replica_gets_unknown_leader_epoch(world: World) -> None:
+def test_unknown_replica_gets_unknown_leader_epoch(world: FakeCluster) -> None:
     world.create_topic([1, 2])
-    world.deaf.add(1)
+    world.metadata_blocked.add(1)
     world.change(replicas=[1, 2, 3], adding_replicas=[3], directories=[bytes(16)] * 3)
-    answer = world[3].fetch(world[1])
-    assert answer is not None
-    assert answer.responses[0].partitions[0].error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
+    response = world[3].fetch(world[1])
+    assert response is not None
+    assert response.responses[0].partitions[0].error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
 
 
-def test_a_follower_that_lags_is_dropped_after_the_lag_time(world: World) -> None:
+def test_a_follower_that_lags_is_dropped_after_the_lag_time(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world[1].produce("a")
@@ -308,22 +308,22 @@ def test_a_follower_that_lags_is_dropped_after_the_lag_time(world: World) -> Non
     world[1].replicas.shrink_isrs()
     assert [member for member, _ in world[1].proposals[0].isr] == [1]
     assert world[1].partition().high_watermark == 0, "a removed replica counts until the ISR change commits"
-    world.decide_isr(world[1])
+    world.complete_isr_change(world[1])
     assert world[1].partition().high_watermark == 1
 
 
-def test_leader_in_a_failed_directory_does_not_shrink_the_isr(world: World) -> None:
+def test_leader_in_a_failed_directory_does_not_shrink_the_isr(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world[1].produce("a")
-    world[1].partition().log.home.fail(OSError(5, "Input/output error"), "reading")
+    world[1].partition().log.log_dir.fail(OSError(5, "Input/output error"), "reading")
     world.clock.advance(31)
     world.replicate()  # fails because of the leader, not the follower
     world[1].replicas.shrink_isrs()
     assert world[1].proposals == []
 
 
-def test_idle_caught_up_follower_stays_in_the_isr(world: World) -> None:
+def test_idle_caught_up_follower_stays_in_the_isr(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world.clock.advance(100)
@@ -331,7 +331,7 @@ def test_idle_caught_up_follower_stays_in_the_isr(world: World) -> None:
     assert world[1].proposals == []
 
 
-def test_incremental_fetch_refreshes_the_caught_up_time_of_idle_partitions(world: World) -> None:
+def test_incremental_fetch_refreshes_the_caught_up_time_of_idle_partitions(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world.clock.advance(100)
@@ -345,7 +345,7 @@ def test_incremental_fetch_refreshes_the_caught_up_time_of_idle_partitions(world
     assert len(world[1].proposals) == 1
 
 
-def test_follower_that_died_while_idle_leaves_the_isr_after_an_append(world: World) -> None:
+def test_follower_that_died_while_idle_leaves_the_isr_after_an_append(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world.clock.advance(100)
@@ -354,7 +354,7 @@ def test_follower_that_died_while_idle_leaves_the_isr_after_an_append(world: Wor
     assert len(world[1].proposals) == 1
 
 
-def test_follower_that_reaches_the_previous_log_end_stays_in_the_isr(world: World) -> None:
+def test_follower_that_reaches_the_previous_log_end_stays_in_the_isr(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     for _ in range(6):
         world[1].produce("a")
@@ -364,7 +364,7 @@ def test_follower_that_reaches_the_previous_log_end_stays_in_the_isr(world: Worl
     assert world[1].proposals == []
 
 
-def test_the_high_watermark_waits_for_a_caught_up_replica_that_may_join(world: World) -> None:
+def test_the_high_watermark_waits_for_a_caught_up_replica_that_may_join(world: FakeCluster) -> None:
     """Otherwise a follower might never catch up with a leader that is alone in the ISR."""
     world.create_topic([1, 2])
     world.elect(1, [1])
@@ -372,29 +372,29 @@ def test_the_high_watermark_waits_for_a_caught_up_replica_that_may_join(world: W
     world[2].fetch(world[1], times=2)
     request = world[1].isr_queue.next_request()
     assert request is not None
-    for partition in world[1].isr_queue.failed(ErrorCode.INELIGIBLE_REPLICA):
-        world[1].replicas.settle(partition)
+    for partition in world[1].isr_queue.handle_failure(ErrorCode.INELIGIBLE_REPLICA):
+        world[1].replicas.notify_waiters(partition)
     assert world[1].partition().isr.maximal == {1}
     world[1].produce("b")
     assert world[1].partition().high_watermark == 1
 
 
-def test_isr_changes_are_sent_one_at_a_time(world: World) -> None:
+def test_isr_changes_are_sent_one_at_a_time(world: FakeCluster) -> None:
     world.create_topic([1, 2, 3])
     world.elect(1, [1])
     world[2].fetch(world[1], times=2)
     world[3].fetch(world[1], times=2)
     assert len(world[1].proposals) == 1
-    world.decide_isr(world[1])
+    world.complete_isr_change(world[1])
     assert len(world[1].proposals) == 2
-    world.decide_isr(world[1])
+    world.complete_isr_change(world[1])
     assert world[1].partition().isr.committed == {1, 2, 3}
 
 
 # AlterPartition responses.
 
 
-def _propose(world: World) -> None:
+def _propose(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     world[2].fetch(world[1], times=2)
@@ -402,20 +402,20 @@ def _propose(world: World) -> None:
 
 
 @pytest.mark.parametrize("error", [ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED])
-def test_definite_rejection_restores_the_isr(world: World, error: ErrorCode) -> None:
+def test_definite_rejection_restores_the_isr(world: FakeCluster, error: ErrorCode) -> None:
     _propose(world)
     assert world[1].isr_queue.next_request() is not None
-    world[1].isr_queue.failed(error)
+    world[1].isr_queue.handle_failure(error)
     assert world[1].partition().isr.maximal == {1}
     assert world[1].isr_queue.next_request() is None
 
 
-def _refuse(world: World, request: AlterPartitionRequest | None = None) -> None:
+def _reject(world: FakeCluster, request: AlterPartitionRequest | None = None) -> None:
     """Respond with INELIGIBLE_REPLICA, as when the controller has fenced a broker but the leader does not know yet."""
     request = request or world[1].isr_queue.next_request()
     assert request is not None
     answer = AlterPartitionResponse.Topic
-    refused = answer.Partition(
+    rejected = answer.Partition(
         partition_index=0,
         error_code=ErrorCode.INELIGIBLE_REPLICA,
         leader_id=0,
@@ -423,22 +423,22 @@ def _refuse(world: World, request: AlterPartitionRequest | None = None) -> None:
         isr=[],
         partition_epoch=0,
     )
-    topic = answer(topic_id=request.topics[0].topic_id, partitions=[refused])
+    topic = answer(topic_id=request.topics[0].topic_id, partitions=[rejected])
     response = AlterPartitionResponse(error_code=0, topics=[topic])
-    for partition in world[1].isr_queue.answered(response, world.clock.monotonic()):
-        world[1].replicas.settle(partition)
+    for partition in world[1].isr_queue.handle_response(response, world.clock.monotonic()):
+        world[1].replicas.notify_waiters(partition)
 
 
-def test_other_replicas_are_proposed_after_one_is_ineligible(world: World) -> None:
+def test_other_replicas_are_proposed_after_one_is_ineligible(world: FakeCluster) -> None:
     """Below min.insync.replicas nothing can be written, so no later fetch would list the partition."""
     world.create_topic([1, 2, 3], min_isr=2)
     world.elect(1, [1])
     world[2].fetch(world[1], times=2)
     world[3].fetch(world[1], times=2)
     assert world[1].partition().isr.maximal == {1, 2}
-    _refuse(world)
+    _reject(world)
     assert world[1].partition().isr.maximal == {1, 3}
-    _refuse(world)
+    _reject(world)
     assert world[1].isr_queue.next_request() is None, "an ineligible replica must not be proposed in a loop"
     world.fence(3)
     assert world[1].isr_queue.next_request() is None
@@ -447,20 +447,20 @@ def test_other_replicas_are_proposed_after_one_is_ineligible(world: World) -> No
     assert world[1].partition().isr.maximal == {1, 2}
 
 
-def test_replica_unfenced_before_the_rejection_arrives_is_proposed_again(world: World) -> None:
+def test_replica_unfenced_before_the_rejection_arrives_is_proposed_again(world: FakeCluster) -> None:
     """Responses and metadata arrive independently, and no later fetch would list the partition."""
     _propose(world)
     request = world[1].isr_queue.next_request()
     world.fence(2)
     world.fence(2, False)
-    _refuse(world, request)
+    _reject(world, request)
     assert world[1].partition().isr.maximal == {1, 2}
-    _refuse(world)
+    _reject(world)
     assert world[1].isr_queue.next_request() is None, "one unfencing allows only one retry"
 
 
 @pytest.mark.parametrize("is_rejected", [True, False])
-def test_high_watermark_advances_when_a_joining_replica_is_fenced(world: World, is_rejected: bool) -> None:
+def test_high_watermark_advances_when_a_joining_replica_is_fenced(world: FakeCluster, is_rejected: bool) -> None:
     world.create_topic([1, 2, 3])
     world.elect(1, [1, 2])
     world[2].fetch(world[1], times=2)
@@ -469,12 +469,12 @@ def test_high_watermark_advances_when_a_joining_replica_is_fenced(world: World, 
         world[1].produce("a")
         world.fence(3)
     else:
-        _refuse(world)
+        _reject(world)
         world[1].produce("a")
     world[2].fetch(world[1], times=2)
     assert world[1].partition().high_watermark == 0
     if is_rejected:
-        _refuse(world)
+        _reject(world)
     else:
         world.fence(3)
     assert world[1].partition().high_watermark == 1
@@ -491,10 +491,10 @@ def test_high_watermark_advances_when_a_joining_replica_is_fenced(world: World, 
         ErrorCode.NEW_LEADER_ELECTED,
     ],
 )
-def test_ambiguous_error_keeps_the_maximal_isr_until_metadata_arrives(world: World, error: ErrorCode) -> None:
+def test_ambiguous_error_keeps_the_maximal_isr_until_metadata_arrives(world: FakeCluster, error: ErrorCode) -> None:
     _propose(world)
     assert world[1].isr_queue.next_request() is not None
-    world[1].isr_queue.failed(error)
+    world[1].isr_queue.handle_failure(error)
     assert world[1].partition().isr.maximal == {1, 2}
     assert world[1].isr_queue.next_request() is None
     world.change(isr=[1])
@@ -502,31 +502,31 @@ def test_ambiguous_error_keeps_the_maximal_isr_until_metadata_arrives(world: Wor
 
 
 @pytest.mark.parametrize("error", [ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.STALE_BROKER_EPOCH])
-def test_other_errors_are_retried(world: World, error: ErrorCode) -> None:
+def test_other_errors_are_retried(world: FakeCluster, error: ErrorCode) -> None:
     _propose(world)
     assert world[1].isr_queue.next_request() is not None
-    world[1].isr_queue.failed(error)
+    world[1].isr_queue.handle_failure(error)
     assert world[1].partition().isr.maximal == {1, 2}
     assert world[1].isr_queue.next_request() is not None
 
 
-def test_metadata_may_arrive_before_the_response(world: World) -> None:
+def test_metadata_may_arrive_before_the_response(world: FakeCluster) -> None:
     _propose(world)
     request = world[1].isr_queue.next_request()
     assert request is not None
-    answer = world.answer_to(request)
+    response = world.handle_alter_partition(request)
     world.publish(1)
     assert world[1].partition().isr.committed == {1, 2}
-    assert world[1].isr_queue.answered(answer, 0.0) == []
+    assert world[1].isr_queue.handle_response(response, 0.0) == []
 
 
-def test_metadata_for_an_earlier_change_keeps_the_pending_proposal(world: World) -> None:
+def test_metadata_for_an_earlier_change_keeps_the_pending_proposal(world: FakeCluster) -> None:
     """The controller may still commit it, so dropping it could move the high watermark past an ISR member."""
     world.create_topic([1, 2, 3])
     world.elect(1, [1])
-    world.deaf.add(1)
+    world.metadata_blocked.add(1)
     world[2].fetch(world[1], times=2)
-    world.decide_isr(world[1])
+    world.complete_isr_change(world[1])
     world[3].fetch(world[1], times=2)
     partition = world[1].partition()
     assert partition.isr.maximal == {1, 2, 3}
@@ -534,41 +534,41 @@ def test_metadata_for_an_earlier_change_keeps_the_pending_proposal(world: World)
     assert partition.isr.maximal == {1, 2, 3}
 
 
-def test_isr_shrink_applies_only_with_the_metadata_and_its_min_isr(world: World) -> None:
+def test_isr_shrink_applies_only_with_the_metadata_and_its_min_isr(world: FakeCluster) -> None:
     """With an older min.insync.replicas than the controller's, the leader would acknowledge too early."""
     world.create_topic([1, 2])
     world.replicate()
     world[1].produce("a", acks=-1)
     world.clock.advance(31)
     world[1].replicas.shrink_isrs()
-    world.deaf.add(1)
+    world.metadata_blocked.add(1)
     world.commit(ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2"))
-    world.decide_isr(world[1])
+    world.complete_isr_change(world[1])
     partition = world[1].partition()
     assert partition.high_watermark == 0, "the leader's stale min.insync.replicas must not apply"
-    world.deaf.clear()
+    world.metadata_blocked.clear()
     world.publish(1)
     assert (partition.isr.committed, partition.high_watermark) == ({1}, 0)
 
 
-def test_response_to_a_stale_proposal_is_ignored(world: World) -> None:
+def test_response_to_a_stale_proposal_is_ignored(world: FakeCluster) -> None:
     _propose(world)
     request = world[1].isr_queue.next_request()
     assert request is not None
     proposal = world[1].proposals[0]
     world.elect(1, [1])
-    answer = AlterPartitionResponse.Topic.Partition(
+    response = AlterPartitionResponse.Topic.Partition(
         partition_index=0, error_code=0, leader_id=1, leader_epoch=1, isr=[1, 2], partition_epoch=9
     )
     partition = world[1].partition()
-    partition.leadership.answered(proposal, answer, 0.0)
+    partition.leader_state.handle_result(proposal, response, 0.0)
     assert partition.partition_epoch == 2
 
 
 # --- readers ------------------------------------------------------------------------------------------------------
 
 
-def test_reads_check_the_current_leader_epoch(world: World) -> None:
+def test_reads_check_the_current_leader_epoch(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1, 2])
     partition = world[1].partition()
@@ -581,7 +581,7 @@ def test_reads_check_the_current_leader_epoch(world: World) -> None:
     assert follower.check_epoch(1, must_lead=False) is ErrorCode.NONE
 
 
-def test_deleting_records_raises_the_start_up_to_the_high_watermark(world: World) -> None:
+def test_deleting_records_raises_the_start_up_to_the_high_watermark(world: FakeCluster) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world[1].produce("b")
@@ -589,18 +589,18 @@ def test_deleting_records_raises_the_start_up_to_the_high_watermark(world: World
     assert partition.delete_records(3) == (ErrorCode.OFFSET_OUT_OF_RANGE, 3)
     assert partition.delete_records(-2) == (ErrorCode.OFFSET_OUT_OF_RANGE, -1)
     assert partition.delete_records(1) == (ErrorCode.NONE, 1)
-    assert partition.leadership.low_watermark == 1
+    assert partition.leader_state.low_watermark == 1
     assert partition.delete_records(-1) == (ErrorCode.NONE, 2)
     assert partition.log_start_offset == 2
 
 
-def test_the_low_watermark_waits_for_live_replicas(world: World) -> None:
+def test_the_low_watermark_waits_for_live_replicas(world: FakeCluster) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     world.replicate()
     world[1].partition().delete_records(1)
-    world[1].replicas.settle(world[1].partition())
-    assert world[1].partition().leadership.low_watermark == 0
+    world[1].replicas.notify_waiters(world[1].partition())
+    assert world[1].partition().leader_state.low_watermark == 0
     world.replicate(rounds=2)
     assert world[2].partition().log_start_offset == 1
-    assert world[1].partition().leadership.low_watermark == 1
+    assert world[1].partition().leader_state.low_watermark == 1

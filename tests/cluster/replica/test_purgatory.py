@@ -11,7 +11,7 @@ from blumfeld.cluster.replica.purgatory import EXPIRED, Purgatory
 from blumfeld.env.clock import ManualClock, SystemClock
 
 
-class Tries:
+class RecordingCallback:
     """A completion callback that records the keys it is called with."""
 
     def __init__(self, *, succeed_with: str | None = None) -> None:
@@ -36,22 +36,22 @@ def purgatory(clock: ManualClock) -> Purgatory:
 
 
 async def test_successful_check_completes_the_operation(purgatory: Purgatory) -> None:
-    tries = Tries()
-    future = purgatory.wait(["a", "b"], 1000, tries)
+    callback = RecordingCallback()
+    future = purgatory.wait(["a", "b"], 1000, callback)
     purgatory.check("c")
     purgatory.check("a")
     assert not future.done()
-    tries.succeed_with = "yes"
+    callback.succeed_with = "yes"
     purgatory.check("b")
     assert await future == "yes"
-    assert tries.keys == ["a", "b"]
+    assert callback.keys == ["a", "b"]
     purgatory.check("a")
-    assert tries.keys == ["a", "b"], "a completed operation must not be watched"
+    assert callback.keys == ["a", "b"], "a completed operation must not be watched"
     assert len(purgatory) == 0
 
 
 async def test_timeout_completes_the_operation(purgatory: Purgatory, clock: ManualClock) -> None:
-    future = purgatory.wait(["a"], 100, Tries())
+    future = purgatory.wait(["a"], 100, RecordingCallback())
     clock.advance(ms=99)
     purgatory.expire()
     assert not future.done()
@@ -61,8 +61,8 @@ async def test_timeout_completes_the_operation(purgatory: Purgatory, clock: Manu
 
 
 async def test_operations_expire_in_deadline_order(purgatory: Purgatory, clock: ManualClock) -> None:
-    late = purgatory.wait(["a"], 500, Tries())
-    early = purgatory.wait(["a"], 100, Tries())
+    late = purgatory.wait(["a"], 500, RecordingCallback())
+    early = purgatory.wait(["a"], 100, RecordingCallback())
     clock.advance(ms=200)
     purgatory.expire()
     assert early.done()
@@ -71,8 +71,8 @@ async def test_operations_expire_in_deadline_order(purgatory: Purgatory, clock: 
 
 async def test_operation_expires_with_the_system_clock() -> None:
     purgatory = Purgatory(SystemClock())
-    late = purgatory.wait(["a"], 10_000, Tries())
-    assert await asyncio.wait_for(purgatory.wait(["a"], 20, Tries()), 2) == "expired"
+    late = purgatory.wait(["a"], 10_000, RecordingCallback())
+    assert await asyncio.wait_for(purgatory.wait(["a"], 20, RecordingCallback()), 2) == "expired"
     assert not late.done()
     purgatory.close()
     assert late.cancelled()
@@ -82,12 +82,15 @@ async def test_callback_exception_fails_only_its_own_operation(purgatory: Purgat
     def fail(key: Hashable) -> str | None:
         raise LookupError(str(key))
 
-    first, second = purgatory.wait(["a"], 1000, fail), purgatory.wait(["a"], 1000, Tries(succeed_with="yes"))
+    first, second = (
+        purgatory.wait(["a"], 1000, fail),
+        purgatory.wait(["a"], 1000, RecordingCallback(succeed_with="yes")),
+    )
     purgatory.check("a")
     with pytest.raises(LookupError, match="a"):
         await first
     assert await second == "yes"
-    first, second = purgatory.wait(["a"], 1000, fail), purgatory.wait(["a"], 1000, Tries())
+    first, second = purgatory.wait(["a"], 1000, fail), purgatory.wait(["a"], 1000, RecordingCallback())
     clock.advance(1)
     purgatory.expire()
     with pytest.raises(LookupError, match="EXPIRED"):
@@ -97,19 +100,19 @@ async def test_callback_exception_fails_only_its_own_operation(purgatory: Purgat
 
 
 async def test_cancelled_operation_is_removed(purgatory: Purgatory, clock: ManualClock) -> None:
-    tries = Tries()
-    future = purgatory.wait(["a"], 100, tries)
+    callback = RecordingCallback()
+    future = purgatory.wait(["a"], 100, callback)
     future.cancel()
     await asyncio.sleep(0)
     assert len(purgatory) == 0
     purgatory.check("a")
     clock.advance(1)
     purgatory.expire()
-    assert tries.keys == []
+    assert callback.keys == []
 
 
 async def test_check_right_after_cancellation_is_harmless(purgatory: Purgatory) -> None:
-    future = purgatory.wait(["a"], 100, Tries(succeed_with="yes"))
+    future = purgatory.wait(["a"], 100, RecordingCallback(succeed_with="yes"))
     future.cancel()
     purgatory.check("a")
     await asyncio.sleep(0)
@@ -118,7 +121,7 @@ async def test_check_right_after_cancellation_is_harmless(purgatory: Purgatory) 
 
 
 async def test_callback_may_check_another_key(purgatory: Purgatory) -> None:
-    second = purgatory.wait(["b"], 100, Tries(succeed_with="second"))
+    second = purgatory.wait(["b"], 100, RecordingCallback(succeed_with="second"))
 
     def wake(key: Hashable) -> str | None:
         purgatory.check("b")
@@ -139,7 +142,7 @@ async def test_callback_may_check_its_own_key(purgatory: Purgatory) -> None:
         return "yes"
 
     first = purgatory.wait(["a"], 100, once)
-    second = purgatory.wait(["a"], 100, Tries(succeed_with="also"))
+    second = purgatory.wait(["a"], 100, RecordingCallback(succeed_with="also"))
     purgatory.check("a")
     assert await second == "also"
     assert await first == "yes"
@@ -147,9 +150,9 @@ async def test_callback_may_check_its_own_key(purgatory: Purgatory) -> None:
 
 
 async def test_completed_operations_are_purged_before_their_deadlines(purgatory: Purgatory) -> None:
-    lasting = purgatory.wait(["other"], 30_000, Tries())
+    lasting = purgatory.wait(["other"], 30_000, RecordingCallback())
     for _ in range(10_000):
-        purgatory.wait(["a"], 30_000, Tries(succeed_with="yes"))
+        purgatory.wait(["a"], 30_000, RecordingCallback(succeed_with="yes"))
         purgatory.check("a")
     assert len(purgatory._deadlines) < 100
     assert len(purgatory) == 1
@@ -158,10 +161,10 @@ async def test_completed_operations_are_purged_before_their_deadlines(purgatory:
 
 async def test_one_timer_serves_all_operations_and_stops_when_empty(purgatory: Purgatory, clock: ManualClock) -> None:
     assert purgatory._timer is None
-    purgatory.wait(["a"], 500, Tries())
+    purgatory.wait(["a"], 500, RecordingCallback())
     timers: list[asyncio.TimerHandle | None] = []
     for timeout_ms in (500, 600, 100):
-        purgatory.wait(["a"], timeout_ms, Tries())
+        purgatory.wait(["a"], timeout_ms, RecordingCallback())
         timers.append(purgatory._timer)
     assert timers[0] is timers[1]
     assert timers[1] is not timers[2]
@@ -172,9 +175,9 @@ async def test_one_timer_serves_all_operations_and_stops_when_empty(purgatory: P
 
 
 async def test_matching_operations_can_be_expired_early(purgatory: Purgatory) -> None:
-    meant, others = Tries(), Tries()
+    meant, others = RecordingCallback(), RecordingCallback()
     hurried, waiting = purgatory.wait(["a"], 1000, meant), purgatory.wait(["a"], 1000, others)
-    purgatory.hurry(lambda attempt: attempt is meant)
+    purgatory.expire_matching(lambda attempt: attempt is meant)
     assert await hurried == "expired"
     assert (waiting.done(), others.keys, len(purgatory)) == (False, [], 1)
     purgatory.close()

@@ -13,7 +13,7 @@ import pytest
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.list_offsets import list_offsets
 from blumfeld.cluster.replica.partition import Partition
-from blumfeld.cluster.replica.replica_fetcher import Fetchers
+from blumfeld.cluster.replica.replica_fetcher import ReplicaFetcherManager
 from blumfeld.concurrency import budgets
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.clock import SystemClock
@@ -26,10 +26,10 @@ from blumfeld.protocol.messages.fetch import FetchResponse
 from blumfeld.protocol.messages.metadata_log import BrokerRegistrationChangeRecord, RegisterBrokerRecord
 from blumfeld.storage.log.log_config import LogConfig
 from tests.cluster.peers import Peer, listening
-from tests.cluster.world import Member, World, batch, context
+from tests.cluster.world import FakeBroker, FakeCluster, batch, context
 
 
-class Replicating(World):
+class ListeningCluster(FakeCluster):
     """A two-broker cluster in which broker 1 has a listener and broker 2 has real fetchers."""
 
     def __init__(self) -> None:
@@ -55,7 +55,7 @@ class Replicating(World):
         self.members[node_id].membership.broker_epoch = epoch
 
 
-def leader_peer(member: Member) -> Peer:
+def leader_peer(member: FakeBroker) -> Peer:
     """Return a node that serves Fetch and ListOffsets from this broker."""
     member.with_purgatory()
 
@@ -78,13 +78,13 @@ def flush(partition: Partition, offset: int) -> Future[int]:
 
 
 @asynccontextmanager
-async def fetching(world: Replicating, **properties: str) -> AsyncIterator[Fetchers]:
+async def fetching(world: ListeningCluster, **properties: str) -> AsyncIterator[ReplicaFetcherManager]:
     """Run real fetchers on broker 2."""
     member = world[2]
     env = Env(SystemClock(), SeededEntropy(2), member.disk, RealNetwork())
     config = Config([Layer("test", {"replica.fetch.backoff.ms": "200", **properties})])
-    fetchers = Fetchers(env, config, member.membership, "PLAINTEXT", member.replicas.settle, flush)
-    member.replicas._followed = fetchers
+    fetchers = ReplicaFetcherManager(env, config, member.membership, "PLAINTEXT", member.replicas.notify_waiters, flush)
+    member.replicas._fetchers = fetchers
     try:
         yield fetchers
     finally:
@@ -98,14 +98,14 @@ async def until(condition: Callable[[], bool], seconds: float = 3.0) -> None:
 
 
 @pytest.fixture
-async def world() -> AsyncIterator[Replicating]:
-    world = Replicating()
+async def world() -> AsyncIterator[ListeningCluster]:
+    world = ListeningCluster()
     async with listening(world.peer):
         world.listens(1, world.peer.port)
         yield world
 
 
-async def test_records_arrive_as_they_are_written(world: Replicating) -> None:
+async def test_records_arrive_as_they_are_written(world: ListeningCluster) -> None:
     async with fetching(world):
         world.create_topic([1, 2])
         for number in range(20):
@@ -114,7 +114,7 @@ async def test_records_arrive_as_they_are_written(world: Replicating) -> None:
         assert world[2].values() == [str(number) for number in range(20)]
 
 
-async def test_a_partition_added_during_a_long_poll_does_not_wait_for_its_end(world: Replicating) -> None:
+async def test_a_partition_added_during_a_long_poll_does_not_wait_for_its_end(world: ListeningCluster) -> None:
     async with fetching(world, **{"replica.fetch.wait.max.ms": "30000"}):
         world.create_topic([1, 2], name="a")
         await until(lambda: len(world[1].broker.fetch_sessions) == 1)
@@ -124,15 +124,15 @@ async def test_a_partition_added_during_a_long_poll_does_not_wait_for_its_end(wo
             partition = world[1].replicas.find_by_name(f"b{number}", 0)
             assert partition is not None
             partition.append_as_leader(batch("x"), acks=1, now=world.clock.monotonic(), now_ms=world.clock.time_ms())
-            world[1].replicas.settle(partition)
+            world[1].replicas.notify_waiters(partition)
             await until(lambda: partition.high_watermark == 1, 1.0)  # noqa: B023  awaited in this iteration
         assert len(world[1].broker.fetch_sessions) == 1
 
 
-async def test_partition_added_while_both_connections_are_busy_is_fetched_next(world: Replicating) -> None:
+async def test_partition_added_while_both_connections_are_busy_is_fetched_next(world: ListeningCluster) -> None:
     """An Apache Kafka leader responds to a superseded fetch only after its max wait."""
     held: list[asyncio.Future[Any]] = []
-    serve = world.peer.answers[ApiKey.FETCH]
+    serve = world.peer.handlers[ApiKey.FETCH]
 
     def hold(request: Any) -> Any:
         if request.session_epoch == 0:
@@ -140,7 +140,7 @@ async def test_partition_added_while_both_connections_are_busy_is_fetched_next(w
         held.append(asyncio.get_running_loop().create_future())
         return held[-1]
 
-    world.peer.answers[ApiKey.FETCH] = hold
+    world.peer.handlers[ApiKey.FETCH] = hold
     async with fetching(world) as fetchers:
         for number, name in enumerate("ab", 1):
             world.create_topic([1, 2], name=name)
@@ -154,19 +154,21 @@ async def test_partition_added_while_both_connections_are_busy_is_fetched_next(w
 
 
 async def test_response_with_many_partitions_yields_to_the_event_loop(
-    world: Replicating, monkeypatch: pytest.MonkeyPatch
+    world: ListeningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(budgets, "DEFAULT_SLICE_S", 0.0)
     loop, follower, partitions = asyncio.get_running_loop(), world[2], range(10)
-    turns, settled = 0, list[int]()
+    iterations, settled = 0, list[int]()
 
     def next_turn() -> None:
-        nonlocal turns
-        turns += 1
+        nonlocal iterations
+        iterations += 1
         loop.call_soon(next_turn)
 
-    settle = follower.replicas.settle
-    monkeypatch.setattr(follower.replicas, "settle", lambda partition: (settled.append(turns), settle(partition)))
+    settle = follower.replicas.notify_waiters
+    monkeypatch.setattr(
+        follower.replicas, "notify_waiters", lambda partition: (settled.append(iterations), settle(partition))
+    )
     async with fetching(world) as fetchers:
         epoch, follower.membership.broker_epoch = follower.membership.broker_epoch, -1
         world.create_topic([1, 2], partitions=len(partitions))
@@ -174,14 +176,14 @@ async def test_response_with_many_partitions_yields_to_the_event_loop(
             world[1].produce("a", index=index)
         settled.clear()
         follower.membership.broker_epoch = epoch
-        fetchers.registered()
+        fetchers.on_registered()
         next_turn()
         await until(lambda: len(settled) >= len(partitions))
         assert len(set(settled[: len(partitions)])) == len(partitions)
         assert all(follower.values(index) == ["a"] for index in partitions)
 
 
-async def test_nothing_is_fetched_before_the_broker_is_registered(world: Replicating) -> None:
+async def test_nothing_is_fetched_before_the_broker_is_registered(world: ListeningCluster) -> None:
     async with fetching(world) as fetchers:
         epoch = world[2].membership.broker_epoch
         world[2].membership.broker_epoch = -1
@@ -190,11 +192,11 @@ async def test_nothing_is_fetched_before_the_broker_is_registered(world: Replica
         await asyncio.sleep(0.05)
         assert world[2].values() == []
         world[2].membership.broker_epoch = epoch
-        fetchers.registered()
+        fetchers.on_registered()
         await until(lambda: world[2].values() == ["a"])
 
 
-async def test_stopped_fetchers_ignore_new_metadata(world: Replicating) -> None:
+async def test_stopped_fetchers_ignore_new_metadata(world: ListeningCluster) -> None:
     async with fetching(world) as fetchers:
         world.create_topic([1, 2])
         world[1].produce("a")
@@ -207,7 +209,7 @@ async def test_stopped_fetchers_ignore_new_metadata(world: Replicating) -> None:
         assert not fetchers._fetchers
 
 
-async def test_fetcher_reconnects_after_a_broken_connection(world: Replicating) -> None:
+async def test_fetcher_reconnects_after_a_broken_connection(world: ListeningCluster) -> None:
     async with fetching(world):
         world.create_topic([1, 2])
         world[1].produce("a")
@@ -217,17 +219,17 @@ async def test_fetcher_reconnects_after_a_broken_connection(world: Replicating) 
         await until(lambda: world[2].values() == ["a", "b"])
 
 
-async def test_unfenced_follower_replaces_its_stale_connections(world: Replicating) -> None:
+async def test_unfenced_follower_replaces_its_stale_connections(world: ListeningCluster) -> None:
     async with fetching(world):
         world.listens(2, 1)
         world.create_topic([1, 2])
         world[1].produce("a")
         await until(lambda: world[2].values() == ["a"])
-        serve, seen = world.peer.answers[ApiKey.FETCH], len(world.peer.seen)
-        world.peer.answers[ApiKey.FETCH] = lambda _: None
+        serve, seen = world.peer.handlers[ApiKey.FETCH], len(world.peer.seen)
+        world.peer.handlers[ApiKey.FETCH] = lambda _: None
         world[1].produce("b")  # ends a long poll
         await until(lambda: len(world.peer.seen) > seen)  # this request gets no response
-        world.peer.answers[ApiKey.FETCH] = serve
+        world.peer.handlers[ApiKey.FETCH] = serve
         world[1].produce("c")
         await asyncio.sleep(0.05)
         assert "c" not in world[2].values()
@@ -238,7 +240,7 @@ async def test_unfenced_follower_replaces_its_stale_connections(world: Replicati
 
 
 async def test_unreachable_leader_is_retried() -> None:
-    world = Replicating()
+    world = ListeningCluster()
     async with listening(leader_peer(world[1])) as peer:
         port = peer.port
     async with fetching(world):
@@ -250,7 +252,7 @@ async def test_unreachable_leader_is_retried() -> None:
             await until(lambda: world[2].values() == ["a"])
 
 
-async def test_fetcher_uses_the_leaders_new_address(world: Replicating) -> None:
+async def test_fetcher_uses_the_leaders_new_address(world: ListeningCluster) -> None:
     async with fetching(world, **{"replica.fetch.wait.max.ms": "30000"}):
         world.create_topic([1, 2])
         world[1].produce("a")
@@ -262,7 +264,7 @@ async def test_fetcher_uses_the_leaders_new_address(world: Replicating) -> None:
             assert elsewhere.transports
 
 
-async def test_fetcher_without_partitions_is_stopped(world: Replicating) -> None:
+async def test_fetcher_without_partitions_is_stopped(world: ListeningCluster) -> None:
     async with fetching(world) as fetchers:
         world.create_topic([1, 2])
         await until(lambda: len(world[1].broker.fetch_sessions) == 1)
@@ -271,7 +273,7 @@ async def test_fetcher_without_partitions_is_stopped(world: Replicating) -> None
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-async def test_follower_behind_the_log_start_resets_with_list_offsets(world: Replicating) -> None:
+async def test_follower_behind_the_log_start_resets_with_list_offsets(world: ListeningCluster) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     for _ in range(5):
@@ -283,7 +285,7 @@ async def test_follower_behind_the_log_start_resets_with_list_offsets(world: Rep
         assert world[2].partition().log_start_offset == 3
 
 
-async def test_flush_policy_applies_on_followers(world: Replicating) -> None:
+async def test_flush_policy_applies_on_followers(world: ListeningCluster) -> None:
     async with fetching(world):
         world.create_topic([1, 2])
         log = world[2].partition().log
@@ -294,7 +296,7 @@ async def test_flush_policy_applies_on_followers(world: Replicating) -> None:
             assert log.recovery_point == log.log_end_offset, "acknowledged records must be flushed"
 
 
-async def test_stopping_leaves_no_task_behind(world: Replicating) -> None:
+async def test_stopping_leaves_no_task_behind(world: ListeningCluster) -> None:
     async with fetching(world):
         world.create_topic([1, 2])
         await until(lambda: len(world[1].broker.fetch_sessions) == 1)

@@ -34,7 +34,7 @@ from blumfeld.storage.directories.checkpoint import encode_partition_metadata
 from blumfeld.storage.directories.strays import StrayLog, list_strays
 from blumfeld.storage.log.verification import check_batches
 from tests.storage.builders import sized_batch
-from tests.storage.office import ID_A, ID_B, Office, everything, fill
+from tests.storage.office import ID_A, ID_B, LogManagerHarness, all_offsets, fill
 
 BATCH_BYTES = 1000
 OTHER_DIRECTORY = b"o" * 16
@@ -44,7 +44,7 @@ class Broker:
     """Broker 1. `history` is the metadata log; a start replays it as records or loads it as a snapshot."""
 
     def __init__(self, disk: Disk, *roots: str) -> None:
-        self.office = Office(disk, ManualClock(), *roots)
+        self.office = LogManagerHarness(disk, ManualClock(), *roots)
         self.root = Path(roots[0])
         self.history: list[Record] = []
         self.reported: list[bytes] = []
@@ -59,14 +59,14 @@ class Broker:
             self.office.clock,
             Config([Layer("test", self.office.properties)]),
             wake=Mock(),
-            followed=Mock(),
+            fetchers=Mock(),
             propose=Mock(),
-            note_directory=lambda _topic_id, _index, directory: self.reported.append(directory),
+            report_directory=lambda _topic_id, _index, directory: self.reported.append(directory),
         )
         delta = MetadataDelta(EMPTY_IMAGE).replay_all(self.history)
         image = delta.apply(len(self.history), 1)
         self.replicas.apply(difference(EMPTY_IMAGE, image) if from_snapshot else delta, image)
-        self.replicas.begin()
+        self.replicas.start()
         self.replicas.remove_strays()
 
     def stop(self) -> None:
@@ -116,7 +116,7 @@ class Broker:
     @property
     def offsets(self) -> list[int] | None:
         """The offsets that the replica has, or None if it is offline."""
-        return None if self.replicas.find_by_name("t", 0) is None else everything(self.partition.log)
+        return None if self.replicas.find_by_name("t", 0) is None else all_offsets(self.partition.log)
 
     @property
     def strays(self) -> list[StrayLog]:
@@ -174,7 +174,7 @@ def test_an_unknown_log_becomes_a_stray_that_each_start_lists(broker: Broker, ca
     (stray,) = broker.strays
     assert stray[1:] == ("t", 0, ID_A, 9 * BATCH_BYTES, 0)
     assert f"to {stray.path} (9000 bytes)" in caplog.text
-    broker.office.turn(ms=30 * 86_400_000)
+    broker.office.advance(ms=30 * 86_400_000)
     broker.stop()
     caplog.clear()
     broker.start()
@@ -252,7 +252,7 @@ def test_a_broker_in_memory_keeps_no_strays() -> None:
     broker = Broker(MemoryDisk(), "/data")
     broker.fill()
     broker.commit(REMOVALS[0], as_snapshot=True)
-    broker.office.turn()
+    broker.office.advance()
     assert not [name for name in broker.office.disk.list("/data") if name.startswith("t-0")]
 
 
@@ -262,7 +262,7 @@ def test_default_retention_does_not_apply_before_the_metadata_is_loaded(broker: 
     broker.stop()
     waiting = broker.office.open()
     for _ in range(3):
-        broker.office.turn(ms=30 * 86_400_000)
+        broker.office.advance(ms=30 * 86_400_000)
     waiting.close(1)
     broker.start()
     assert broker.offsets == list(range(9))
@@ -358,7 +358,7 @@ def test_the_only_replica_continues_after_files_were_removed(broker: Broker, acc
 
 def test_a_checkpoint_proves_a_deleted_directory_after_a_kill(broker: Broker) -> None:
     broker.fill()
-    broker.office.turn(ms=61_000)
+    broker.office.advance(ms=61_000)
     broker.office.release()
     shutil.rmtree(broker.root / "t-0")
     broker.history.append(change(leader=-1))
@@ -368,7 +368,7 @@ def test_a_checkpoint_proves_a_deleted_directory_after_a_kill(broker: Broker) ->
 
 def test_a_recreated_empty_topic_is_not_taken_for_lost_after_a_kill(broker: Broker) -> None:
     broker.fill()
-    broker.office.turn(ms=61_000)
+    broker.office.advance(ms=61_000)
     broker.commit(REMOVALS[0], *broker.topic(ID_B))
     broker.office.release()
     shutil.rmtree(next(broker.root.glob("*-delete")))
@@ -420,7 +420,7 @@ def test_a_follower_saves_committed_records_that_its_leader_lacks(
     broker.partition.log.update_high_watermark(high_watermark)
     broker.commit(change(leader=2, isr=[2]))
     assert broker.partition.truncate_to(offset)
-    broker.office.turn(ms=120_000)
+    broker.office.advance(ms=120_000)
     assert broker.offsets == list(range(offset))
     expected = [list(range(offset, 9))] if offset < high_watermark else []
     assert [saved_offsets(stray) for stray in broker.strays] == expected
@@ -461,7 +461,7 @@ def test_a_log_that_is_truncated_entirely_is_moved_and_not_copied(broker: Broker
 
 def test_recovery_does_not_save_the_zeros_that_a_power_cut_leaves(broker: Broker) -> None:
     broker.fill()
-    broker.office.turn(ms=6_000)
+    broker.office.advance(ms=6_000)
     broker.office.release()
     broker.segment(6).write_bytes(broker.segment(6).read_bytes()[:BATCH_BYTES] + bytes(2 * BATCH_BYTES))
     broker.start()

@@ -9,20 +9,20 @@ from blumfeld.env.memory_disk import MemoryFile
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log
-from tests.cluster.world import TOPIC, World, batch
+from tests.cluster.world import TOPIC, FakeCluster, batch
 
 
 def test_topic_is_not_found_by_name_once_its_deletion_has_begun() -> None:
-    world = World(1)
+    world = FakeCluster(1)
     old, other = world.create_topic([1], partitions=3), world.create_topic([1], name="other")
-    world.deaf.add(1)
+    world.metadata_blocked.add(1)
     world.delete_topic()
     member, replicas = world[1], world[1].replicas
-    steps = replicas.applying(difference(member.image, world.image), world.image)
+    steps = replicas.apply_steps(difference(member.image, world.image), world.image)
     next(steps)
     assert replicas.find(old, 2) is not None
     assert [replicas.find_by_name(TOPIC, index) for index in range(3)] == [None] * 3
-    assert replicas.why_missing(TOPIC, 2) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert replicas.missing_partition_error(TOPIC, 2) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     for _ in steps:
         pass
     assert [partition.topic_id for partition in replicas.all()] == [other]
@@ -33,8 +33,8 @@ def test_topic_is_not_found_by_name_once_its_deletion_has_begun() -> None:
 
 
 def test_log_without_a_topic_id_is_kept_only_on_an_isr_member() -> None:
-    world = World(3)
-    world.deaf |= {2, 3}
+    world = FakeCluster(3)
+    world.metadata_blocked |= {2, 3}
     world.create_topic([1, 2, 3])
     world.elect(1, [1, 3])
     world[1].produce("new")
@@ -43,7 +43,7 @@ def test_log_without_a_topic_id_is_kept_only_on_an_isr_member() -> None:
         log = Log.open(f"/data/{TOPIC}-0", LogConfig(), logs.disk, world.clock)
         log.append_as_leader(batch("whose?"), 0, now_ms=world.clock.time_ms())
         logs.by_name[TOPIC, 0] = log
-        world.deaf.remove(node_id)
+        world.metadata_blocked.remove(node_id)
         world.publish(node_id)
     assert world[3].values() == ["whose?"]
     assert world[2].values() == []
@@ -52,8 +52,8 @@ def test_log_without_a_topic_id_is_kept_only_on_an_isr_member() -> None:
 
 
 def test_log_without_a_topic_id_is_kept_if_metadata_has_no_directory() -> None:
-    world = World(2)
-    world.deaf.add(2)
+    world = FakeCluster(2)
+    world.metadata_blocked.add(2)
     world.create_topic([2, 1])
     logs = world[2].logs
     log = logs.by_name[TOPIC, 0] = Log.open(f"/data/{TOPIC}-0", LogConfig(), logs.disk, world.clock)
@@ -65,27 +65,27 @@ def test_log_without_a_topic_id_is_kept_if_metadata_has_no_directory() -> None:
 def test_leader_change_prefetches_the_last_page_of_the_log(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    world = World(2)
+    world = FakeCluster(2)
     world.create_topic([1, 2], partitions=2)
     for index in range(2):
         world[1].produce("value", index=index)
     world[2].fetch(world[1])
-    asked: list[tuple[str, int]] = []
-    monkeypatch.setattr(MemoryFile, "is_cached", lambda file, position, size: asked.append((file.path, position)))
+    requested: list[tuple[str, int]] = []
+    monkeypatch.setattr(MemoryFile, "is_cached", lambda file, position, size: requested.append((file.path, position)))
     world.elect(2, [1, 2])
     world.change(1, isr=[1])
     end = world[2].partition().log.size
-    assert asked == [(f"/data/{TOPIC}-0/{0:020}.log", end - 1)] * 2
+    assert requested == [(f"/data/{TOPIC}-0/{0:020}.log", end - 1)] * 2
 
 
 def test_isr_change_wakes_waiters_only_on_the_leader_and_only_once() -> None:
-    world = World(3)
+    world = FakeCluster(3)
     world.create_topic([1, 2, 3])
     world.replicate()
     leader = world[1].partition()
     for act, news in (
         (lambda: world.change(isr=[1, 2]), [leader.committed]),  # broker 3 is proposed again at once
-        (lambda: world.decide_isr(world[1], publish=False), [leader.committed]),
+        (lambda: world.complete_isr_change(world[1], publish=False), [leader.committed]),
         (lambda: world.publish(1), []),
         (lambda: world.publish(2), []),
     ):
@@ -98,7 +98,7 @@ def test_isr_change_wakes_waiters_only_on_the_leader_and_only_once() -> None:
 
 
 def test_new_leader_counts_the_isr_shrink_of_a_failover() -> None:
-    world = World(3)
+    world = FakeCluster(3)
     world.create_topic([1, 2, 3], partitions=2)
     world.change(1, isr=[1, 2])
     world.elect(2, [2, 3])

@@ -4,26 +4,26 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.replica.replication_throttle import throttles
+from blumfeld.cluster.replica.replication_throttle import build_throttles
 from blumfeld.config.sources import Config
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
-from tests.cluster.world import TOPIC, World
+from tests.cluster.world import TOPIC, FakeCluster
 
 TOPICS, BROKERS = 2, 4
 
 
 @pytest.fixture(params=["leader", "follower"])
-def world(request: pytest.FixtureRequest) -> World:
+def world(request: pytest.FixtureRequest) -> FakeCluster:
     """Broker 2 is an out-of-sync follower of broker 1. One of them is throttled to 1,000 bytes per second."""
-    world = World(2)
+    world = FakeCluster(2)
     world.create_topic([1, 2])
     world.change(isr=[1])
     slow = 1 if request.param == "leader" else 2
-    said = {(TOPICS, TOPIC, "replicas"): f"7:1, 0:{slow}", (BROKERS, str(slow), "rate"): "1000"}
-    for (kind, name, what), value in said.items():
+    configs = {(TOPICS, TOPIC, "replicas"): f"7:1, 0:{slow}", (BROKERS, str(slow), "rate"): "1000"}
+    for (kind, name, what), value in configs.items():
         config = f"{request.param}.replication.throttled.{what}"
         world.commit(ConfigRecord(resource_type=kind, resource_name=name, name=config, value=value))
-    sending, fetching = throttles(slow, Config(), world.image)
+    sending, fetching = build_throttles(slow, Config(), world.image)
     assert (sending is None, fetching is None) == (slow == 2, slow == 1)
     world[1].replicas.throttle = sending
     replication = world[2].replication(1)
@@ -32,12 +32,12 @@ def world(request: pytest.FixtureRequest) -> World:
     return world
 
 
-def produce(world: World, count: int) -> None:
+def produce(world: FakeCluster, count: int) -> None:
     for _ in range(count):
         world[1].produce("x" * 2000)
 
 
-def test_out_of_sync_replica_is_throttled(world: World) -> None:
+def test_out_of_sync_replica_is_throttled(world: FakeCluster) -> None:
     produce(world, 3)
     ends = []
     for _ in range(12):
@@ -49,7 +49,7 @@ def test_out_of_sync_replica_is_throttled(world: World) -> None:
     assert ends[-1] == 3
 
 
-def test_in_sync_replica_is_never_throttled(world: World) -> None:
+def test_in_sync_replica_is_never_throttled(world: FakeCluster) -> None:
     world.replicate()
     world.change(isr=[1, 2])
     for end in range(1, 6):

@@ -6,15 +6,15 @@ from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group import expiry, records
 from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import SESSION_MS, START_MS, World
+from tests.coordinator.group.world import SESSION_MS, START_MS, GroupHarness
 
 RETENTION = 100_000
 CHECK = 10_000
 T0 = ("orders", 0)
 
 
-def world_with_retention() -> World:
-    return World(offsets_retention_ms=RETENTION, retention_check_interval_ms=CHECK)
+def world_with_retention() -> GroupHarness:
+    return GroupHarness(offsets_retention_ms=RETENTION, retention_check_interval_ms=CHECK)
 
 
 def test_simple_group_offsets_expire_by_their_commit_time() -> None:
@@ -37,7 +37,7 @@ def test_offsets_expire_after_the_group_becomes_empty() -> None:
     for _ in range(2 * RETENTION // SESSION_MS):
         world.advance(SESSION_MS - 1)
         ada.heartbeat()
-    ada.leave()
+    ada.remove()
     world.advance(RETENTION - CHECK)
     assert world.offsets() == {T0: 1}
     world.advance(2 * CHECK)
@@ -99,7 +99,7 @@ def test_group_with_a_pending_member_does_not_expire() -> None:
     world = world_with_retention()
     member_id = world.join(session_timeout_ms=2 * CHECK).response.member_id
     world.advance(CHECK)
-    world.join(member_id=member_id).assert_parked()
+    world.join(member_id=member_id).assert_pending()
 
 
 def test_group_that_never_had_members_expires() -> None:
@@ -118,7 +118,7 @@ def test_expiration_writes_tombstones_in_batches() -> None:
     written = len(world.log)
     world.advance(CHECK)
     assert len(world.log) - written <= budgets.EXPIRY_TOMBSTONES + 1
-    world.advance(10 * expiry.NEXT_TURN_MS)
+    world.advance(10 * expiry.SLICE_INTERVAL_MS)
     assert (world.state(), world.state("other")) == ("Dead", "Dead")
 
 
@@ -140,6 +140,6 @@ def test_offsets_of_a_deleted_topic_are_removed_immediately() -> None:
     world.commit({("orders", 1): 2}, topic_id=new)
     world.commit({("orders", 2): 3})
     world.commit({("users", 0): 4}, topic_id=old, group_id="h")
-    world.carry_out(world.machine.forget_topics([("orders", old), ("users", new)]))
+    world.apply_decision(world.machine.on_topics_deleted([("orders", old), ("users", new)]))
     assert world.offsets() == {("orders", 1): 2}, "an offset without a topic ID belongs to the deleted topic"
     assert world.offsets("h") == {("users", 0): 4}

@@ -128,7 +128,7 @@ async def test_replica_removed_during_loading_does_not_block_other_partitions(
     monkeypatch.setattr(ReplicaLog, "read", read_and_go)
     brokers.fail_over(2, [2])
     await brokers.loaded(2)
-    assert sorted([*going, *brokers.groups[2].runtime.led]) == [0, 1, 2]
+    assert sorted([*going, *brokers.groups[2].runtime.led_partitions]) == [0, 1, 2]
 
 
 async def test_a_new_epoch_of_the_same_leader_changes_nothing(make_brokers: Make) -> None:
@@ -205,10 +205,10 @@ async def test_offsets_topic_is_created_once_on_demand(make_brokers: Make) -> No
     assert not topic.exists
     assert all(await asyncio.gather(topic.ensure(1_000), topic.ensure(1_000)))
     assert await topic.ensure(1_000)
-    (asked,) = brokers.controller.asked
-    (made,) = asked.topics
-    assert (made.name, made.num_partitions, made.replication_factor) == (OFFSETS_TOPIC, 3, 1)
-    assert {c.name: c.value for c in made.configs} == {
+    (asked,) = brokers.controller.requests
+    (created,) = asked.topics
+    assert (created.name, created.num_partitions, created.replication_factor) == (OFFSETS_TOPIC, 3, 1)
+    assert {c.name: c.value for c in created.configs} == {
         "cleanup.policy": "compact",
         "compression.type": "producer",
         "segment.bytes": "104857600",
@@ -220,17 +220,17 @@ async def test_failed_topic_creation_is_logged_and_retried(
 ) -> None:
     brokers = make_brokers(with_topic=False)
     topic = brokers.groups[1].topic
-    brokers.controller.refusal = ErrorCode.INVALID_REPLICATION_FACTOR
+    brokers.controller.error = ErrorCode.INVALID_REPLICATION_FACTOR
     assert not await topic.ensure(5_000)
     assert OFFSETS_TOPIC in caplog.text
-    brokers.controller.refusal = ErrorCode.NONE
+    brokers.controller.error = ErrorCode.NONE
     assert await topic.ensure(5_000)
 
 
 async def test_concurrent_topic_creation_by_another_broker_is_accepted(make_brokers: Make) -> None:
     brokers = make_brokers(with_topic=False)
     topic = brokers.groups[1].topic
-    brokers.controller.refusal = ErrorCode.TOPIC_ALREADY_EXISTS
+    brokers.controller.error = ErrorCode.TOPIC_ALREADY_EXISTS
     waiting = asyncio.ensure_future(topic.ensure(5_000))
     for _ in range(5):
         await asyncio.sleep(0)
@@ -241,5 +241,5 @@ async def test_concurrent_topic_creation_by_another_broker_is_accepted(make_brok
 
 async def test_waiting_for_the_topic_metadata_times_out(make_brokers: Make) -> None:
     brokers = make_brokers(with_topic=False)
-    brokers.controller.refusal = ErrorCode.TOPIC_ALREADY_EXISTS
+    brokers.controller.error = ErrorCode.TOPIC_ALREADY_EXISTS
     assert not await brokers.groups[1].topic.ensure(20)

@@ -10,10 +10,10 @@ import pytest
 
 from blumfeld.coordinator.group import join as join_module
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import SESSION_MS, World
+from tests.coordinator.group.world import SESSION_MS, GroupHarness
 
 
-def joined(world: World, count: int) -> list[str]:
+def joined(world: GroupHarness, count: int) -> list[str]:
     """Join and sync `count` members and return their IDs, the leader's first."""
     ids = [world.join().response.member_id for _ in range(count)]
     joins = [world.join(member_id=member_id) for member_id in ids]
@@ -30,7 +30,7 @@ def joined(world: World, count: int) -> list[str]:
 
 
 def test_member_is_rejected_if_the_group_record_would_be_too_large() -> None:
-    world = World()
+    world = GroupHarness()
     world.max_record_bytes = 1_000
     (ada,) = world.stable("g", "ada", protocols=(("range", b"x" * 600),))
     world.join(protocols=(("range", b"x" * 401),)).assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
@@ -44,7 +44,7 @@ def test_member_is_rejected_if_the_group_record_would_be_too_large() -> None:
 
 
 def test_rejoining_static_member_is_not_counted_twice_for_record_size() -> None:
-    world = World()
+    world = GroupHarness()
     world.max_record_bytes = 1_000
     world.rebalance(world.consumer("ada", instance_id="ada", protocols=(("range", b"x" * 600),)))
     world.join(instance_id="ada", protocols=(("range", b"x" * 1_001),)).assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
@@ -54,10 +54,10 @@ def test_rejoining_static_member_is_not_counted_twice_for_record_size() -> None:
 
 def test_number_of_pending_members_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(join_module, "MAX_PENDING_JOINS", 3)
-    world = World()
+    world = GroupHarness()
     first = [world.join() for _ in range(3)]
     world.join().assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
-    world.join(member_id=first[0].response.member_id).assert_parked()
+    world.join(member_id=first[0].response.member_id).assert_pending()
     world.join().assert_error(ErrorCode.MEMBER_ID_REQUIRED)
     world.advance(SESSION_MS)
     world.join().assert_error(ErrorCode.MEMBER_ID_REQUIRED)
@@ -65,12 +65,12 @@ def test_number_of_pending_members_is_limited(monkeypatch: pytest.MonkeyPatch) -
 
 @pytest.mark.parametrize("longest", ["x" * 32_767, "\N{GRINNING FACE}" * 8_191], ids=["letters", "signs"])
 def test_maximum_length_ids_do_not_break_the_group_record(longest: str) -> None:
-    world = World()
+    world = GroupHarness()
     (bob,) = world.stable("g", "bob")
     static = world.join(instance_id=longest)
     dynamic = world.join(client_id=longest, version=3)
     bob.join()
-    assert len(bob.take_join().members) == 3
+    assert len(bob.apply_join_response().members) == 3
     bob.sync().ok()
     assert world.state() == "Stable"
     for joined in (static, dynamic):
@@ -79,7 +79,7 @@ def test_maximum_length_ids_do_not_break_the_group_record(longest: str) -> None:
 
 
 def test_oversized_commit_is_rejected_before_its_records_are_built() -> None:
-    world = World()
+    world = GroupHarness()
     world.max_record_bytes = 10_000
     many = world.commit({("t", n): n for n in range(251)})
     assert {p.error_code for t in many.response.topics for p in t.partitions} == {ErrorCode.UNKNOWN_SERVER_ERROR}
@@ -88,14 +88,14 @@ def test_oversized_commit_is_rejected_before_its_records_are_built() -> None:
 
 
 def test_group_with_thousands_of_members() -> None:
-    world = World()
+    world = GroupHarness()
     ids = joined(world, 3_000)
     generation = world.group().generation
     assert len(world.machine.describe("g", 6).members) == 3_000
     for member_id in ids:
         world.heartbeat(member_id, generation).ok()
     assert len(world.restarted().group().members) == 3_000
-    world.leave(*ids[1:]).ok()
+    world.remove(*ids[1:]).ok()
     assert world.join(member_id=ids[0]).ok().generation_id == generation + 1
     world.advance(SESSION_MS)
     assert world.state() == "Empty"
@@ -119,6 +119,6 @@ def costs(work: Callable[[int], object], size: int) -> int:
 
 def test_costs_are_linear_in_the_number_of_members() -> None:
     """Four times the members cost about four times as much; quadratic work would cost sixteen times."""
-    small = costs(lambda n: joined(World(), n), 250)
-    large = costs(lambda n: joined(World(), n), 1_000)
+    small = costs(lambda n: joined(GroupHarness(), n), 250)
+    large = costs(lambda n: joined(GroupHarness(), n), 1_000)
     assert large < 5 * small

@@ -7,19 +7,19 @@ from typing import Any
 from blumfeld.coordinator.group.config import NEW_MEMBER_JOIN_TIMEOUT_MS
 from blumfeld.coordinator.runtime.decision import Decision
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import REBALANCE_MS, SESSION_MS, World
+from tests.coordinator.group.world import REBALANCE_MS, SESSION_MS, GroupHarness
 
 
 def test_new_member_extends_the_initial_rebalance_delay() -> None:
-    world = World(initial_rebalance_delay_ms=3_000)
+    world = GroupHarness(initial_rebalance_delay_ms=3_000)
     ada, bob = world.consumer("ada"), world.consumer("bob")
-    ada.join().assert_parked()
+    ada.join().assert_pending()
     world.advance(2_999)
-    bob.join().assert_parked()
+    bob.join().assert_pending()
     world.advance(1)
-    ada.joining.assert_parked()  # bob's join extended the delay
+    ada.joining.assert_pending()  # bob's join extended the delay
     world.advance(2_998)
-    ada.joining.assert_parked()
+    ada.joining.assert_pending()
     world.advance(1)
     assert len(ada.joining.ok().members) == 2
     bob.joining.ok()
@@ -27,48 +27,48 @@ def test_new_member_extends_the_initial_rebalance_delay() -> None:
 
 
 def test_initial_delay_is_measured_from_the_last_join() -> None:
-    world = World(initial_rebalance_delay_ms=3_000)
+    world = GroupHarness(initial_rebalance_delay_ms=3_000)
     ada, bob = world.consumer("ada"), world.consumer("bob")
     ada.join()
     world.advance(10)
     bob.join()
     world.advance(2_999)
-    ada.joining.assert_parked()
+    ada.joining.assert_pending()
     world.advance(1)
     assert len(ada.joining.ok().members) == 2
 
 
 def test_the_first_rebalance_ends_at_the_rebalance_timeout() -> None:
-    world = World(initial_rebalance_delay_ms=3_000)
+    world = GroupHarness(initial_rebalance_delay_ms=3_000)
     first = world.consumer("first", rebalance_timeout_ms=7_000)
     first.join()
     for name in ("second", "third"):
         world.advance(2_500)
         world.consumer(name, rebalance_timeout_ms=7_000).join()
     world.advance(1_999)
-    first.joining.assert_parked()
+    first.joining.assert_pending()
     world.advance(1)
     first.joining.ok()
 
 
 def test_initial_delay_is_not_extended_without_new_members() -> None:
-    world = World(initial_rebalance_delay_ms=3_000)
+    world = GroupHarness(initial_rebalance_delay_ms=3_000)
     ada = world.consumer("ada")
     ada.join()
     world.advance(2_999)
-    ada.joining.assert_parked()
+    ada.joining.assert_pending()
     world.advance(1)
     ada.joining.ok()
 
 
 def test_member_that_does_not_rejoin_within_the_rebalance_timeout_is_removed() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = world.stable("g", "ada", "bob")
     cyd = world.consumer("cyd")
-    cyd.join().assert_parked()
+    cyd.join().assert_pending()
     bob.join()
     waited = 0
-    while cyd.joining.is_parked and waited < 2 * REBALANCE_MS:
+    while cyd.joining.is_pending and waited < 2 * REBALANCE_MS:
         world.advance(SESSION_MS // 2)
         ada.heartbeat()
         waited += SESSION_MS // 2
@@ -78,7 +78,7 @@ def test_member_that_does_not_rejoin_within_the_rebalance_timeout_is_removed() -
 
 
 def test_largest_rebalance_timeout_applies() -> None:
-    world = World()
+    world = GroupHarness()
     ada = world.consumer("ada", rebalance_timeout_ms=20_000)
     bob = world.consumer("bob", rebalance_timeout_ms=90_000)
     world.rebalance(ada, bob)
@@ -87,17 +87,17 @@ def test_largest_rebalance_timeout_applies() -> None:
 
 
 def test_leader_that_does_not_rejoin_is_replaced() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = world.stable("g", "ada", "bob")
-    leader, follower = (ada, bob) if ada.leads else (bob, ada)
+    leader, follower = (ada, bob) if ada.is_leader else (bob, ada)
     world.consumer("cyd").join()
-    follower.join().assert_parked()
+    follower.join().assert_pending()
     world.advance(SESSION_MS)
     assert follower.joining.ok().leader != leader.member_id
 
 
 def test_session_expiry_starts_a_rebalance() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = world.stable("g", "ada", "bob")
     world.advance(SESSION_MS - 1)
     ada.heartbeat().ok()
@@ -109,7 +109,7 @@ def test_session_expiry_starts_a_rebalance() -> None:
 
 
 def test_group_is_persisted_as_empty_when_all_sessions_expire() -> None:
-    world = World()
+    world = GroupHarness()
     world.stable("g", "ada", "bob")
     world.advance(SESSION_MS + REBALANCE_MS)
     assert world.state() == "Empty"
@@ -118,7 +118,7 @@ def test_group_is_persisted_as_empty_when_all_sessions_expire() -> None:
 
 
 def test_failed_write_of_the_empty_group_is_retried() -> None:
-    world = World()
+    world = GroupHarness()
     world.stable("g", "ada")
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
     world.advance(SESSION_MS)
@@ -131,23 +131,23 @@ def test_failed_write_of_the_empty_group_is_retried() -> None:
 
 
 def test_member_with_a_pending_join_does_not_expire() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = world.stable("g", "ada", "bob")
-    leader, follower = (ada, bob) if ada.leads else (bob, ada)
-    leader.join().assert_parked()
+    leader, follower = (ada, bob) if ada.is_leader else (bob, ada)
+    leader.join().assert_pending()
     for _ in range(5):
         world.advance(SESSION_MS - 1)
         follower.heartbeat()
-    leader.joining.assert_parked()
+    leader.joining.assert_pending()
     follower.join().ok()
     leader.joining.ok()
 
 
 def test_new_member_expires_after_the_new_member_join_timeout() -> None:
-    world = World()
+    world = GroupHarness()
     ada = world.stable("g", "ada")[0]
     new = world.consumer("new", rebalance_timeout_ms=2 * NEW_MEMBER_JOIN_TIMEOUT_MS)
-    new.join().assert_parked()
+    new.join().assert_pending()
     for _ in range(NEW_MEMBER_JOIN_TIMEOUT_MS // 5_000):
         world.advance(5_000)
         ada.heartbeat()
@@ -155,30 +155,30 @@ def test_new_member_expires_after_the_new_member_join_timeout() -> None:
 
 
 def test_a_pending_member_holds_the_rebalance_up_until_it_expires() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = world.stable("g", "ada", "bob")
     world.join().assert_error(ErrorCode.MEMBER_ID_REQUIRED)
-    leader, follower = (ada, bob) if ada.leads else (bob, ada)
-    leader.join().assert_parked()
-    follower.join().assert_parked()
+    leader, follower = (ada, bob) if ada.is_leader else (bob, ada)
+    leader.join().assert_pending()
+    follower.join().assert_pending()
     world.advance(SESSION_MS)
     leader.joining.ok()
     follower.joining.ok()
 
 
 def test_members_keep_their_generation_after_coordinator_failover() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = world.stable("g", "ada", "bob")
     again = world.restarted()
     for consumer in (ada, bob):
         consumer.world = again
         consumer.heartbeat().ok()
-        assert consumer.sync().ok().assignment == consumer.expects
+        assert consumer.sync().ok().assignment == consumer.expected_assignment
         assert consumer.commit({("orders", 0): 1}) is ErrorCode.NONE
 
 
 def test_sessions_restart_after_coordinator_failover() -> None:
-    world = World()
+    world = GroupHarness()
     (ada,) = world.stable("g", "ada")
     world.advance(SESSION_MS - 1)
     again = world.restarted()
@@ -190,7 +190,7 @@ def test_sessions_restart_after_coordinator_failover() -> None:
 
 
 def test_a_restart_during_a_rebalance_brings_the_last_generation_back() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = world.stable("g", "ada", "bob")
     world.consumer("cyd").join()
     again = world.restarted()
@@ -199,7 +199,7 @@ def test_a_restart_during_a_rebalance_brings_the_last_generation_back() -> None:
 
 
 def test_extreme_rebalance_timeouts_are_handled() -> None:
-    world = World()
+    world = GroupHarness()
     for timeout in (-(2**31), -1, 0, 2**31 - 1):
         consumer = world.consumer(f"c{timeout}", rebalance_timeout_ms=timeout)
         consumer.join()
@@ -209,46 +209,46 @@ def test_extreme_rebalance_timeouts_are_handled() -> None:
 
 
 def test_closed_connection_shortens_the_session() -> None:
-    world = World()
+    world = GroupHarness()
     (ada,) = world.stable("g", "ada")
-    world.machine.hurry("g", ada.member_id, 500)
+    world.machine.shorten_session("g", ada.member_id, 500)
     world.advance(499)
     ada.heartbeat().ok()
     world.advance(500)
     assert world.state() == "Stable", "a heartbeat restores the full session"
-    world.machine.hurry("g", ada.member_id, 500)
+    world.machine.shorten_session("g", ada.member_id, 500)
     world.advance(500)
     assert world.state() == "Empty"
-    world.machine.hurry("g", ada.member_id, 500)
-    world.machine.hurry("ghost", "ghost", 500)
+    world.machine.shorten_session("g", ada.member_id, 500)
+    world.machine.shorten_session("ghost", "ghost", 500)
 
 
 def test_a_static_member_whose_connection_closed_keeps_its_session() -> None:
-    world = World()
+    world = GroupHarness()
     (ada,) = world.stable("g", "ada", instance_id="i")
-    world.machine.hurry("g", ada.member_id, 500)
+    world.machine.shorten_session("g", ada.member_id, 500)
     world.advance(SESSION_MS - 1)
     assert world.state() == "Stable"
 
 
-def about_to_be_told(world: World) -> tuple[Any, Any, Decision]:
+def with_withheld_responses(world: GroupHarness) -> tuple[Any, Any, Decision]:
     """Return two members of a new generation and the withheld decision that carries their JoinGroup responses."""
     ada, bob = world.stable("g", "ada", "bob")
-    ada.join().assert_parked()
+    ada.join().assert_pending()
     held: list[Decision] = []
-    carry_out, world.carry_out = world.carry_out, lambda decision, *_: held.append(decision)  # type: ignore
-    bob.join().assert_parked()
-    world.carry_out = carry_out  # type: ignore[method-assign]
+    carry_out, world.apply_decision = world.apply_decision, lambda decision, *_: held.append(decision)  # type: ignore
+    bob.join().assert_pending()
+    world.apply_decision = carry_out  # type: ignore[method-assign]
     return ada, bob, held[0]
 
 
 def test_session_starts_when_the_join_response_is_sent() -> None:
     """A large group's responses are sent in batches. A timeout that fires in between must not remove a member."""
-    world = World()
-    ada, bob, decision = about_to_be_told(world)
+    world = GroupHarness()
+    ada, bob, decision = with_withheld_responses(world)
     world.advance(SESSION_MS + 1)
     assert len(world.group().members) == 2
-    world.carry_out(decision)
+    world.apply_decision(decision)
     assert ada.joining.ok().generation_id == bob.joining.ok().generation_id
     assert len(ada.joining.ok().members) == 2
     world.advance(SESSION_MS - 1)
@@ -258,9 +258,9 @@ def test_session_starts_when_the_join_response_is_sent() -> None:
 
 
 def test_delayed_join_response_for_an_old_generation_is_rebalance_in_progress() -> None:
-    world = World()
-    ada, bob, decision = about_to_be_told(world)
+    world = GroupHarness()
+    ada, bob, decision = with_withheld_responses(world)
     world.group().generation += 1
-    world.carry_out(decision)
+    world.apply_decision(decision)
     ada.joining.assert_error(ErrorCode.REBALANCE_IN_PROGRESS)
     bob.joining.assert_error(ErrorCode.REBALANCE_IN_PROGRESS)

@@ -27,7 +27,7 @@ _GROUP_KEY = "0002000167"
 _STABLE = "00030008636f6e73756d657200000004000572616e676500056164612d310000018bcfe568000000000100056164612d31"
 _MEMBER = "0006636c69656e74000a2f3132372e302e302e310000ea600000271000000003010203000000020908"
 
-KAFKAS = {
+KAFKA_BYTES = {
     "offset": (
         _OFFSET_KEY,
         "0004000000000000002a000000070768c3a96c6c6f0000018bcfe56800010010" + TOPIC_ID.hex(),
@@ -44,11 +44,11 @@ KAFKAS = {
 
 
 def group(generation: int, protocol: str | None = None) -> ClassicGroup:
-    made = ClassicGroup("g")
-    made.generation = generation
-    made.protocol_type = "consumer"
-    made.protocol_name = protocol
-    return made
+    created = ClassicGroup("g")
+    created.generation = generation
+    created.protocol_type = "consumer"
+    created.protocol_name = protocol
+    return created
 
 
 def stable(instance_id: str | None) -> LogRecord:
@@ -63,7 +63,7 @@ def stable(instance_id: str | None) -> LogRecord:
     return records.stable_group(group(4, "range"), [(member, b"\x09\x08")], leader="ada-1", timestamp_ms=NOW)
 
 
-OURS = {
+RECORDS = {
     "offset": records.offset_commit("g", "orders", 3, CommittedOffset(42, 7, "héllo", NOW, topic_id=TOPIC_ID)),
     "offset without id": records.offset_commit("g", "orders", 3, CommittedOffset(42, -1, "", NOW)),
     "expiring offset": records.offset_commit("g", "orders", 3, CommittedOffset(42, 7, "m", NOW, NOW + 1000, TOPIC_ID)),
@@ -76,17 +76,17 @@ OURS = {
 }
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_encoded_records_match_apache_kafka(name: str) -> None:
-    record = OURS[name]
+    record = RECORDS[name]
     value = "-" if record.value_bytes is None else record.value_bytes.hex()
-    assert (record.key_bytes.hex(), value) == KAFKAS[name]
+    assert (record.key_bytes.hex(), value) == KAFKA_BYTES[name]
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
-    key, value = KAFKAS[name]
-    assert records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == OURS[name]
+    key, value = KAFKA_BYTES[name]
+    assert records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
 
 
 @pytest.mark.java
@@ -95,23 +95,26 @@ def test_kafka_still_writes_these_bytes() -> None:
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr
     printed = [line.split("\t") for line in done.stdout.splitlines() if "\t" in line]
-    assert {name: (key, value) for name, key, value in printed} == KAFKAS
+    assert {name: (key, value) for name, key, value in printed} == KAFKA_BYTES
 
 
 def test_group_record_has_each_members_latest_metadata() -> None:
-    made = group(4, "range")
-    said = {"protocols": (MemberProtocol("range", b"old"), MemberProtocol("sticky", b"other")), "session_timeout_ms": 1}
+    created = group(4, "range")
+    fields = {
+        "protocols": (MemberProtocol("range", b"old"), MemberProtocol("sticky", b"other")),
+        "session_timeout_ms": 1,
+    }
     for name in ("ada", "bob"):
-        made.add(Member(name, name, Client("é", "/::1"), rebalance_timeout_ms=2, **said), None)
+        created.add(Member(name, name, Client("é", "/::1"), rebalance_timeout_ms=2, **fields), None)
     subscriptions = []
     for step in ("first", "joins again", "other protocol"):
         if step == "joins again":
             news = (MemberProtocol("range", b"new"), MemberProtocol("sticky", b"newer"))
-            made.update(made.members["ada"], news, rebalance_timeout_ms=3, session_timeout_ms=4)
+            created.update(created.members["ada"], news, rebalance_timeout_ms=3, session_timeout_ms=4)
         elif step == "other protocol":
-            made.protocol_name = "sticky"
-        given = [(member, step.encode()) for member in made.members.values()]
-        record = records.stable_group(made, given, leader="ada", timestamp_ms=NOW)
+            created.protocol_name = "sticky"
+        given = [(member, step.encode()) for member in created.members.values()]
+        record = records.stable_group(created, given, leader="ada", timestamp_ms=NOW)
         assert record.value_bytes == encode_value(record.value, records.GROUP_VERSION)
         assert records.decode(record.key_bytes, record.value_bytes) == record
         subscriptions.append([(each.subscription, each.session_timeout) for each in record.value.members])

@@ -13,7 +13,7 @@ import pytest
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.state import GroupState
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import START_MS, Answered, Consumer, World, subscription
+from tests.coordinator.group.world import START_MS, CapturedResponse, Consumer, GroupHarness, subscription
 
 STEPS = 400
 STEPS_BETWEEN_LOADS = 40
@@ -30,7 +30,7 @@ class Walk:
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
-        self.world = World(
+        self.world = GroupHarness(
             seed=seed,
             max_size=4,
             initial_rebalance_delay_ms=self.random.choice((0, 50)),
@@ -84,7 +84,7 @@ class Walk:
                 generation=client.generation,
             )
         elif action == "leave" and random.random() < 0.3:
-            world.leave((client.member_id, client.join_arguments["instance_id"]), group_id=client.group_id)
+            world.remove((client.member_id, client.join_arguments["instance_id"]), group_id=client.group_id)
         elif action == "outside":
             world.commit({("users", 0): 1}, group_id=random.choice("ghi"))
         elif action == "admin":
@@ -117,22 +117,22 @@ class Walk:
             client.member_id = joining.response.member_id
 
     def _sync(self, client: Consumer) -> None:
-        joining, client.joining = client.joining, Answered()
+        joining, client.joining = client.joining, CapturedResponse()
         if joining.response is not None and joining.error is ErrorCode.NONE:
             client.joining = joining
-            client.take_join()
+            client.apply_join_response()
             client.sync()
 
     def _administer(self) -> None:
         world = self.world
         kind = self.random.randrange(3)
-        ticket = Answered()
+        ticket = CapturedResponse()
         if kind == 0:
-            world.carry_out(world.machine.delete(["g", "h", "i"], ticket), ticket)
+            world.apply_decision(world.machine.delete(["g", "h", "i"], ticket), ticket)
         elif kind == 1:
             world.delete_offsets({"users": [0], "orders": [0, 1]}, self.random.choice("ghi"))
         else:
-            world.carry_out(world.machine.forget_topics([("users", bytes(16))]))
+            world.apply_decision(world.machine.on_topics_deleted([("users", bytes(16))]))
 
     def _transact(self) -> None:
         """Commit an offset in a transaction, with or without membership, or end an open transaction."""
@@ -156,7 +156,7 @@ class Walk:
 
     def compare(self) -> None:
         """Assert that replaying the log gives the live state."""
-        loaded = World(seed=99)
+        loaded = GroupHarness(seed=99)
         ends = list(self.ends)
         for offset, record in enumerate(self.world.log):
             while ends and ends[0][0] == offset:
@@ -172,7 +172,7 @@ class Walk:
         assert (loaded_offsets, loaded_foreign) == (offsets, foreign)
 
 
-def check(group: ClassicGroup, world: World) -> None:
+def check(group: ClassicGroup, world: GroupHarness) -> None:
     """Assert the invariants stated in `classic.py` and `rebalance.py`."""
     members = group.members.values()
     assert group.awaiting_join == sum(m.join_ticket is not None for m in members)
@@ -185,7 +185,7 @@ def check(group: ClassicGroup, world: World) -> None:
     if group.state is not GroupState.PREPARING_REBALANCE:  # absent static members may exceed the limit
         assert len(members) <= world.config.max_size + len(group.static_members)
     for member in members:
-        assert member.is_parked or world.timers.left("session", group.group_id, member.member_id) is not None
+        assert member.is_awaiting_response or world.timers.left("session", group.group_id, member.member_id) is not None
         assert member.join_ticket is None or group.state is GroupState.PREPARING_REBALANCE
         assert member.sync_ticket is None or group.state is GroupState.COMPLETING_REBALANCE
     for member_id in group.pending_joins:
@@ -211,7 +211,7 @@ def test_random_operations_keep_invariants_and_replay_equally(seed: int) -> None
 
 
 def test_timeouts_changed_on_rejoin_are_persisted() -> None:
-    world = World()
+    world = GroupHarness()
     (ada,) = world.stable("g", "ada", session_timeout_ms=10_000, rebalance_timeout_ms=60_000)
     ada.join_arguments.update(session_timeout_ms=20_000, rebalance_timeout_ms=30_000)
     world.rebalance(ada)
@@ -222,8 +222,8 @@ def test_timeouts_changed_on_rejoin_are_persisted() -> None:
 def test_unknown_record_types_are_skipped() -> None:
     from blumfeld.coordinator.runtime.decision import LogRecord
 
-    world = World([LogRecord(None, None, b"\0\x63whatever", b"\0\0x"), LogRecord(None, None, b"\0\x63", None)])
-    assert world.machine.durable_state() == World().machine.durable_state()
+    world = GroupHarness([LogRecord(None, None, b"\0\x63whatever", b"\0\0x"), LogRecord(None, None, b"\0\x63", None)])
+    assert world.machine.durable_state() == GroupHarness().machine.durable_state()
 
 
 def test_legacy_offset_records_are_read() -> None:
@@ -233,5 +233,5 @@ def test_legacy_offset_records_are_read() -> None:
 
     key = LegacyOffsetCommitKey(group="g", topic="orders", partition=0)
     value = LegacyOffsetCommitValue(offset=5, metadata="old", commit_timestamp=START_MS)
-    world = World([LogRecord(key, value, encode_key(key), encode_value(value, 0))])
+    world = GroupHarness([LogRecord(key, value, encode_key(key), encode_value(value, 0))])
     assert world.offsets() == {("orders", 0): 5}

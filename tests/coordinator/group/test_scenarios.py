@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import Answered, Consumer, World
+from tests.coordinator.group.world import CapturedResponse, Consumer, GroupHarness
 
 NONE = ErrorCode.NONE
 UNKNOWN = ErrorCode.UNKNOWN_MEMBER_ID
@@ -23,11 +23,11 @@ PARKED = None
 STATES = ("Dead", "Empty", "PreparingRebalance", "CompletingRebalance", "Stable")
 
 
-class Scene:
+class Harness:
     """A group in a given state, with a leader and a static follower `ada` that has no pending request."""
 
     def __init__(self, state: str) -> None:
-        self.world = world = World()
+        self.world = world = GroupHarness()
         self.ada = Consumer(world, "ada", "g")
         self.ada.member_id, self.ada.generation = "ada-0", 1
         if state == "Dead":
@@ -35,25 +35,25 @@ class Scene:
         leader = world.consumer("leader")
         self.ada = world.consumer("ada", instance_id="ada")
         world.rebalance(leader, self.ada)
-        if not leader.leads:
+        if not leader.is_leader:
             leader.join()
             self.ada.join()
             world.settle()
         assert world.state() == "Stable"
-        assert leader.leads
+        assert leader.is_leader
         if state == "Empty":
-            world.leave(leader.member_id, self.ada.member_id)
+            world.remove(leader.member_id, self.ada.member_id)
         if state in ("PreparingRebalance", "CompletingRebalance"):
-            leader.join().assert_parked()
+            leader.join().assert_pending()
         if state == "CompletingRebalance":
             self.ada.join()
-            self.ada.take_join()
+            self.ada.apply_join_response()
         assert world.state() == state
 
-    def error(self, answered: Answered) -> ErrorCode | None:
-        if answered.is_parked:
+    def error(self, result: CapturedResponse) -> ErrorCode | None:
+        if result.is_pending:
             return PARKED
-        response = answered.response
+        response = result.response
         for part in ("topics", "members"):
             parts = getattr(response, part, None)
             if parts and hasattr(parts[0], "error_code"):
@@ -63,7 +63,7 @@ class Scene:
         return ErrorCode(response.error_code)
 
 
-REQUESTS: dict[str, Callable[[World, Consumer], Answered]] = {
+REQUESTS: dict[str, Callable[[GroupHarness, Consumer], CapturedResponse]] = {
     "new member joins": lambda world, _: world.join(),
     "new member joins with v3": lambda world, _: world.join(version=3),
     "new static member joins": lambda world, _: world.join(instance_id="new"),
@@ -79,10 +79,10 @@ REQUESTS: dict[str, Callable[[World, Consumer], Answered]] = {
     "stale ada heartbeats": lambda world, ada: world.heartbeat(ada.member_id, ada.generation - 1),
     "unknown member heartbeats": lambda world, ada: world.heartbeat("stranger", ada.generation),
     "duplicate ada heartbeats": lambda world, ada: world.heartbeat("double", ada.generation, instance_id="ada"),
-    "ada leaves": lambda world, ada: world.leave(ada.member_id),
-    "ada is removed": lambda world, _: world.leave(("", "ada")),
-    "duplicate ada leaves": lambda world, _: world.leave(("double", "ada")),
-    "unknown member leaves": lambda world, _: world.leave("stranger"),
+    "ada leaves": lambda world, ada: world.remove(ada.member_id),
+    "ada is removed": lambda world, _: world.remove(("", "ada")),
+    "duplicate ada leaves": lambda world, _: world.remove(("double", "ada")),
+    "unknown member leaves": lambda world, _: world.remove("stranger"),
     "ada commits": lambda world, ada: world.commit({("t", 0): 1}, member_id=ada.member_id, generation=ada.generation),
     "stale ada commits": lambda world, ada: world.commit(
         {("t", 0): 1}, member_id=ada.member_id, generation=ada.generation - 1
@@ -148,12 +148,12 @@ EXPECTED: dict[str, tuple[ErrorCode | None, ...]] = {
 @pytest.mark.parametrize("state", STATES)
 @pytest.mark.parametrize("request_name", REQUESTS)
 def test_scenario(state: str, request_name: str) -> None:
-    scene = Scene(state)
-    answered = REQUESTS[request_name](scene.world, scene.ada)
-    assert scene.error(answered) is EXPECTED[request_name][STATES.index(state)]
+    harness = Harness(state)
+    result = REQUESTS[request_name](harness.world, harness.ada)
+    assert harness.error(result) is EXPECTED[request_name][STATES.index(state)]
 
 
 @pytest.mark.parametrize("state", STATES)
 def test_deleting_the_group(state: str) -> None:
     expected = {"Dead": NOT_FOUND, "Empty": NONE}.get(state, IN_USE)
-    assert Scene(state).world.delete("g") == [expected]
+    assert Harness(state).world.delete("g") == [expected]

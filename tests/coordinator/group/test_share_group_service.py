@@ -11,20 +11,20 @@ import pytest
 
 from blumfeld.coordinator.group.member import Client
 from blumfeld.coordinator.group.share_group_service import ShareGroupCoordinator
-from blumfeld.coordinator.share.machine import Initialized, refused
+from blumfeld.coordinator.share.machine import InitializeResult, error_result
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
-from tests.coordinator.group.share.test_heartbeat import AT_ONCE
-from tests.coordinator.group.world import Answered, World
+from tests.coordinator.group.share.test_heartbeat import NO_DELAY_SETTINGS
+from tests.coordinator.group.world import CapturedResponse, GroupHarness
 
 
-class Scene:
+class Harness:
     """A share group service with a fake coordinator runtime and a fake state persister."""
 
     def __init__(self) -> None:
-        self.world = World(settings=AT_ONCE)
+        self.world = GroupHarness(settings=NO_DELAY_SETTINGS)
         self.runtime = self
         self.is_replicated = False
         self.starts: dict[int, int] = {}
@@ -48,21 +48,21 @@ class Scene:
         return look(self.world.machine)
 
     def request(self, index: int, decide: Callable[..., Any], refuse: Callable[[ErrorCode], Any]) -> Any:
-        ticket = Answered()
-        self.world.carry_out(decide(self.world.machine, ticket, self.world.now_ms), ticket)
-        response = ticket.response if ticket.refused is None else refuse(ticket.refused)
+        ticket = CapturedResponse()
+        self.world.apply_decision(decide(self.world.machine, ticket, self.world.now_ms), ticket)
+        response = ticket.response if ticket.failure is None else refuse(ticket.failure)
         if not self.is_replicated:
             return response
         reply = asyncio.get_running_loop().create_future()
         asyncio.get_running_loop().call_soon(reply.set_result, response)
         return reply
 
-    async def initialize(self, starts: Mapping[ShareKey, int], state_epoch: int) -> dict[ShareKey, Initialized]:
+    async def initialize(self, starts: Mapping[ShareKey, int], state_epoch: int) -> dict[ShareKey, InitializeResult]:
         await asyncio.sleep(0)
         self.world.append_error = self.error_afterwards
         if not self.error:
             self.starts.update((key.partition, start) for key, start in starts.items())
-        return {key: refused(Initialized, key.partition, self.error) for key in starts}
+        return {key: error_result(InitializeResult, key.partition, self.error) for key in starts}
 
     # Requests.
 
@@ -86,29 +86,29 @@ class Scene:
 
 @pytest.mark.parametrize("is_replicated", [False, True])
 async def test_a_member_has_partitions_with_its_first_heartbeat(*, is_replicated: bool) -> None:
-    scene = Scene()
-    scene.is_replicated = is_replicated
-    response = await scene.beat("ada")
+    harness = Harness()
+    harness.is_replicated = is_replicated
+    response = await harness.beat("ada")
     assert response.assignment is not None
     assert [list(topic.partitions) for topic in response.assignment.topic_partitions] == [[0, 1, 2, 3]]
 
 
 async def test_failed_offset_alteration_keeps_the_previous_start_offset() -> None:
-    scene = Scene()
-    await scene.beat("ada")
-    await scene.beat("ada", -1)
-    assert await scene.move(50) == (0, 0)
-    scene.error = ErrorCode.COORDINATOR_NOT_AVAILABLE
-    assert await scene.move(70) == (0, ErrorCode.COORDINATOR_NOT_AVAILABLE)
-    scene.error = ErrorCode.NONE
-    assert (await scene.beat("bob")).assignment is not None
-    assert scene.starts == {0: -1, 1: 50, 2: -1, 3: -1}
-    group = scene.world.machine.share.group("g")
+    harness = Harness()
+    await harness.beat("ada")
+    await harness.beat("ada", -1)
+    assert await harness.move(50) == (0, 0)
+    harness.error = ErrorCode.COORDINATOR_NOT_AVAILABLE
+    assert await harness.move(70) == (0, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+    harness.error = ErrorCode.NONE
+    assert (await harness.beat("bob")).assignment is not None
+    assert harness.starts == {0: -1, 1: 50, 2: -1, 3: -1}
+    group = harness.world.machine.share.group("g")
     assert group is not None
-    assert not group.states.beginning
+    assert not group.states.initializing
 
 
 async def test_offset_alteration_fails_if_the_group_record_cannot_be_written() -> None:
-    scene = Scene()
-    scene.error_afterwards = ErrorCode.NOT_COORDINATOR
-    assert await scene.move(50) == (ErrorCode.NOT_COORDINATOR, 0)
+    harness = Harness()
+    harness.error_afterwards = ErrorCode.NOT_COORDINATOR
+    assert await harness.move(50) == (ErrorCode.NOT_COORDINATOR, 0)

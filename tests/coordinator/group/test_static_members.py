@@ -6,10 +6,10 @@ import pytest
 
 from blumfeld.coordinator.runtime.decision import Decision
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import RANGE, REBALANCE_MS, SESSION_MS, Consumer, World
+from tests.coordinator.group.world import RANGE, REBALANCE_MS, SESSION_MS, Consumer, GroupHarness
 
 
-def statics(world: World, *names: str) -> list[Consumer]:
+def statics(world: GroupHarness, *names: str) -> list[Consumer]:
     """Create a stable group of static members whose instance IDs are their names."""
     consumers = [world.consumer(name, instance_id=name) for name in names]
     world.rebalance(*consumers)
@@ -17,16 +17,16 @@ def statics(world: World, *names: str) -> list[Consumer]:
 
 
 def test_static_member_joins_without_member_id_required() -> None:
-    world = World()
+    world = GroupHarness()
     (ada,) = statics(world, "ada")
     assert ada.member_id.startswith("ada-")
     assert world.group().static_members == {"ada": ada.member_id}
 
 
 def test_static_member_rejoins_without_a_rebalance() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = statics(world, "ada", "bob")
-    leader, follower = (ada, bob) if ada.leads else (bob, ada)
+    leader, follower = (ada, bob) if ada.is_leader else (bob, ada)
     generation, assignment = follower.generation, follower.syncing.ok().assignment
     old_id = follower.member_id
 
@@ -35,7 +35,7 @@ def test_static_member_rejoins_without_a_rebalance() -> None:
     assert response.member_id not in ("", old_id)
     assert (response.generation_id, response.leader) == (generation, leader.member_id)
     assert (response.members, response.skip_assignment) == ([], False)
-    follower.take_join()
+    follower.apply_join_response()
     assert follower.sync().ok().assignment == assignment
     world.heartbeat(old_id, generation).assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
     world.heartbeat(old_id, generation, instance_id=follower.name).assert_error(ErrorCode.FENCED_INSTANCE_ID)
@@ -44,9 +44,9 @@ def test_static_member_rejoins_without_a_rebalance() -> None:
 
 
 def test_rejoining_static_leader_skips_the_assignment() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = statics(world, "ada", "bob")
-    leader = ada if ada.leads else bob
+    leader = ada if ada.is_leader else bob
     leader.member_id = ""
     response = leader.join().ok()
     assert response.leader == response.member_id == world.group().leader
@@ -56,25 +56,25 @@ def test_rejoining_static_leader_skips_the_assignment() -> None:
 
 def test_rejoining_static_leader_gets_the_old_leader_id_before_version_9() -> None:
     """Such a client cannot skip the assignment, so it must not consider itself the leader."""
-    world = World()
+    world = GroupHarness()
     ada, bob = statics(world, "ada", "bob")
-    leader = ada if ada.leads else bob
+    leader = ada if ada.is_leader else bob
     response = world.join(instance_id=leader.name, version=8).ok()
     assert response.leader == leader.member_id != response.member_id
     assert (response.skip_assignment, response.members) == (False, [])
 
 
 def test_failed_rejoin_write_changes_nothing() -> None:
-    world = World()
+    world = GroupHarness()
     ada, _ = statics(world, "ada", "bob")
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
-    assert world.join(instance_id="ada").refused is ErrorCode.NOT_ENOUGH_REPLICAS
+    assert world.join(instance_id="ada").failure is ErrorCode.NOT_ENOUGH_REPLICAS
     assert world.group().static_members["ada"] == ada.member_id
     ada.heartbeat().ok()
 
 
 def test_rejoin_that_changes_the_selected_protocol_starts_a_rebalance() -> None:
-    world = World()
+    world = GroupHarness()
     both = (("range", b""), ("sticky", b""))
     consumers = [world.consumer(name, instance_id=name, protocols=both) for name in ("ada", "bob", "cyd")]
     world.rebalance(*consumers)
@@ -84,7 +84,7 @@ def test_rejoin_that_changes_the_selected_protocol_starts_a_rebalance() -> None:
 
 
 def test_rejoin_keeps_all_supported_protocols() -> None:
-    world = World()
+    world = GroupHarness()
     both = (("range", b""), ("sticky", b""))
     consumers = [world.consumer(name, instance_id=name, protocols=both) for name in ("ada", "bob")]
     world.rebalance(*consumers)
@@ -94,11 +94,11 @@ def test_rejoin_keeps_all_supported_protocols() -> None:
 
 
 def test_rejoin_while_preparing_fences_the_pending_join() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = statics(world, "ada", "bob")
     world.consumer("cyd").join()
-    parked = ada.join().assert_parked()
-    back = world.join(instance_id="ada").assert_parked()
+    parked = ada.join().assert_pending()
+    back = world.join(instance_id="ada").assert_pending()
     assert parked.assert_error(ErrorCode.FENCED_INSTANCE_ID).response.member_id == ada.member_id
     bob.join()
     assert back.ok().member_id == world.group().static_members["ada"]
@@ -106,31 +106,31 @@ def test_rejoin_while_preparing_fences_the_pending_join() -> None:
 
 
 def test_rejoin_during_the_first_join_does_not_expire_early() -> None:
-    world = World()
+    world = GroupHarness()
     (bob,) = world.stable("g", "bob", session_timeout_ms=REBALANCE_MS)
-    world.join(instance_id="ada").assert_parked()
-    back = world.join(instance_id="ada").assert_parked()
+    world.join(instance_id="ada").assert_pending()
+    back = world.join(instance_id="ada").assert_pending()
     world.advance(SESSION_MS)
-    back.assert_parked()
+    back.assert_pending()
     bob.join()
     assert back.ok().generation_id == 2
 
 
 def test_rejoin_while_completing_fences_the_pending_sync() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = statics(world, "ada", "bob")
-    leader, follower = (ada, bob) if ada.leads else (bob, ada)
+    leader, follower = (ada, bob) if ada.is_leader else (bob, ada)
     leader.join()
     follower.join()
-    follower.take_join()
-    parked = follower.sync().assert_parked()
-    world.join(instance_id=follower.name).assert_parked()
+    follower.apply_join_response()
+    parked = follower.sync().assert_pending()
+    world.join(instance_id=follower.name).assert_pending()
     parked.assert_error(ErrorCode.FENCED_INSTANCE_ID)
     assert world.state() == "PreparingRebalance"
 
 
 def test_absent_static_member_survives_a_rebalance() -> None:
-    world = World()
+    world = GroupHarness()
     ada = world.consumer("ada", instance_id="ada", session_timeout_ms=2 * REBALANCE_MS)
     bob = world.consumer("bob", session_timeout_ms=2 * REBALANCE_MS)
     world.rebalance(ada, bob)
@@ -142,10 +142,10 @@ def test_absent_static_member_survives_a_rebalance() -> None:
 
 
 def test_group_of_absent_static_members_waits_for_their_sessions() -> None:
-    world = World()
+    world = GroupHarness()
     consumers = [world.consumer(name, instance_id=name, session_timeout_ms=4 * REBALANCE_MS) for name in ("ada", "bob")]
     world.rebalance(*consumers)
-    world.leave(("", "ada"))
+    world.remove(("", "ada"))
     world.advance(3 * REBALANCE_MS)
     assert world.state() == "PreparingRebalance"
     world.advance(REBALANCE_MS)
@@ -153,7 +153,7 @@ def test_group_of_absent_static_members_waits_for_their_sessions() -> None:
 
 
 def test_zero_rebalance_timeout_does_not_cause_a_busy_timer() -> None:
-    world = World()
+    world = GroupHarness()
     statics(world, "ada", "bob")
     for name in ("ada", "bob"):
         world.join(instance_id=name, rebalance_timeout_ms=0).ok()
@@ -166,13 +166,13 @@ def test_zero_rebalance_timeout_does_not_cause_a_busy_timer() -> None:
         return expire(key, now_ms)
 
     world.machine.expire = count  # type: ignore[method-assign]
-    world.leave(("", "ada"))
+    world.remove(("", "ada"))
     world.advance(SESSION_MS)
     assert world.state() == "Empty"
 
 
 def test_member_id_of_another_instance_is_fenced() -> None:
-    world = World()
+    world = GroupHarness()
     ada, _ = statics(world, "ada", "bob")
     world.join(member_id=ada.member_id, instance_id="bob").assert_error(ErrorCode.FENCED_INSTANCE_ID)
     world.join(member_id=ada.member_id, instance_id="eve").assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
@@ -184,24 +184,24 @@ def test_member_id_of_another_instance_is_fenced() -> None:
 
 
 def test_the_size_limit_holds_for_static_members_too() -> None:
-    world = World(max_size=1)
+    world = GroupHarness(max_size=1)
     statics(world, "ada")
     world.join(instance_id="bob").assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
 
 def test_rejoin_removes_the_old_member_id_from_pending_syncs() -> None:
     """Otherwise the sync timeout of the old member ID would start a rebalance later."""
-    world = World()
+    world = GroupHarness()
     ada, bob = statics(world, "ada", "bob")
-    leader, follower = (ada, bob) if ada.leads else (bob, ada)
+    leader, follower = (ada, bob) if ada.is_leader else (bob, ada)
     leader.join()
     follower.join()
-    leader.take_join()
-    follower.take_join()
+    leader.apply_join_response()
+    follower.apply_join_response()
     leader.sync().ok()
     follower.member_id = ""
     follower.join()
-    follower.take_join()
+    follower.apply_join_response()
     follower.sync().ok()
     for _ in range(2 * REBALANCE_MS // (SESSION_MS // 2)):
         world.advance(SESSION_MS // 2)
@@ -211,6 +211,6 @@ def test_rejoin_removes_the_old_member_id_from_pending_syncs() -> None:
 
 @pytest.mark.parametrize("version", [5, 9])
 def test_a_lone_static_member_may_bring_new_protocols(version: int) -> None:
-    world = World()
+    world = GroupHarness()
     statics(world, "ada")
     world.join(instance_id="ada", protocols=(*RANGE, ("sticky", b"")), version=version).ok()

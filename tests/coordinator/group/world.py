@@ -44,28 +44,28 @@ Protocols = tuple[tuple[str, bytes], ...]
 RANGE: Protocols = (("range", subscription("orders")),)
 
 
-class Answered(Ticket):
+class CapturedResponse(Ticket):
     """A ticket that captures the response to a request."""
 
     def __init__(self) -> None:
         self.response: Any = None
-        self.refused: ErrorCode | None = None
+        self.failure: ErrorCode | None = None
 
     @property
-    def is_parked(self) -> bool:
-        return self.response is None and self.refused is None
+    def is_pending(self) -> bool:
+        return self.response is None and self.failure is None
 
     @property
     def error(self) -> ErrorCode:
         assert self.response is not None, "the request has no response"
         return ErrorCode(self.response.error_code)
 
-    def assert_error(self, error: ErrorCode) -> Answered:
+    def assert_error(self, error: ErrorCode) -> CapturedResponse:
         assert self.error is error, f"{self.error!r}, expected {error!r}"
         return self
 
-    def assert_parked(self) -> Answered:
-        assert self.is_parked, f"expected a pending request, got {self.response}"
+    def assert_pending(self) -> CapturedResponse:
+        assert self.is_pending, f"expected a pending request, got {self.response}"
         return self
 
     def ok(self) -> Any:
@@ -93,7 +93,7 @@ class MachineTimers:
         return None if due is None else due - self.now_ms
 
 
-class Topics:
+class FakeTopics:
     """Fake cluster metadata that the test changes."""
 
     def __init__(self, **partition_counts: int) -> None:
@@ -110,15 +110,15 @@ class Topics:
         self.version += 1
         topic_id = self.version.to_bytes(16, "big") if known is None else known.id
         self.topics[name] = topic = Topic(name, topic_id, partition_count)
-        for tell in self.on_change:
-            tell({name})
+        for listener in self.on_change:
+            listener({name})
         return topic
 
     def delete(self, name: str) -> None:
         self.version += 1
         del self.topics[name]
-        for tell in self.on_change:
-            tell({name})
+        for listener in self.on_change:
+            listener({name})
 
     def topic(self, name: str) -> Topic | None:
         return self.topics.get(name)
@@ -137,7 +137,7 @@ class Topics:
         return self.group_configs.get(group_id, {})
 
 
-class World:
+class GroupHarness:
     """One partition of `__consumer_offsets`."""
 
     def __init__(
@@ -146,7 +146,7 @@ class World:
         *,
         seed: int = 1,
         now_ms: int = START_MS,
-        topics: Topics | None = None,
+        topics: FakeTopics | None = None,
         **config: Any,
     ) -> None:
         self.config = GroupConfig()._replace(**{"initial_rebalance_delay_ms": 0, **config})
@@ -154,7 +154,7 @@ class World:
         self.now_ms = now_ms
         self.timers = MachineTimers()
         self.max_record_bytes = 1 << 20
-        self.topics = topics or Topics(orders=4, users=2)
+        self.topics = topics or FakeTopics(orders=4, users=2)
         self.machine = GroupMachine(
             self.timers, self.config, SeededEntropy(seed), lambda: self.max_record_bytes, self.topics
         )
@@ -163,7 +163,7 @@ class World:
         self.append_error = ErrorCode.NONE
         for record in log or []:
             self.write(record)
-        self.carry_out(self.machine.on_loaded(now_ms))
+        self.apply_decision(self.machine.on_loaded(now_ms))
 
     # Fake runtime.
 
@@ -174,14 +174,14 @@ class World:
         if decoded is not None:
             self.machine.replay(decoded, len(self.log) - 1, producer_id)
 
-    def carry_out(self, decision: Decision, ticket: Answered | None = None, producer_id: int = -1) -> None:
-        """Apply a decision as `Shard.carry_out` does, on a log that commits immediately."""
-        answers = list(decision.answers)
+    def apply_decision(self, decision: Decision, ticket: CapturedResponse | None = None, producer_id: int = -1) -> None:
+        """Apply a decision as `Shard.apply_decision` does, on a log that commits immediately."""
+        answers = list(decision.responses)
         if decision.records and self.append_error is not ErrorCode.NONE:
             concerned = [answer.ticket for answer in answers] + ([ticket] if ticket else [])
             for refused in concerned:
-                assert isinstance(refused, Answered)
-                refused.refused = self.append_error
+                assert isinstance(refused, CapturedResponse)
+                refused.failure = self.append_error
             return
         for record in decision.records:
             self.log.append(record)
@@ -189,9 +189,9 @@ class World:
         if decision.then is not None:
             further = decision.then()
             assert not further.records
-            answers += further.answers
+            answers += further.responses
         for answer in answers:
-            assert isinstance(answer.ticket, Answered)
+            assert isinstance(answer.ticket, CapturedResponse)
             assert answer.ticket.response is None, "the request got two responses"
             answer.ticket.response = answer.response
 
@@ -202,7 +202,7 @@ class World:
             self._set_time(max(due, self.timers.now_ms))
             key = self.timers.queue.pop(self.timers.now_ms)
             if isinstance(key, tuple):
-                self.carry_out(self.machine.expire(key, self.now_ms))
+                self.apply_decision(self.machine.expire(key, self.now_ms))
         self._set_time(end)
 
     def _set_time(self, timer_ms: int) -> None:
@@ -213,10 +213,10 @@ class World:
         """Fire the timers that are already due, such as an initial rebalance delay of 0."""
         self.advance(0)
 
-    def restarted(self, **config: Any) -> World:
+    def restarted(self, **config: Any) -> GroupHarness:
         """Return a new harness loaded from this one's log, as after coordinator failover."""
         values = {**self.config._asdict(), **config}
-        return World(self.log, seed=self.seed + 1, now_ms=self.now_ms, topics=self.topics, **values)
+        return GroupHarness(self.log, seed=self.seed + 1, now_ms=self.now_ms, topics=self.topics, **values)
 
     # --- requests --------------------------------------------------------------------------------------------------
 
@@ -233,8 +233,8 @@ class World:
         version: int = 9,
         client_id: str = "client",
         connection_id: int = -1,
-    ) -> Answered:
-        ticket = Answered()
+    ) -> CapturedResponse:
+        ticket = CapturedResponse()
         request = JoinGroupRequest(
             group_id=group_id,
             session_timeout_ms=session_timeout_ms,
@@ -245,7 +245,7 @@ class World:
             protocols=[JoinGroupRequest.Protocol(name=name, metadata=metadata) for name, metadata in protocols],
         )
         client = Client(client_id, "/127.0.0.1", connection_id)
-        self.carry_out(self.machine.join(request, version, client, ticket, self.now_ms), ticket)
+        self.apply_decision(self.machine.join(request, version, client, ticket, self.now_ms), ticket)
         return ticket
 
     def sync(
@@ -258,8 +258,8 @@ class World:
         instance_id: str | None = None,
         protocol_type: str | None = None,
         protocol_name: str | None = None,
-    ) -> Answered:
-        ticket = Answered()
+    ) -> CapturedResponse:
+        ticket = CapturedResponse()
         request = SyncGroupRequest(
             group_id=group_id,
             generation_id=generation,
@@ -271,27 +271,27 @@ class World:
                 SyncGroupRequest.Assignment(member_id=m, assignment=a) for m, a in (assignments or {}).items()
             ],
         )
-        self.carry_out(self.machine.sync(request, ticket, self.now_ms), ticket)
+        self.apply_decision(self.machine.sync(request, ticket, self.now_ms), ticket)
         return ticket
 
     def heartbeat(
         self, member_id: str, generation: int, *, group_id: str = "g", instance_id: str | None = None
-    ) -> Answered:
-        ticket = Answered()
+    ) -> CapturedResponse:
+        ticket = CapturedResponse()
         request = HeartbeatRequest(
             group_id=group_id, generation_id=generation, member_id=member_id, group_instance_id=instance_id
         )
         ticket.response = HeartbeatResponse(error_code=self.machine.heartbeat(request))
         return ticket
 
-    def leave(self, *members: tuple[str, str | None] | str, group_id: str = "g") -> Answered:
-        ticket = Answered()
+    def remove(self, *members: tuple[str, str | None] | str, group_id: str = "g") -> CapturedResponse:
+        ticket = CapturedResponse()
         pairs = [(m, None) if isinstance(m, str) else m for m in members]
         request = LeaveGroupRequest(
             group_id=group_id,
             members=[LeaveGroupRequest.Member(member_id=m, group_instance_id=i) for m, i in pairs],
         )
-        self.carry_out(self.machine.leave(request, ticket, self.now_ms), ticket)
+        self.apply_decision(self.machine.remove(request, ticket, self.now_ms), ticket)
         return ticket
 
     def commit(
@@ -307,9 +307,9 @@ class World:
         topic_id: bytes = bytes(16),
         version: int = 9,
         producer_id: int = -1,
-    ) -> Answered:
+    ) -> CapturedResponse:
         """Commit offsets, transactionally if a producer ID is given."""
-        ticket = Answered()
+        ticket = CapturedResponse()
         request = OffsetCommitRequest(
             group_id=group_id,
             generation_id_or_member_epoch=generation,
@@ -330,10 +330,10 @@ class World:
             ],
         )
         if producer_id == -1:
-            self.carry_out(self.machine.commit(request, version, ticket, self.now_ms), ticket)
+            self.apply_decision(self.machine.commit(request, version, ticket, self.now_ms), ticket)
         else:
             decision = self.machine.commit_in_transaction(request, ticket, self.now_ms)
-            self.carry_out(decision, ticket, producer_id)
+            self.apply_decision(decision, ticket, producer_id)
         return ticket
 
     def commit_error(self, *args: Any, **kwargs: Any) -> ErrorCode:
@@ -348,7 +348,7 @@ class World:
         require_stable: bool = False,
         topic_id: bytes = bytes(16),
     ) -> OffsetFetchResponse.Group:
-        ticket = Answered()
+        ticket = CapturedResponse()
         topics = None
         if wanted is not None:
             topics = [
@@ -356,7 +356,7 @@ class World:
                 for name, partitions in wanted.items()
             ]
         request = OffsetFetchRequest.Group(group_id=group_id, topics=topics)
-        self.carry_out(self.machine.fetch(request, ticket, require_stable=require_stable), ticket)
+        self.apply_decision(self.machine.fetch(request, ticket, require_stable=require_stable), ticket)
         group: OffsetFetchResponse.Group = ticket.response.groups[0]
         return group
 
@@ -365,8 +365,8 @@ class World:
         answer = self.fetch(None, group_id=group_id, **kwargs)
         return {(t.name, p.partition_index): p.committed_offset for t in answer.topics for p in t.partitions}
 
-    def delete_offsets(self, wanted: dict[str, list[int]], group_id: str = "g") -> Answered:
-        ticket = Answered()
+    def delete_offsets(self, wanted: dict[str, list[int]], group_id: str = "g") -> CapturedResponse:
+        ticket = CapturedResponse()
         request = OffsetDeleteRequest(
             group_id=group_id,
             topics=[
@@ -377,12 +377,12 @@ class World:
                 for name, partitions in wanted.items()
             ],
         )
-        self.carry_out(self.machine.delete_offsets(request, ticket), ticket)
+        self.apply_decision(self.machine.delete_offsets(request, ticket), ticket)
         return ticket
 
     def delete(self, *group_ids: str) -> list[ErrorCode]:
-        ticket = Answered()
-        self.carry_out(self.machine.delete(group_ids, ticket), ticket)
+        ticket = CapturedResponse()
+        self.apply_decision(self.machine.delete(group_ids, ticket), ticket)
         return [ErrorCode(result.error_code) for result in ticket.response.results]
 
     # Scenarios.
@@ -407,13 +407,13 @@ class World:
         for consumer in consumers:
             consumer.join()
         self.settle()
-        while any(consumer.joining.is_parked for consumer in consumers):
+        while any(consumer.joining.is_pending for consumer in consumers):
             for consumer in consumers:
-                if not consumer.joining.is_parked and consumer.heartbeat().response.error_code:
+                if not consumer.joining.is_pending and consumer.heartbeat().response.error_code:
                     consumer.join()
         for consumer in consumers:
-            consumer.take_join()
-        for consumer in sorted(consumers, key=lambda c: c.leads):
+            consumer.apply_join_response()
+        for consumer in sorted(consumers, key=lambda c: c.is_leader):
             consumer.sync()
         assert all(consumer.syncing.error is ErrorCode.NONE for consumer in consumers)
 
@@ -421,48 +421,48 @@ class World:
 class Consumer:
     """A fake classic consumer that tracks its member ID and generation."""
 
-    def __init__(self, world: World, name: str, group_id: str, **join: Any) -> None:
+    def __init__(self, world: GroupHarness, name: str, group_id: str, **join: Any) -> None:
         self.world = world
         self.name = name
         self.group_id = group_id
         self.join_arguments = join
         self.member_id = ""
         self.generation = -1
-        self.leads = False
+        self.is_leader = False
         self.members: list[JoinGroupResponse.Member] = []
         self.assignment = b""
-        self.joining = Answered()
-        self.syncing = Answered()
+        self.joining = CapturedResponse()
+        self.syncing = CapturedResponse()
 
-    def join(self) -> Answered:
+    def join(self) -> CapturedResponse:
         """Send JoinGroup, and repeat it after MEMBER_ID_REQUIRED."""
         self.joining = self.world.join(self.group_id, self.member_id, client_id=self.name, **self.join_arguments)
-        if not self.joining.is_parked and self.joining.response.error_code == ErrorCode.MEMBER_ID_REQUIRED:
+        if not self.joining.is_pending and self.joining.response.error_code == ErrorCode.MEMBER_ID_REQUIRED:
             self.member_id = self.joining.response.member_id
             return self.join()
         return self.joining
 
-    def take_join(self) -> JoinGroupResponse:
+    def apply_join_response(self) -> JoinGroupResponse:
         """Apply and return the JoinGroup response."""
         response: JoinGroupResponse = self.joining.ok()
         self.member_id = response.member_id
         self.generation = response.generation_id
-        self.leads = response.leader == response.member_id
+        self.is_leader = response.leader == response.member_id
         self.members = response.members
         return response
 
-    def sync(self, assignments: dict[str, bytes] | None = None) -> Answered:
+    def sync(self, assignments: dict[str, bytes] | None = None) -> CapturedResponse:
         """Send SyncGroup. By default the leader assigns each member its own ID as bytes."""
-        if self.leads and assignments is None:
+        if self.is_leader and assignments is None:
             assignments = {member.member_id: member.member_id.encode() for member in self.members}
         self.syncing = self.world.sync(self.member_id, self.generation, assignments, group_id=self.group_id)
         return self.syncing
 
-    def heartbeat(self) -> Answered:
+    def heartbeat(self) -> CapturedResponse:
         return self.world.heartbeat(self.member_id, self.generation, group_id=self.group_id)
 
-    def leave(self) -> Answered:
-        return self.world.leave(self.member_id, group_id=self.group_id)
+    def remove(self) -> CapturedResponse:
+        return self.world.remove(self.member_id, group_id=self.group_id)
 
     def commit(self, offsets: dict[tuple[str, int], int], **arguments: Any) -> ErrorCode:
         return self.world.commit_error(
@@ -470,6 +470,6 @@ class Consumer:
         )
 
     @property
-    def expects(self) -> bytes:
+    def expected_assignment(self) -> bytes:
         """The assignment that this member gets from the default `sync`."""
         return self.member_id.encode()

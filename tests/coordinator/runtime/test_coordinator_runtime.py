@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from blumfeld.concurrency import budgets
 from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
-from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
+from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.runtime.shard_log import Transaction
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.batch import RecordBatch
@@ -26,7 +26,7 @@ from tests.coordinator.marking_scene import markers
 WRITE_TIMEOUT_MS = 5_000
 
 
-class Words:
+class WordMachine:
     """A state machine that records the words replayed into it."""
 
     def __init__(self, timers: Timers) -> None:
@@ -37,9 +37,9 @@ class Words:
         self.expired: list[tuple[str, ...]] = []
         self.loaded_at = 0
 
-    def say(self, *words: str, ticket: Ticket | None = None, atomic: bool = True) -> Decision:
+    def write(self, *words: str, ticket: Ticket | None = None, atomic: bool = True) -> Decision:
         records = [LogRecord(w, w, w.encode(), w.encode()) for w in words]
-        answers = [] if ticket is None else [Answer(ticket, answer())]
+        answers = [] if ticket is None else [Completion(ticket, answer())]
         return Decision(records, answers, atomic=atomic)
 
     def decode(self, key: bytes, value: bytes | None) -> LogRecord | None:
@@ -60,7 +60,7 @@ class Words:
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
         self.expired.append(key)
-        return self.say("late") if key == ("write",) else NOTHING
+        return self.write("late") if key == ("write",) else NOTHING
 
 
 def answer(error: ErrorCode = ErrorCode.NONE) -> HeartbeatResponse:
@@ -73,7 +73,7 @@ class Setup:
     def __init__(self) -> None:
         self.clock = ManualClock()
         self.runtime = CoordinatorRuntime(
-            "__words", self.clock, lambda _log, timers: Words(timers), write_timeout_ms=WRITE_TIMEOUT_MS
+            "__words", self.clock, lambda _log, timers: WordMachine(timers), write_timeout_ms=WRITE_TIMEOUT_MS
         )
 
     def lead(self, log: FakeLog | None = None, index: int = 0) -> FakeLog:
@@ -81,18 +81,18 @@ class Setup:
         self.runtime.elected(index, log)
         return log
 
-    def machine(self, index: int = 0) -> Words:
+    def machine(self, index: int = 0) -> WordMachine:
         (found,) = (m for m, shard in self.runtime.machines() if shard.index == index)
         return found
 
-    def say(self, *words: str, index: int = 0, **options: Any) -> Any:
-        return self.ask(lambda machine, ticket: machine.say(*words, ticket=ticket, **options), index)
+    def write(self, *words: str, index: int = 0, **options: Any) -> Any:
+        return self.submit(lambda machine, ticket: machine.write(*words, ticket=ticket, **options), index)
 
-    def ask(self, decide: Callable[[Words, Ticket], Decision], index: int = 0) -> Any:
+    def submit(self, decide: Callable[[WordMachine, Ticket], Decision], index: int = 0) -> Any:
         return self.runtime.request(index, lambda machine, ticket, _: decide(machine, ticket), answer)
 
-    def refusal(self, index: int = 0) -> ErrorCode:
-        return ErrorCode(self.say("x", index=index).error_code)
+    def write_error(self, index: int = 0) -> ErrorCode:
+        return ErrorCode(self.write("x", index=index).error_code)
 
     def advance(self, ms: int) -> None:
         self.clock.advance(ms=ms)
@@ -101,9 +101,9 @@ class Setup:
 
 @pytest.fixture
 async def setup() -> AsyncIterator[Setup]:
-    made = Setup()
-    yield made
-    await made.runtime.stop()
+    created = Setup()
+    yield created
+    await created.runtime.stop()
 
 
 async def until(condition: Callable[[], bool]) -> None:
@@ -117,14 +117,14 @@ async def until(condition: Callable[[], bool]) -> None:
 
 async def test_single_broker_responds_synchronously(setup: Setup) -> None:
     log = setup.lead()
-    assert setup.say("hello").error_code == ErrorCode.NONE
+    assert setup.write("hello").error_code == ErrorCode.NONE
     assert [(r.key, r.value) for r in log.records()] == [(b"hello", b"hello")]
     assert setup.machine().words == ["hello"]
 
 
 async def test_response_waits_until_its_records_commit(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
-    first, second = setup.say("one", "two"), setup.say("three")
+    first, second = setup.write("one", "two"), setup.write("three")
     assert setup.machine().words == ["one", "two", "three"], "records are applied before they commit"
     log.commit(1)
     assert not first.done()
@@ -138,38 +138,38 @@ async def test_response_waits_until_its_records_commit(setup: Setup) -> None:
 
 async def test_read_waits_only_if_it_needs_committed_state(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
-    writing = setup.say("one")
-    assert setup.ask(lambda _, t: Decision(answers=[Answer(t, answer())])).error_code == 0
-    settled = setup.ask(lambda _, t: Decision(answers=[Answer(t, answer())], settled=True))
+    writing = setup.write("one")
+    assert setup.submit(lambda _, t: Decision(responses=[Completion(t, answer())])).error_code == 0
+    settled = setup.submit(lambda _, t: Decision(responses=[Completion(t, answer())], await_commit=True))
     assert not settled.done()
     log.commit()
     assert settled.done()
     assert writing.done()
-    assert setup.ask(lambda _, t: Decision(answers=[Answer(t, answer())], settled=True)).error_code == 0
+    assert setup.submit(lambda _, t: Decision(responses=[Completion(t, answer())], await_commit=True)).error_code == 0
 
 
 async def test_synchronous_read_sees_only_committed_state(setup: Setup) -> None:
-    assert setup.runtime.glance(0, lambda machine: machine.words) is None, "this broker is not the leader"
+    assert setup.runtime.try_read(0, lambda machine: machine.words) is None, "this broker is not the leader"
     log = setup.lead(FakeLog(commits_at_once=False))
-    assert setup.runtime.glance(0, lambda machine: machine.words) == []
-    setup.say("one")
-    assert setup.runtime.glance(0, lambda machine: machine.words) is None
+    assert setup.runtime.try_read(0, lambda machine: machine.words) == []
+    setup.write("one")
+    assert setup.runtime.try_read(0, lambda machine: machine.words) is None
     log.commit(1)
-    assert setup.runtime.glance(0, lambda machine: machine.words) == ["one"]
+    assert setup.runtime.try_read(0, lambda machine: machine.words) == ["one"]
 
 
 async def test_post_append_callback_can_complete_other_requests(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     parked: list[Ticket] = []
 
-    def park(_: Words, ticket: Ticket) -> Decision:
+    def park(_: WordMachine, ticket: Ticket) -> Decision:
         parked.append(ticket)
         return NOTHING
 
-    waits = setup.ask(park)
-    later = setup.ask(
-        lambda machine, ticket: machine.say("go", ticket=ticket)._replace(
-            then=lambda: Decision(answers=[Answer(parked[0], answer())])
+    waits = setup.submit(park)
+    later = setup.submit(
+        lambda machine, ticket: machine.write("go", ticket=ticket)._replace(
+            then=lambda: Decision(responses=[Completion(parked[0], answer())])
         )
     )
     assert not waits.done()
@@ -178,7 +178,7 @@ async def test_post_append_callback_can_complete_other_requests(setup: Setup) ->
     assert later.done()
 
 
-class SwiftClock(ManualClock):
+class TickingClock(ManualClock):
     """A clock that advances one millisecond on every read."""
 
     def monotonic(self) -> float:
@@ -188,22 +188,22 @@ class SwiftClock(ManualClock):
 
 async def tell_all(setup: Setup, count: int) -> tuple[list[asyncio.Future[HeartbeatResponse]], list[int]]:
     """Complete `count` pending requests in one decision. Return their futures and the indexes completed so far."""
-    setup.runtime = CoordinatorRuntime("__words", SwiftClock(), lambda _log, timers: Words(timers))
+    setup.runtime = CoordinatorRuntime("__words", TickingClock(), lambda _log, timers: WordMachine(timers))
     setup.lead()
     tickets: list[Ticket] = []
     told: list[int] = []
 
-    def park(_: Words, ticket: Ticket) -> Decision:
+    def park(_: WordMachine, ticket: Ticket) -> Decision:
         tickets.append(ticket)
         return NOTHING
 
-    def answers() -> Iterator[Answer]:
+    def answers() -> Iterator[Completion]:
         for number, ticket in enumerate(tickets):
             told.append(number)
-            yield Answer(ticket, answer())
+            yield Completion(ticket, answer())
 
-    replies = [setup.ask(park) for _ in range(count)]
-    setup.runtime.tell(0, lambda _machine, _now: Decision(answers=answers()))
+    replies = [setup.submit(park) for _ in range(count)]
+    setup.runtime.execute(0, lambda _machine, _now: Decision(responses=answers()))
     return replies, told
 
 
@@ -229,15 +229,15 @@ async def test_commit_callback_runs_on_commit_and_never_after_resignation(setup:
     log = setup.lead(FakeLog(commits_at_once=False))
     called: list[str] = []
     for word in ("one", "two"):
-        setup.runtime.tell(0, lambda m, _, w=word: m.say(w)._replace(committed=lambda: called.append(w)))
-    setup.runtime.tell(0, lambda m, _: Decision(committed=lambda: called.append("no record")))
-    setup.runtime.tell(7, lambda m, _: m.say("led elsewhere"))
+        setup.runtime.execute(0, lambda m, _, w=word: m.write(w)._replace(committed=lambda: called.append(w)))
+    setup.runtime.execute(0, lambda m, _: Decision(committed=lambda: called.append("no record")))
+    setup.runtime.execute(7, lambda m, _: m.write("led elsewhere"))
     assert not called
     log.commit(1)
     assert called == ["one"]
     log.commit(2)
     assert called == ["one", "two", "no record"]
-    setup.runtime.tell(0, lambda m, _: m.say("three")._replace(committed=lambda: called.append("three")))
+    setup.runtime.execute(0, lambda m, _: m.write("three")._replace(committed=lambda: called.append("three")))
     setup.runtime.resigned(0)
     log.commit(3)
     assert "three" not in called
@@ -249,9 +249,9 @@ async def test_commit_callback_runs_on_commit_and_never_after_resignation(setup:
 async def test_transactional_records_and_markers_replay_equally_live_and_on_load(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     written = setup.runtime.request(
-        0, lambda machine, ticket, _: machine.say("one", "two", ticket=ticket), answer, Transaction(7, 3)
+        0, lambda machine, ticket, _: machine.write("one", "two", ticket=ticket), answer, Transaction(7, 3)
     )
-    setup.say("outside")
+    setup.write("outside")
     ended = setup.runtime.end_transaction(0, markers(producer_epoch=4, coordinator_epoch=12))
     assert isinstance(ended, asyncio.Future)
     assert not ended.done()
@@ -303,12 +303,12 @@ async def test_failed_append_changes_nothing_and_fails_the_request(setup: Setup)
         gone_on.append(1)
         return NOTHING
 
-    def decide(machine: Words, ticket: Ticket) -> Decision:
-        return machine.say("x", ticket=ticket)._replace(then=go_on)
+    def decide(machine: WordMachine, ticket: Ticket) -> Decision:
+        return machine.write("x", ticket=ticket)._replace(then=go_on)
 
-    assert setup.ask(decide).error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
+    assert setup.submit(decide).error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
     assert (setup.machine().words, gone_on) == ([], [])
-    silent = setup.ask(lambda machine, _: machine.say("x"))
+    silent = setup.submit(lambda machine, _: machine.write("x"))
     assert silent.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
 
 
@@ -325,14 +325,14 @@ async def test_failed_append_changes_nothing_and_fails_the_request(setup: Setup)
 )
 async def test_append_errors_map_to_coordinator_errors(setup: Setup, failure: ErrorCode, told: ErrorCode) -> None:
     setup.lead().error = failure
-    assert setup.refusal() is told
+    assert setup.write_error() is told
 
 
 async def test_commit_timeout_fails_the_request_but_keeps_its_records(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
-    early = setup.say("early")
+    early = setup.write("early")
     setup.advance(WRITE_TIMEOUT_MS - 1)
-    late = setup.say("late")
+    late = setup.write("late")
     setup.advance(1)
     assert (await early).error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
     assert not late.done()
@@ -345,8 +345,8 @@ async def test_non_atomic_records_are_split_into_batches(setup: Setup) -> None:
     log = setup.lead()
     log.max_batch_bytes = 500
     words = [f"word-{n:03}" for n in range(100)]
-    assert setup.say(*words).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
-    assert setup.say(*words, atomic=False).error_code == ErrorCode.NONE
+    assert setup.write(*words).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
+    assert setup.write(*words, atomic=False).error_code == ErrorCode.NONE
     assert len(log.batches) > 5
     assert all(len(batch) <= 500 for batch in log.batches)
     assert setup.machine().words == words
@@ -356,14 +356,14 @@ async def test_non_atomic_records_are_split_into_batches(setup: Setup) -> None:
 async def test_batches_before_a_failed_one_are_committed(setup: Setup) -> None:
     log = setup.lead()
     log.max_batch_bytes = 500
-    assert setup.say("small", "x" * 500, atomic=False).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
+    assert setup.write("small", "x" * 500, atomic=False).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
     assert setup.machine().words == ["small"]
     assert log.high_watermark == log.log_end_offset == 1
 
 
 async def test_cancelled_request_is_ignored_on_commit(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
-    waiting = setup.say("one")
+    waiting = setup.write("one")
     waiting.cancel()
     await asyncio.sleep(0)
     log.commit()
@@ -373,7 +373,7 @@ async def test_cancelled_request_is_ignored_on_commit(setup: Setup) -> None:
 async def test_operation_can_be_applied_to_all_partitions(setup: Setup) -> None:
     for index in range(3):
         setup.lead(index=index)
-    setup.runtime.tell_all(lambda machine, now_ms: machine.say(f"at {now_ms}"))
+    setup.runtime.execute_all(lambda machine, now_ms: machine.write(f"at {now_ms}"))
     assert {len(machine.words) for machine, _ in setup.runtime.machines()} == {1}
 
 
@@ -381,39 +381,39 @@ async def test_operation_can_be_applied_to_all_partitions(setup: Setup) -> None:
 
 
 async def test_partition_led_elsewhere_gives_not_coordinator(setup: Setup) -> None:
-    assert setup.refusal() is ErrorCode.NOT_COORDINATOR
-    assert setup.runtime.look(0, lambda _: ErrorCode.NONE, lambda error: error) is ErrorCode.NOT_COORDINATOR
+    assert setup.write_error() is ErrorCode.NOT_COORDINATOR
+    assert setup.runtime.read(0, lambda _: ErrorCode.NONE, lambda error: error) is ErrorCode.NOT_COORDINATOR
 
 
 async def test_pending_requests_fail_on_resignation(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
-    writing = setup.say("one")
-    parked = setup.ask(lambda _, __: NOTHING)
+    writing = setup.write("one")
+    parked = setup.submit(lambda _, __: NOTHING)
     setup.machine().timers.schedule(("write",), 10)
     setup.runtime.resigned(0)
     assert (await writing).error_code == (await parked).error_code == ErrorCode.NOT_COORDINATOR
     assert log.is_closed
     setup.advance(20)
-    assert setup.refusal() is ErrorCode.NOT_COORDINATOR
+    assert setup.write_error() is ErrorCode.NOT_COORDINATOR
     setup.runtime.resigned(0)
 
 
 async def test_new_leader_loads_the_log_and_continues(setup: Setup) -> None:
     log = setup.lead()
-    setup.say("one", "two")
+    setup.write("one", "two")
     other = Setup()
     other.lead(log.reopened())
-    assert other.refusal() is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    assert other.write_error() is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     await until(lambda: not other.runtime.is_loading)
     assert other.machine().words == ["one", "two"]
     assert other.machine().loaded_at == other.clock.time_ms()
-    assert other.say("three").error_code == ErrorCode.NONE
+    assert other.write("three").error_code == ErrorCode.NONE
     await other.runtime.stop()
 
 
 async def test_a_new_epoch_of_the_same_leader_keeps_the_state(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
-    writing = setup.say("one")
+    writing = setup.write("one")
     again = FakeLog()
     setup.runtime.elected(0, again)
     assert again.is_closed
@@ -423,11 +423,11 @@ async def test_a_new_epoch_of_the_same_leader_keeps_the_state(setup: Setup) -> N
 
 async def test_stopped_runtime_leads_nothing(setup: Setup) -> None:
     setup.lead(FakeLog(commits_at_once=False))
-    waiting = setup.say("one")
+    waiting = setup.write("one")
     await setup.runtime.stop()
     assert (await waiting).error_code == ErrorCode.NOT_COORDINATOR
     setup.lead(FakeLog(), index=1)
-    assert setup.runtime.led == []
+    assert setup.runtime.led_partitions == []
 
 
 # --- loading ---------------------------------------------------------------------------------------------------------
@@ -444,7 +444,7 @@ def filled(count: int, records_per_batch: int = 10) -> FakeLog:
 
 async def test_an_empty_log_is_served_at_once(setup: Setup) -> None:
     setup.lead(FakeLog(start=17))
-    assert setup.say("one").error_code == ErrorCode.NONE
+    assert setup.write("one").error_code == ErrorCode.NONE
     assert setup.machine().offsets == [17]
 
 
@@ -467,7 +467,7 @@ async def test_requested_partition_is_loaded_first(setup: Setup) -> None:
     for index, log in enumerate(logs):
         setup.lead(log, index)
     await asyncio.sleep(0)
-    assert setup.refusal(3) is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    assert setup.write_error(3) is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     for index in (0, 3):
         gate = logs[index].gate
         assert gate is not None
@@ -484,7 +484,7 @@ async def test_resignation_during_loading_is_handled(setup: Setup) -> None:
     setup.runtime.resigned(0)
     log.gate.set()
     await until(lambda: not setup.runtime.is_loading)
-    assert setup.refusal() is ErrorCode.NOT_COORDINATOR
+    assert setup.write_error() is ErrorCode.NOT_COORDINATOR
     setup.lead(log.reopened())
     await until(lambda: not setup.runtime.is_loading)
     assert setup.machine().words == ["w0", "w1", "w2"]
@@ -499,7 +499,7 @@ async def test_unreadable_log_does_not_block_other_partitions(setup: Setup, capl
     setup.lead(corrupt, 1)
     setup.lead(filled(3), 2)
     await until(lambda: not setup.runtime.is_loading)
-    assert [setup.refusal(i) for i in range(3)] == [
+    assert [setup.write_error(i) for i in range(3)] == [
         ErrorCode.NOT_COORDINATOR,
         ErrorCode.NOT_COORDINATOR,
         ErrorCode.NONE,
@@ -516,22 +516,22 @@ async def test_exception_while_loading_does_not_block_other_partitions(
     setup.lead(log, 0)
     setup.lead(filled(3), 1)
     await until(lambda: not setup.runtime.is_loading)
-    assert [setup.refusal(i) for i in range(2)] == [ErrorCode.NOT_COORDINATOR, ErrorCode.NONE]
+    assert [setup.write_error(i) for i in range(2)] == [ErrorCode.NOT_COORDINATOR, ErrorCode.NONE]
     assert "UnicodeDecodeError" in caplog.text
 
 
 async def test_exception_in_on_loaded_leaves_no_timers(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
-    def fail(machine: Words, _: int) -> Decision:
+    def fail(machine: WordMachine, _: int) -> Decision:
         machine.timers.schedule(("write",), 1)
         raise ZeroDivisionError
 
-    monkeypatch.setattr(Words, "on_loaded", fail)
+    monkeypatch.setattr(WordMachine, "on_loaded", fail)
     log = filled(3)
     setup.lead(log)
     await until(lambda: not setup.runtime.is_loading)
     setup.advance(1)
     assert len(log.batches) == 1
-    assert setup.refusal() is ErrorCode.NOT_COORDINATOR
+    assert setup.write_error() is ErrorCode.NOT_COORDINATOR
 
 
 async def test_a_log_that_could_not_be_read_is_tried_again_in_the_next_epoch(setup: Setup) -> None:
@@ -539,11 +539,11 @@ async def test_a_log_that_could_not_be_read_is_tried_again_in_the_next_epoch(set
     log.read_error = OSError("too many open files")
     setup.lead(log)
     await until(lambda: not setup.runtime.is_loading)
-    assert setup.refusal() is ErrorCode.NOT_COORDINATOR
+    assert setup.write_error() is ErrorCode.NOT_COORDINATOR
     setup.lead(log.reopened())
     await until(lambda: not setup.runtime.is_loading)
     assert log.is_closed
-    assert setup.refusal() is ErrorCode.NONE
+    assert setup.write_error() is ErrorCode.NONE
 
 
 async def test_loading_replays_transactions_and_skips_unknown_records(setup: Setup) -> None:
@@ -577,7 +577,7 @@ async def test_read_waits_for_the_previous_leaders_uncommitted_records(setup: Se
     log.commits_at_once = False
     setup.lead(log)
     await until(lambda: not setup.runtime.is_loading)
-    shown = setup.ask(lambda _, t: Decision(answers=[Answer(t, answer())], settled=True))
+    shown = setup.submit(lambda _, t: Decision(responses=[Completion(t, answer())], await_commit=True))
     log.commit(9)
     assert not shown.done()
     log.commit(10)
@@ -637,7 +637,7 @@ def test_latest_schedule_or_cancel_wins(actions: list[tuple[str, int, int]]) -> 
 async def test_timers_fire_with_the_system_clock() -> None:
     from blumfeld.env.clock import SystemClock
 
-    runtime = CoordinatorRuntime("__words", SystemClock(), lambda _log, timers: Words(timers))
+    runtime = CoordinatorRuntime("__words", SystemClock(), lambda _log, timers: WordMachine(timers))
     runtime.elected(0, FakeLog())
     ((machine, _),) = runtime.machines()
     machine.timers.schedule(("soon",), 20)

@@ -30,7 +30,7 @@ def log_of(brokers: Brokers) -> ReplicaLog:
 async def test_appended_batch_is_read_back(make_brokers: Make) -> None:
     log = log_of(make_brokers())
     assert log.append(BATCH, 7) == (ErrorCode.NONE, 0)
-    log.settle()
+    log.notify_waiters()
     assert (log.log_start_offset, log.log_end_offset, log.high_watermark) == (0, 1, 1)
     assert RecordBatch(await log.read(0, 1_000)).record_count == 1
     assert len(await log.read(1, 1_000)) == 0
@@ -50,7 +50,7 @@ async def test_a_read_that_would_block_happens_in_a_thread(make_brokers: Make, m
         threads.append(threading.current_thread())
         return warm
 
-    monkeypatch.setattr(Log, "read", lambda *_: ReadResult(cold=cold))  # memory disks never block
+    monkeypatch.setattr(Log, "read", lambda *_: ReadResult(blocking_read=cold))  # memory disks never block
     assert bytes(await log.read(0, 1_000)) == bytes(warm.records)
     assert threads != [threading.main_thread()]
 
@@ -87,7 +87,7 @@ async def test_removed_replica_rejects_appends_and_reads(make_brokers: Make) -> 
     log.watch(lambda: None)
     brokers.world.delete_topic(OFFSETS_TOPIC)
     assert log.append(BATCH, 7).error is ErrorCode.NOT_LEADER_OR_FOLLOWER
-    log.settle()
+    log.notify_waiters()
     with pytest.raises(OSError, match="was removed"):
         await log.read(0, 1_000)
     log.close()

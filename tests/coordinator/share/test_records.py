@@ -31,7 +31,7 @@ STATE = ShareState(
     written_ms=1_700_000_000_001,
     batches=RUNS,
 )
-KAFKAS = {
+KAFKA_BYTES = {
     "snapshot": (
         "00000001670102030405060708090a0b0c0d0e0f1000000003",
         (
@@ -49,7 +49,7 @@ KAFKAS = {
     ),
     "tombstone": ("00000001670102030405060708090a0b0c0d0e0f1000000003", "-"),
 }
-OURS = {
+RECORDS = {
     "snapshot": records.snapshot(KEY, STATE),
     "update": records.update(KEY, snapshot_epoch=3, leader_epoch=7, start_offset=10, complete_count=4, batches=RUNS),
     "tombstone": records.tombstone(KEY),
@@ -57,17 +57,17 @@ OURS = {
 CASES = 1_000
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_encoded_records_match_apache_kafka(name: str) -> None:
-    record = OURS[name]
+    record = RECORDS[name]
     value = "-" if record.value_bytes is None else record.value_bytes.hex()
-    assert (record.key_bytes.hex(), value) == KAFKAS[name]
+    assert (record.key_bytes.hex(), value) == KAFKA_BYTES[name]
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
-    key, value = KAFKAS[name]
-    assert records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == OURS[name]
+    key, value = KAFKA_BYTES[name]
+    assert records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
 
 
 def some_runs(random: Random, at: int, count: int) -> list[StateBatch]:
@@ -114,7 +114,7 @@ def test_records_and_merging_match_apache_kafka() -> None:
     )
     assert done.returncode == 0, done.stderr
     lines = done.stdout.splitlines()
-    assert {name: (key, value) for name, key, value in (x.split("\t") for x in lines if "\t" in x)} == KAFKAS
+    assert {name: (key, value) for name, key, value in (x.split("\t") for x in lines if "\t" in x)} == KAFKA_BYTES
     laid = [line.removeprefix("=") for line in lines if line.startswith("=")]
     for (start, older, newer), theirs in zip(cases, laid, strict=True):
         runs = [StateBatch(*map(int, run.replace(":", "-").split("-"))) for run in theirs.split()]

@@ -11,7 +11,7 @@ import pytest
 
 from blumfeld.coordinator.txn.state import TransactionState
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.txn.world import Producer, World
+from tests.coordinator.txn.world import Producer, TransactionHarness
 
 STEPS = 300
 STEPS_BETWEEN_LOADS = 25
@@ -23,7 +23,7 @@ class Walk:
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
-        self.world = World(version=self.random.choice((0, 1, 2)), id_expiration_ms=600_000)
+        self.world = TransactionHarness(version=self.random.choice((0, 1, 2)), id_expiration_ms=600_000)
         self.world.marks_at_once = self.random.random() < 0.5
         self.producers = [
             Producer(self.world, self.random.choice(("ada", "bob")), self.random.choice((0, 2))) for _ in range(4)
@@ -50,7 +50,7 @@ class Walk:
             case 6:
                 world.advance(random.choice((10, 1_000, 70_000)))
             case 7 if world.sent:
-                world.mark(random.choice(world.sent[-3:]))
+                world.complete_markers(random.choice(world.sent[-3:]))
             case _:
                 world.transaction_version = random.choice((0, 1, 2))
 
@@ -61,7 +61,7 @@ class Walk:
         prepared = {i for i, found in known.items() if found.is_prepared}
         assert {markers.transactional_id for markers in loaded.sent} == prepared
         for markers in list(loaded.sent):
-            loaded.mark(markers)
+            loaded.complete_markers(markers)
         assert not any(found.is_prepared for found in loaded.machine.transactions.values())
         for found in known.values():
             assert (found.state is TransactionState.ONGOING) <= bool(found.partitions)

@@ -13,7 +13,7 @@ from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from tests.coordinator.brokers import PARTITIONS, Brokers
 
-PLACE = "orders", 0
+TOPIC_PARTITION = "orders", 0
 
 
 async def until(condition: Callable[[], bool]) -> None:
@@ -40,7 +40,7 @@ async def test_coordinator_that_missed_a_leader_epoch_completes_prepared_transac
     await brokers.call(1, added, 3)
     coordinator = brokers.transactions[1]
     in_between = Markers(
-        **ada, coordinator_epoch=1, committed=True, transaction_version=0, partitions=frozenset([PLACE])
+        **ada, coordinator_epoch=1, committed=True, transaction_version=0, partitions=frozenset([TOPIC_PARTITION])
     )
     coordinator.marker_writer.write(in_between)
 
@@ -49,9 +49,9 @@ async def test_coordinator_that_missed_a_leader_epoch_completes_prepared_transac
     await until(lambda: len(coordinator._sender) == 0)
     assert coordinator.describe("ada").transaction_state == "PrepareCommit"
 
-    world.deaf.add(1)
+    world.metadata_blocked.add(1)
     for leader in (2, 1):
         world.change(coordinator.partition_for("ada"), TRANSACTIONS_TOPIC, leader=leader)
-    world.deaf.clear()
+    world.metadata_blocked.clear()
     world.publish(1)
     await until(lambda: coordinator.describe("ada").transaction_state == "CompleteCommit")

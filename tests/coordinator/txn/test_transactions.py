@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.coordinator.txn.state import LAST_EPOCH, LAST_GIVEN_EPOCH, TransactionState
+from blumfeld.coordinator.txn.state import MAX_EPOCH, MAX_ISSUED_EPOCH, TransactionState
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.txn.world import TIMEOUT_MS, World
+from tests.coordinator.txn.world import TIMEOUT_MS, TransactionHarness
 
 CLIENTS = pytest.mark.parametrize("client_version", [0, 2])
 
@@ -14,7 +14,7 @@ CLIENTS = pytest.mark.parametrize("client_version", [0, 2])
 @CLIENTS
 @pytest.mark.parametrize("version", [0, 1, 2])
 def test_a_producer_commits_and_aborts(version: int, client_version: int) -> None:
-    world = World(version=version)
+    world = TransactionHarness(version=version)
     ada = world.producer(client_version=client_version).ready()
     assert (ada.producer_id, ada.epoch) == (1000, 0)
     ada.add("orders-0").ok()
@@ -34,11 +34,11 @@ def test_a_producer_commits_and_aborts(version: int, client_version: int) -> Non
 
 
 def test_end_txn_response_and_markers_wait_for_the_log_commit() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     world.commits_at_once = False
-    ending = ada.commit(apply_response=False).assert_parked()
+    ending = ada.commit(apply_response=False).assert_pending()
     assert not world.sent
     world.commit()
     ending.ok()
@@ -47,19 +47,19 @@ def test_end_txn_response_and_markers_wait_for_the_log_commit() -> None:
 
 @CLIENTS
 def test_pending_markers_give_concurrent_transactions(client_version: int) -> None:
-    world = World(marks_at_once=False)
+    world = TransactionHarness(marks_at_once=False)
     ada = world.producer(client_version=client_version).ready()
     ada.add("orders-0").ok()
     ada.commit().ok()
     ada.add("orders-0").assert_error(ErrorCode.CONCURRENT_TRANSACTIONS)
     ada.commit().assert_error(ErrorCode.CONCURRENT_TRANSACTIONS)
     ada.initialize().assert_error(ErrorCode.CONCURRENT_TRANSACTIONS)
-    world.mark()
+    world.complete_markers()
     ada.add("orders-0").ok()
 
 
 def test_new_producer_fences_the_old_one_and_aborts_its_transaction() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     successor = world.producer()
@@ -73,7 +73,7 @@ def test_new_producer_fences_the_old_one_and_aborts_its_transaction() -> None:
 
 
 def test_epoch_bump_through_init_producer_id_is_idempotent() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
     first = ada.initialize(resume=True).ok()
     again = ada.initialize(resume=True).ok()
@@ -83,18 +83,18 @@ def test_epoch_bump_through_init_producer_id_is_idempotent() -> None:
 
 
 def test_producer_that_missed_the_end_txn_response_recovers_after_failover() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     ada.commit(apply_response=False).ok()
-    assert world.restarted().producer().world.known().producer_epoch == 1
+    assert world.restarted().producer().world.transaction().producer_epoch == 1
     elsewhere = world.restarted()
     ada.world = elsewhere
     assert ada.initialize(resume=True).ok().producer_epoch == 1
 
 
 def test_retried_end_txn_is_idempotent() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     first = ada.commit(apply_response=False).ok()
@@ -105,7 +105,7 @@ def test_retried_end_txn_is_idempotent() -> None:
 
 
 def test_fenced_producers_late_abort_is_not_taken_for_a_retry() -> None:
-    world = World()
+    world = TransactionHarness()
     fenced = world.producer().ready()
     older = world.producer(client_version=0).ready()
     older.add("orders-0").ok()
@@ -114,7 +114,7 @@ def test_fenced_producers_late_abort_is_not_taken_for_a_retry() -> None:
 
 
 def test_old_clients_end_txn_retry_is_recognised_by_state() -> None:
-    ada = World().producer(client_version=0).ready()
+    ada = TransactionHarness().producer(client_version=0).ready()
     ada.commit().assert_error(ErrorCode.INVALID_TXN_STATE)
     ada.add("orders-0").ok()
     ada.abort().ok()
@@ -123,7 +123,7 @@ def test_old_clients_end_txn_retry_is_recognised_by_state() -> None:
 
 
 def test_empty_transaction_can_be_aborted_but_not_committed() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
     ada.commit().assert_error(ErrorCode.INVALID_TXN_STATE)
     ada.abort().ok()
@@ -135,35 +135,35 @@ def test_empty_transaction_can_be_aborted_but_not_committed() -> None:
 
 @pytest.mark.parametrize("committed", [True, False])
 def test_epoch_exhaustion_on_end_txn_gives_a_new_producer_id(committed: bool) -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
-    _raise_epoch(world, LAST_GIVEN_EPOCH)
-    ada.epoch = LAST_GIVEN_EPOCH
+    _raise_epoch(world, MAX_ISSUED_EPOCH)
+    ada.epoch = MAX_ISSUED_EPOCH
     ada.add("orders-0").ok()
     response = ada.end(committed=committed, apply_response=False).ok()
     assert (response.producer_id, response.producer_epoch) == (1001, 0)
-    assert (world.sent[-1].producer_id, world.sent[-1].producer_epoch) == (1000, LAST_EPOCH)
+    assert (world.sent[-1].producer_id, world.sent[-1].producer_epoch) == (1000, MAX_EPOCH)
     assert ada.end(committed=committed).ok().producer_id == 1001, "a retry must get the same producer ID"
     ada.add("orders-0").ok()
 
 
 def test_new_producer_id_is_accepted_while_markers_are_pending() -> None:
-    world = World(marks_at_once=False)
+    world = TransactionHarness(marks_at_once=False)
     ada = world.producer().ready()
-    _raise_epoch(world, LAST_GIVEN_EPOCH)
-    ada.epoch = LAST_GIVEN_EPOCH
+    _raise_epoch(world, MAX_ISSUED_EPOCH)
+    ada.epoch = MAX_ISSUED_EPOCH
     ada.add("orders-0").ok()
     ada.commit().ok()
     ada.add("orders-0").assert_error(ErrorCode.CONCURRENT_TRANSACTIONS)
-    world.mark()
+    world.complete_markers()
     ada.add("orders-0").ok()
 
 
 def test_epoch_exhaustion_on_init_gives_a_new_producer_id() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer(client_version=0).ready()
-    _raise_epoch(world, LAST_GIVEN_EPOCH)
-    ada.epoch = LAST_GIVEN_EPOCH
+    _raise_epoch(world, MAX_ISSUED_EPOCH)
+    ada.epoch = MAX_ISSUED_EPOCH
     assert ada.initialize(resume=True).ok().producer_id == 1001
     assert ada.initialize(resume=True).ok().producer_id == 1001, "a retry must get the same producer ID"
     ada.ready()
@@ -171,7 +171,7 @@ def test_epoch_exhaustion_on_init_gives_a_new_producer_id() -> None:
 
 
 def test_init_is_retriable_while_no_producer_id_block_is_available() -> None:
-    world = World()
+    world = TransactionHarness()
     world.next_producer_id = None
     world.producer().initialize().assert_error(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     assert not world.log
@@ -179,7 +179,7 @@ def test_init_is_retriable_while_no_producer_id_block_is_available() -> None:
 
 @pytest.mark.parametrize("version", [0, 2])
 def test_an_abandoned_transaction_is_aborted_and_its_producer_fenced(version: int) -> None:
-    world = World(version=version)
+    world = TransactionHarness(version=version)
     ada = world.producer(client_version=version).ready()
     ada.add("orders-0").ok()
     world.advance(TIMEOUT_MS - 1)
@@ -193,7 +193,7 @@ def test_an_abandoned_transaction_is_aborted_and_its_producer_fenced(version: in
 
 
 def test_new_coordinator_aborts_timed_out_transactions_immediately() -> None:
-    world = World()
+    world = TransactionHarness()
     world.producer("old").ready(timeout_ms=5_000).add("orders-0").ok()
     world.producer("young").ready().add("orders-0").ok()
     world.advance(5_001)
@@ -204,7 +204,7 @@ def test_new_coordinator_aborts_timed_out_transactions_immediately() -> None:
 
 
 def test_producer_can_continue_by_aborting_its_timed_out_transaction() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     world.advance(TIMEOUT_MS + world.config.abort_interval_ms)
@@ -213,14 +213,14 @@ def test_producer_can_continue_by_aborting_its_timed_out_transaction() -> None:
 
 
 def test_two_phase_commit_transaction_never_times_out() -> None:
-    world = World()
+    world = TransactionHarness()
     world.producer().ready(timeout_ms=2**31 - 1).add("orders-0").ok()
     world.advance(2**31)
     assert world.state() is TransactionState.ONGOING
 
 
 def test_transactional_ids_expire_unless_their_transaction_is_open() -> None:
-    world = World(id_expiration_ms=100_000, expiration_interval_ms=50_000)
+    world = TransactionHarness(id_expiration_ms=100_000, expiration_interval_ms=50_000)
     world.producer("old").ready()
     world.producer("open").ready(timeout_ms=2**31 - 1).add("orders-0").ok()
     world.advance(99_000)
@@ -233,7 +233,7 @@ def test_transactional_ids_expire_unless_their_transaction_is_open() -> None:
 
 
 def test_transactional_ids_expire_in_batches() -> None:
-    world = World(id_expiration_ms=100, expiration_interval_ms=1_000)
+    world = TransactionHarness(id_expiration_ms=100, expiration_interval_ms=1_000)
     for n in range(2_500):
         world.producer(f"p{n}").ready()
     world.advance(1_000)
@@ -243,7 +243,7 @@ def test_transactional_ids_expire_in_batches() -> None:
 
 
 def test_partitions_are_verified_for_clients_that_add_them_themselves() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer(client_version=0).ready()
     ada.add("orders-0").ok()
     assert ada.verify("orders-0", "orders-1").errors == [ErrorCode.NONE, ErrorCode.TRANSACTION_ABORTABLE]
@@ -259,35 +259,35 @@ def test_partitions_are_verified_for_clients_that_add_them_themselves() -> None:
 
 @pytest.mark.parametrize("committed", [True, False])
 def test_the_next_coordinator_sends_the_markers_again(committed: bool) -> None:
-    world = World(marks_at_once=False)
+    world = TransactionHarness(marks_at_once=False)
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     ada.end(committed=committed).ok()
     successor = world.restarted()
     assert successor.sent == world.sent
-    assert successor.known() == world.known().completed(world.now_ms)
+    assert successor.transaction() == world.transaction().completed(world.now_ms)
 
 
 def test_markers_of_an_earlier_transaction_do_not_complete_a_later_one() -> None:
-    world = World(marks_at_once=False)
+    world = TransactionHarness(marks_at_once=False)
     ada = world.producer(client_version=0).ready()
     for _ in range(2):
         ada.add("orders-0").ok()
         ada.commit().ok()
         early = world.sent[0]
-        world.mark(early)
+        world.complete_markers(early)
     assert world.state() is TransactionState.PREPARE_COMMIT
-    world.mark()
+    world.complete_markers()
     assert world.state() is TransactionState.COMPLETE_COMMIT
 
 
 def test_a_completion_that_cannot_be_written_is_tried_again() -> None:
-    world = World(marks_at_once=False)
+    world = TransactionHarness(marks_at_once=False)
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     ada.commit().ok()
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
-    world.mark()
+    world.complete_markers()
     world.advance(1_000)
     assert world.state() is TransactionState.PREPARE_COMMIT
     world.append_error = ErrorCode.NONE
@@ -296,18 +296,18 @@ def test_a_completion_that_cannot_be_written_is_tried_again() -> None:
 
 
 def test_failed_end_txn_write_leaves_the_transaction_ongoing() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
-    assert ada.commit().refused is ErrorCode.NOT_ENOUGH_REPLICAS
+    assert ada.commit().failure is ErrorCode.NOT_ENOUGH_REPLICAS
     world.append_error = ErrorCode.NONE
     assert world.state() is TransactionState.ONGOING
     ada.abort().ok()
 
 
 def test_transaction_version_can_change_during_a_transaction() -> None:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     world.transaction_version = 0
@@ -317,9 +317,9 @@ def test_transaction_version_can_change_during_a_transaction() -> None:
     bob.add("orders-0").ok()
     world.transaction_version = 2
     bob.commit().ok()
-    assert bob.epoch == world.known("bob").producer_epoch == 0
+    assert bob.epoch == world.transaction("bob").producer_epoch == 0
     assert world.restarted().machine.transactions == world.machine.transactions
 
 
-def _raise_epoch(world: World, epoch: int) -> None:
-    world.machine.transactions["ada"] = world.known()._replace(producer_epoch=epoch)
+def _raise_epoch(world: TransactionHarness, epoch: int) -> None:
+    world.machine.transactions["ada"] = world.transaction()._replace(producer_epoch=epoch)

@@ -19,7 +19,7 @@ from blumfeld.coordinator.txn.state import Transaction, TransactionState
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
-from tests.coordinator.group.world import START_MS, Answered, MachineTimers
+from tests.coordinator.group.world import START_MS, CapturedResponse, MachineTimers
 
 TIMEOUT_MS = 60_000
 
@@ -30,7 +30,7 @@ def partition(name: str) -> TopicPartition:
     return topic, int(index)
 
 
-class World:
+class TransactionHarness:
     """The state machine of one `__transaction_state` partition and its environment."""
 
     def __init__(
@@ -61,7 +61,7 @@ class World:
             assert decoded is not None
             self.log.append(record)
             self.machine.replay(decoded, len(self.log) - 1)
-        self.carry_out(self.machine.on_loaded(now_ms))
+        self.apply_decision(self.machine.on_loaded(now_ms))
 
     # Callbacks of the state machine.
 
@@ -74,19 +74,19 @@ class World:
     def send(self, markers: Markers) -> None:
         self.sent.append(markers)
         if self.marks_at_once:
-            self.mark(markers)
+            self.complete_markers(markers)
 
-    def mark(self, markers: Markers | None = None) -> None:
+    def complete_markers(self, markers: Markers | None = None) -> None:
         """Report that the markers have been written to all partitions."""
-        self.carry_out(self.machine.marked(markers or self.sent[-1], self.now_ms))
+        self.apply_decision(self.machine.on_markers_written(markers or self.sent[-1], self.now_ms))
 
     # Fake runtime.
 
-    def carry_out(self, decision: Decision, ticket: Answered | None = None) -> None:
-        """Apply a decision as `Shard.carry_out` does."""
+    def apply_decision(self, decision: Decision, ticket: CapturedResponse | None = None) -> None:
+        """Apply a decision as `Shard.apply_decision` does."""
         if decision.records and self.append_error is not ErrorCode.NONE:
             if ticket is not None:
-                ticket.refused = self.append_error
+                ticket.failure = self.append_error
             return
         for record in decision.records:
             self.log.append(record)
@@ -94,7 +94,7 @@ class World:
         if decision.then is not None:
             further = decision.then()
             assert not further.records
-            assert not further.answers
+            assert not further.responses
         self._waiting.append(decision)
         if self.commits_at_once:
             self.commit()
@@ -105,8 +105,8 @@ class World:
             decision = self._waiting.pop(0)
             if decision.committed is not None:
                 decision.committed()
-            for answer in decision.answers:
-                assert isinstance(answer.ticket, Answered)
+            for answer in decision.responses:
+                assert isinstance(answer.ticket, CapturedResponse)
                 assert answer.ticket.response is None, "the request got two responses"
                 answer.ticket.response = answer.response
 
@@ -117,17 +117,17 @@ class World:
             self._set_time(max(due, self.timers.now_ms))
             key = self.timers.queue.pop(self.timers.now_ms)
             if isinstance(key, tuple):
-                self.carry_out(self.machine.expire(key, self.now_ms))
+                self.apply_decision(self.machine.expire(key, self.now_ms))
         self._set_time(end)
 
     def _set_time(self, timer_ms: int) -> None:
         self.now_ms += timer_ms - self.timers.now_ms
         self.timers.now_ms = timer_ms
 
-    def restarted(self, **changes: Any) -> World:
+    def restarted(self, **changes: Any) -> TransactionHarness:
         """Return a new harness loaded from this one's log, as after coordinator failover."""
         given = {"version": self.transaction_version, "next_producer_id": 5000, **self.config._asdict(), **changes}
-        return World(self.log, now_ms=self.now_ms, **given)
+        return TransactionHarness(self.log, now_ms=self.now_ms, **given)
 
     # Producers and their state.
 
@@ -137,26 +137,26 @@ class World:
     def state(self, transactional_id: str = "ada") -> TransactionState:
         return self.machine.transactions[transactional_id].state
 
-    def known(self, transactional_id: str = "ada") -> Transaction:
+    def transaction(self, transactional_id: str = "ada") -> Transaction:
         return self.machine.transactions[transactional_id]
 
 
 class Producer:
     """A fake transactional producer. With `client_version` 2, every EndTxn bumps the epoch (KIP-890)."""
 
-    def __init__(self, world: World, transactional_id: str, client_version: int) -> None:
+    def __init__(self, world: TransactionHarness, transactional_id: str, client_version: int) -> None:
         self.world = world
         self.transactional_id = transactional_id
         self.client_version = client_version
         self.producer_id = self.epoch = -1
 
-    def initialize(self, *, resume: bool = False, timeout_ms: int = TIMEOUT_MS) -> Answered:
+    def initialize(self, *, resume: bool = False, timeout_ms: int = TIMEOUT_MS) -> CapturedResponse:
         """Send InitProducerId, optionally with the current producer ID and epoch, as after an abortable error."""
         request = InitProducerIdRequest(transactional_id=self.transactional_id, transaction_timeout_ms=timeout_ms)
         if resume:
             request.producer_id, request.producer_epoch = self.producer_id, self.epoch
-        ticket = Answered()
-        self.world.carry_out(self.world.machine.initialize(request, ticket, self.world.now_ms), ticket)
+        ticket = CapturedResponse()
+        self.world.apply_decision(self.world.machine.initialize(request, ticket, self.world.now_ms), ticket)
         return ticket
 
     def ready(self, **how: Any) -> Self:
@@ -168,48 +168,48 @@ class Producer:
         self.producer_id, self.epoch = response.producer_id, response.producer_epoch
         return self
 
-    def add(self, *partitions: str) -> Asked:
-        ticket = Asked()
+    def add(self, *partitions: str) -> CapturedPartitionErrors:
+        ticket = CapturedPartitionErrors()
         machine, version = self.world.machine, self.client_version
         wanted = [partition(p) for p in partitions]
         decision = machine.add_partitions(
             self.transactional_id, self.producer_id, self.epoch, wanted, version, ticket, self.world.now_ms
         )
-        self.world.carry_out(decision, ticket)
+        self.world.apply_decision(decision, ticket)
         return ticket
 
-    def verify(self, *partitions: str) -> Asked:
-        ticket = Asked()
+    def verify(self, *partitions: str) -> CapturedPartitionErrors:
+        ticket = CapturedPartitionErrors()
         wanted = [partition(p) for p in partitions]
         decision = self.world.machine.verify_partitions(
             self.transactional_id, self.producer_id, self.epoch, wanted, ticket
         )
-        self.world.carry_out(decision, ticket)
+        self.world.apply_decision(decision, ticket)
         return ticket
 
-    def end(self, *, committed: bool, apply_response: bool = True) -> Answered:
+    def end(self, *, committed: bool, apply_response: bool = True) -> CapturedResponse:
         request = EndTxnRequest(
             transactional_id=self.transactional_id,
             producer_id=self.producer_id,
             producer_epoch=self.epoch,
             committed=committed,
         )
-        ticket = Answered()
+        ticket = CapturedResponse()
         decision = self.world.machine.end(request, self.client_version, ticket, self.world.now_ms)
-        self.world.carry_out(decision, ticket)
+        self.world.apply_decision(decision, ticket)
         response = ticket.response
         if apply_response and self.client_version >= 2 and response and response.error_code == ErrorCode.NONE:
             self.producer_id, self.epoch = response.producer_id, response.producer_epoch
         return ticket
 
-    def commit(self, **how: Any) -> Answered:
+    def commit(self, **how: Any) -> CapturedResponse:
         return self.end(committed=True, **how)
 
-    def abort(self, **how: Any) -> Answered:
+    def abort(self, **how: Any) -> CapturedResponse:
         return self.end(committed=False, **how)
 
 
-class Asked(Answered):
+class CapturedPartitionErrors(CapturedResponse):
     """A ticket that captures a response with one error code per partition."""
 
     @property

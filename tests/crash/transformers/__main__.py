@@ -56,9 +56,9 @@ class Transformer:
         self._abandoned = abandoned
         self._lives = lives
         self._number = number
-        self._chance = random.Random(f"{name} {number}")
+        self._rng = random.Random(f"{name} {number}")
 
-    def _tell(self, what: str) -> None:
+    def _emit(self, what: str) -> None:
         """Print an event. A write this short is atomic."""
         os.write(1, f"{self._name} {what}\n".encode())
 
@@ -67,47 +67,47 @@ class Transformer:
         while True:
             try:
                 self._producer.open(f"{self._name}-{self._lives}")
-                self._source.go_back()
+                self._source.rewind()
                 while self._transform():
                     pass
             except Exception as error:
-                self._tell(f"setback {type(error).__name__}: {str(error)[:200]!r}")
+                self._emit(f"setback {type(error).__name__}: {str(error)[:200]!r}")
                 time.sleep(REST_S)
             self._producer.close()
 
     def _transform(self) -> bool:
         """Run one transaction, and return whether the producer is still usable."""
-        taken = self._source.take(self._chance.choice(SIZES))
+        taken = self._source.take(self._rng.choice(SIZES))
         if not taken:
-            self._tell("waits")
+            self._emit("waits")
             return True
         number, self._number = self._number, self._number + 1
-        self._tell("took " + " ".join(f"{at}:{offset}" for at, offset in taken))
-        fate = self._chance.random()
+        self._emit("took " + " ".join(f"{at}:{offset}" for at, offset in taken))
+        outcome_roll = self._rng.random()
         try:
             self._producer.write(
                 self._target,
                 [(offset % self._partitions, value_of(self._name, number, at, offset)) for at, offset in taken],
             )
             self._producer.write_offsets(self._source, {at: offset + 1 for at, offset in taken})
-            if fate < self._abandoned:
-                self._tell("left open")
+            if outcome_roll < self._abandoned:
+                self._emit("left open")
                 self._lives += 1
                 return False
-            if fate >= self._abandoned + ABORTED:
-                self._tell(f"committing {time.monotonic()}")
+            if outcome_roll >= self._abandoned + ABORTED:
+                self._emit(f"committing {time.monotonic()}")
                 self._producer.commit()
-                self._tell("committed")
+                self._emit("committed")
                 return True
         except Exception as error:
-            self._tell(f"setback {type(error).__name__}: {str(error)[:200]!r}")
+            self._emit(f"setback {type(error).__name__}: {str(error)[:200]!r}")
         self._producer.abort()
-        self._tell("aborted")
-        self._source.go_back()
+        self._emit("aborted")
+        self._source.rewind()
         return True
 
 
-def _end_with_input() -> None:
+def _exit_on_stdin_close() -> None:
     """Exit when the parent process closes standard input."""
     while os.read(0, 1):
         pass
@@ -115,7 +115,7 @@ def _end_with_input() -> None:
 
 
 if __name__ == "__main__":
-    threading.Thread(target=_end_with_input, daemon=True).start()
+    threading.Thread(target=_exit_on_stdin_close, daemon=True).start()
     client, servers, source, target, partitions, abandoned, *transformers = sys.argv[1:]
     for name, lives, number in (known.split(":") for known in transformers):
         one = Transformer(

@@ -19,7 +19,7 @@ from kafka import TopicPartition as KafkaPythonPartition
 from kafka.structs import OffsetAndMetadata
 
 from tests.crash.transformers.source import Source
-from tests.crash.workload import QUICK
+from tests.crash.workload import FAST_RECONNECT
 
 TIMEOUT_MS = 5000
 """The transaction timeout."""
@@ -53,7 +53,7 @@ class TransactionalProducer(ABC):
         """Close the producer without ending its open transaction."""
 
 
-def _insist(ask: Callable[..., Any], *arguments: Any) -> Any:
+def _retry(ask: Callable[..., Any], *arguments: Any) -> Any:
     """Call a librdkafka method until it succeeds or raises a non-retriable error."""
     while True:
         try:
@@ -78,10 +78,10 @@ class Confluent(TransactionalProducer):
                 "request.timeout.ms": 2000,
                 "retry.backoff.ms": 30,
                 "retry.backoff.max.ms": 200,
-                **QUICK,
+                **FAST_RECONNECT,
             }
         )
-        _insist(self._producer.init_transactions, 10)
+        _retry(self._producer.init_transactions, 10)
 
     def write(self, topic: str, values: Iterable[tuple[int, bytes]]) -> None:
         self._producer.begin_transaction()
@@ -90,14 +90,14 @@ class Confluent(TransactionalProducer):
 
     def write_offsets(self, source: Source, offsets: Mapping[int, int]) -> None:
         places = [TopicPartition(source.topic, partition, offset) for partition, offset in offsets.items()]
-        _insist(self._producer.send_offsets_to_transaction, places, source.consumer.consumer_group_metadata(), 10)
+        _retry(self._producer.send_offsets_to_transaction, places, source.consumer.consumer_group_metadata(), 10)
 
     def commit(self) -> None:
-        _insist(self._producer.commit_transaction, 10)
+        _retry(self._producer.commit_transaction, 10)
 
     def abort(self) -> None:
         self._producer.flush(10)  # The migration guide recommends flushing before an abort.
-        _insist(self._producer.abort_transaction, 10)
+        _retry(self._producer.abort_transaction, 10)
 
     def close(self) -> None:
         self._producer = None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
-from tests.crash.workload import QUICK
+from tests.crash.workload import FAST_RECONNECT
 
 EMPTY_S = 0.1
 
@@ -26,11 +26,11 @@ class Source:
                 "fetch.queue.backoff.ms": 10,
                 "fetch.message.max.bytes": 10_000,  # Small fetches, because a rewind discards prefetched records.
                 "queued.min.messages": 20,
-                **QUICK,
+                **FAST_RECONNECT,
             }
         )
 
-    def go_back(self) -> None:
+    def rewind(self) -> None:
         """Seek to the group's committed offsets."""
         while True:
             try:

@@ -6,9 +6,9 @@ import json
 import tempfile
 from pathlib import Path
 
-from tests.interop.acls.matrix import RECORDED, play_kafka
+from tests.interop.acls.matrix import RECORDED, run_matrix_on_kafka
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory:
-        answers = play_kafka(Path(directory))
-    RECORDED.write_text(json.dumps(answers, indent=1, sort_keys=True) + "\n")
+        responses = run_matrix_on_kafka(Path(directory))
+    RECORDED.write_text(json.dumps(responses, indent=1, sort_keys=True) + "\n")

@@ -31,7 +31,7 @@ from tests.interop.kafka import ApacheKafka
 from tests.raw import Closed, Raw
 
 ADMIN = "127.0.0.1"
-STRANGER = "127.9.0.1"
+UNAUTHORIZED_HOST = "127.9.0.1"
 SETTINGS = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",  # until the administrator's ACLs exist
@@ -42,7 +42,7 @@ SETTINGS = {
     "share.coordinator.state.topic.replication.factor": "1",
     "group.initial.rebalance.delay.ms": "0",
 }
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 TOPICS = ("t", "u", "gone", "gone2", "gone3")
 CLOSED = "closed"
 RECORDED = Path(__file__).parent / "recorded.json"
@@ -484,43 +484,43 @@ ROWS = tuple(_rows())
 # --- Running the matrix ---
 
 
-def play_kafka(directory: Path) -> dict[str, dict[str, Any]]:
+def run_matrix_on_kafka(directory: Path) -> dict[str, dict[str, Any]]:
     """Start Apache Kafka and run the matrix against it. Requires Java."""
     with ApacheKafka(directory, require_java(), properties=SETTINGS) as kafka:
-        return play(kafka.bootstrap_servers, f"127.0.0.1:{kafka.controller_port}")
+        return run_matrix(kafka.bootstrap_servers, f"127.0.0.1:{kafka.controller_port}")
 
 
-def play(broker: str, controller: str) -> dict[str, dict[str, Any]]:
+def run_matrix(broker: str, controller: str) -> dict[str, dict[str, Any]]:
     """Return, for each row, the responses to a client without ACLs and to a client with the row's ACLs."""
-    world = _prepare(broker)
-    names = {topic_id: name.removeprefix("id of ") for name, topic_id in world.items()}
-    answers: dict[str, dict[str, Any]] = {row.name: {} for row in ROWS}
-    assert len(answers) == len(ROWS), "two rows have the same name"
-    for who in ("stranger", "allowed"):
-        for place, row in enumerate(ROWS):
-            host = STRANGER if who == "stranger" else _host(place)
+    topic_ids = _prepare(broker)
+    names = {topic_id: name.removeprefix("id of ") for name, topic_id in topic_ids.items()}
+    responses: dict[str, dict[str, Any]] = {row.name: {} for row in ROWS}
+    assert len(responses) == len(ROWS), "two rows have the same name"
+    for credentials in ("stranger", "allowed"):
+        for index, row in enumerate(ROWS):
+            host = UNAUTHORIZED_HOST if credentials == "stranger" else _host(index)
             address = controller if row.on_controller else broker
-            answers[row.name][who] = _ask(
-                address, host, _built(request_class(row.key), row.fields, world), row.version, names
+            responses[row.name][credentials] = _send(
+                address, host, _build_struct(request_class(row.key), row.fields, topic_ids), row.version, names
             )
-    return answers
+    return responses
 
 
-def _host(place: int) -> str:
-    return f"127.1.{place // 200}.{place % 200 + 1}"
+def _host(index: int) -> str:
+    return f"127.1.{index // 200}.{index % 200 + 1}"
 
 
-def _ask(address: str, host: str, request: Any, version: int, names: dict[bytes, str]) -> Any:
-    with From(address, host) as raw:
+def _send(address: str, host: str, request: Any, version: int, names: dict[bytes, str]) -> Any:
+    with BoundConnection(address, host) as raw:
         try:
-            return verdict(raw.ask(request, version), version, names)
+            return summarize_response(raw.ask(request, version), version, names)
         except Closed:
             return CLOSED
         except TimeoutError:
             return "silence"
 
 
-class From(Raw):
+class BoundConnection(Raw):
     """A connection bound to a given loopback source address."""
 
     def __init__(self, address: str, host: str) -> None:
@@ -530,7 +530,7 @@ class From(Raw):
         self._next_id = 0
 
 
-def verdict(struct: Any, version: int, names: dict[bytes, str]) -> Any:
+def summarize_response(struct: Any, version: int, names: dict[bytes, str]) -> Any:
     """Reduce a response to its error codes and authorized operations, keyed by resource name."""
     found: dict[str, Any] = {}
     for field in type(struct).fields:
@@ -543,41 +543,41 @@ def verdict(struct: Any, version: int, names: dict[bytes, str]) -> Any:
             found[field.name] = value
         elif field.is_array and isinstance(field.type, StructMeta):
             for item in value or ():
-                found[f"{field.name} {_identity(item, len(found), names)}"] = verdict(item, version, names)
+                found[f"{field.name} {_identity(item, len(found), names)}"] = summarize_response(item, version, names)
     return found
 
 
-def _identity(item: Any, place: int, names: dict[bytes, str]) -> str:
+def _identity(item: Any, index: int, names: dict[bytes, str]) -> str:
     if getattr(item, "topic_id", None) in names:
         return names[item.topic_id]
     for name in IDENTIFYING:
         value = getattr(item, name, None)
         if value not in (None, ""):
             return f"{value} {item.resource_type}" if name == "resource_name" else str(value)
-    return str(place)
+    return str(index)
 
 
-def _built(kind: Any, fields: Any, world: dict[str, bytes]) -> Any:
+def _build_struct(kind: Any, fields: Any, topic_ids: dict[str, bytes]) -> Any:
     """Build a struct from nested dictionaries, replacing `id of t` with the ID of topic `t`."""
-    made = kind()
+    result = kind()
     types = {field.name: field for field in kind.fields}
     for name, value in fields.items():
         field = types[name]
         if isinstance(field.type, StructMeta) and value is not None:
             value = (
-                [_built(field.type, item, world) for item in value]
+                [_build_struct(field.type, item, topic_ids) for item in value]
                 if field.is_array
-                else _built(field.type, value, world)
+                else _build_struct(field.type, value, topic_ids)
             )
-        setattr(made, name, world[value] if isinstance(value, str) and value in world else value)
-    return made
+        setattr(result, name, topic_ids[value] if isinstance(value, str) and value in topic_ids else value)
+    return result
 
 
 def _prepare(broker: str) -> dict[str, bytes]:
     """Create the topics, a group with committed offsets, the coordinators and all ACLs. Return the topic IDs."""
-    with Raw(broker, PATIENCE_S) as admin:
+    with Raw(broker, TIMEOUT_S) as admin:
         create = CreateTopicsRequest.Topic
-        made = admin.ask(
+        result = admin.ask(
             CreateTopicsRequest(
                 topics=[
                     create(name=n, num_partitions=1, replication_factor=1, assignments=[], configs=[]) for n in TOPICS
@@ -585,39 +585,41 @@ def _prepare(broker: str) -> dict[str, bytes]:
             ),
             5,
         )
-        assert not any(topic.error_code for topic in made.topics)
+        assert not any(topic.error_code for topic in result.topics)
         for kind, key in ((0, "g"), (1, "x")):
-            _until(partial(_is_coordinated, admin, kind, key))
-        _until(lambda: _commit(admin) == 0)
-        _until(
+            _wait_until(partial(_has_coordinator, admin, kind, key))
+        _wait_until(lambda: _commit(admin) == 0)
+        _wait_until(
             lambda: admin.ask(InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=0), 4).error_code == 0
         )
         acls = [
             _acl(f"all {kind} {'*' if kind != 'cluster' else ''}".strip(), ADMIN)
             for kind in ("topic", "group", "cluster", "transactional_id", "delegation_token")
         ]
-        for place, row in enumerate(ROWS):
-            acls += [_acl(text, _host(place)) for text in row.allow.split(", ")]
-        answer = admin.ask(CreateAclsRequest(creations=acls), 3)
-        assert not any(result.error_code for result in answer.results)
+        for index, row in enumerate(ROWS):
+            acls += [_acl(text, _host(index)) for text in row.allow.split(", ")]
+        response = admin.ask(CreateAclsRequest(creations=acls), 3)
+        assert not any(result.error_code for result in response.results)
         every: dict[str, Any] = dict.fromkeys(("resource_name_filter", "principal_filter", "host_filter"))
         numbers = ("resource_type_filter", "pattern_type_filter", "operation", "permission_type")
-        everything = _built(DescribeAclsRequest, every | dict.fromkeys(numbers, 1), {})
-        _until(lambda: sum(len(r.acls) for r in admin.ask(everything, 3).resources) == len({repr(a) for a in acls}))
+        everything = _build_struct(DescribeAclsRequest, every | dict.fromkeys(numbers, 1), {})
+        _wait_until(
+            lambda: sum(len(r.acls) for r in admin.ask(everything, 3).resources) == len({repr(a) for a in acls})
+        )
         metadata = admin.ask(MetadataRequest(topics=None), 12)
         return {f"id of {topic.name}": topic.topic_id for topic in metadata.topics}
 
 
-def _is_coordinated(admin: Raw, kind: int, key: str) -> bool:
-    answer = admin.ask(FindCoordinatorRequest(key_type=kind, coordinator_keys=[key]), 4)
-    return bool(answer.coordinators[0].error_code == ErrorCode.NONE)
+def _has_coordinator(admin: Raw, kind: int, key: str) -> bool:
+    response = admin.ask(FindCoordinatorRequest(key_type=kind, coordinator_keys=[key]), 4)
+    return bool(response.coordinators[0].error_code == ErrorCode.NONE)
 
 
 def _commit(admin: Raw) -> int:
     module = import_module("blumfeld.protocol.messages.offset_commit")
     fields = {"group_id": "kept", "topics": topics(**T0, committed_offset=1)}
-    answer = admin.ask(_built(module.OffsetCommitRequest, fields, {}), 8)
-    return max(int(p.error_code) for topic in answer.topics for p in topic.partitions)
+    response = admin.ask(_build_struct(module.OffsetCommitRequest, fields, {}), 8)
+    return max(int(p.error_code) for topic in response.topics for p in topic.partitions)
 
 
 def _acl(text: str, host: str) -> CreateAclsRequest.Creation:
@@ -635,8 +637,8 @@ def _acl(text: str, host: str) -> CreateAclsRequest.Creation:
     )
 
 
-def _until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
+def _wait_until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
     while not condition():
         assert time.monotonic() < deadline, "timed out waiting for the condition"
         time.sleep(0.05)

@@ -14,16 +14,16 @@ import pytest
 
 from blumfeld.launch.ports import free_port
 from blumfeld.testing import Cluster
-from tests.interop.acls.matrix import RECORDED, ROWS, SETTINGS, play, play_kafka
+from tests.interop.acls.matrix import RECORDED, ROWS, SETTINGS, run_matrix, run_matrix_on_kafka
 
 HOST = "127.0.0.1"
-ELSEWISE = {"describe passwords": {"stranger": {"error_code": "CLUSTER_AUTHORIZATION_FAILED"}}}
+KNOWN_DIFFERENCES = {"describe passwords": {"stranger": {"error_code": "CLUSTER_AUTHORIZATION_FAILED"}}}
 """Known differences. Apache Kafka never responds to an unauthorized request that names no users."""
 
 
 def recorded() -> dict[str, dict[str, Any]]:
-    answers: dict[str, dict[str, Any]] = json.loads(RECORDED.read_text())
-    return answers
+    responses: dict[str, dict[str, Any]] = json.loads(RECORDED.read_text())
+    return responses
 
 
 def test_every_row_has_a_recorded_response() -> None:
@@ -37,11 +37,11 @@ def test_authorization_results_match_apache_kafka() -> None:
         "controller.listener.names": "CONTROLLER",
     }
     with Cluster(profile="none", config={**SETTINGS, **listeners}) as cluster:
-        answers = play(cluster.bootstrap_servers, f"{HOST}:{port}")
-    assert answers == {name: {**theirs, **ELSEWISE.get(name, {})} for name, theirs in recorded().items()}
+        responses = run_matrix(cluster.bootstrap_servers, f"{HOST}:{port}")
+    assert responses == {name: {**theirs, **KNOWN_DIFFERENCES.get(name, {})} for name, theirs in recorded().items()}
 
 
 @pytest.mark.java
 @pytest.mark.full
 def test_recording_matches_running_apache_kafka(tmp_path: Path) -> None:
-    assert play_kafka(tmp_path) == recorded()
+    assert run_matrix_on_kafka(tmp_path) == recorded()

@@ -13,7 +13,15 @@ from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import MessageSizeTooLargeError
 
-from tests.interop.clients.face import PATIENCE_S, Client, Got, Member, Membership, Sent, TooLarge
+from tests.interop.clients.face import (
+    TIMEOUT_S,
+    Client,
+    ConsumedRecord,
+    Member,
+    MemberConfig,
+    ProducerRecord,
+    RecordTooLargeError,
+)
 
 ACKS: dict[str, Any] = {"0": 0, "1": 1, "all": "all"}
 
@@ -25,7 +33,7 @@ class _Loop:
         self.loop = asyncio.new_event_loop()
         threading.Thread(target=self.loop.run_forever, daemon=True, name="aiokafka").start()
 
-    def run(self, coroutine: Coroutine[Any, Any, Any], timeout_s: float = 2 * PATIENCE_S) -> Any:
+    def run(self, coroutine: Coroutine[Any, Any, Any], timeout_s: float = 2 * TIMEOUT_S) -> Any:
         return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result(timeout_s)
 
 
@@ -39,13 +47,13 @@ def _loop() -> _Loop:
 
 
 class AioMember(Member):
-    def __init__(self, servers: str, membership: Membership) -> None:
-        self._got: list[Got] = []
+    def __init__(self, servers: str, membership: MemberConfig) -> None:
+        self._records: list[ConsumedRecord] = []
         self._consumer: Any = None
         self._task: Any = None
         _loop().run(self._open(servers, membership))
 
-    async def _open(self, servers: str, membership: Membership) -> None:
+    async def _open(self, servers: str, membership: MemberConfig) -> None:
         self._consumer = AIOKafkaConsumer(
             membership.topic,
             bootstrap_servers=servers,
@@ -65,7 +73,7 @@ class AioMember(Member):
         while True:
             found = await self._consumer.getmany(timeout_ms=50)
             for records in found.values():
-                self._got += [_got(record) for record in records]
+                self._records += [_to_record(record) for record in records]
 
     def _check(self) -> None:
         if self._task.done() and not self._task.cancelled() and self._task.exception():
@@ -75,15 +83,15 @@ class AioMember(Member):
         self._check()
         return frozenset((tp.topic, tp.partition) for tp in self._consumer.assignment())
 
-    def received(self) -> list[Got]:
+    def received(self) -> list[ConsumedRecord]:
         self._check()
-        return list(self._got)
+        return list(self._records)
 
     def commit(self, *, wait: bool) -> None:
         # aiokafka has no asynchronous commit call, so start the coroutine without waiting for it.
         future = asyncio.run_coroutine_threadsafe(self._consumer.commit(), _loop().loop)
         if wait:
-            future.result(PATIENCE_S)
+            future.result(TIMEOUT_S)
         else:
             future.add_done_callback(lambda done: done.result())
 
@@ -103,7 +111,7 @@ class Aio(Client):
     def produce(
         self,
         topic: str,
-        records: Sequence[Sent],
+        records: Sequence[ProducerRecord],
         *,
         acks: str = "all",
         codec: str = "none",
@@ -118,7 +126,7 @@ class Aio(Client):
     async def _produce(
         self,
         topic: str,
-        records: Sequence[Sent],
+        records: Sequence[ProducerRecord],
         acks: str,
         codec: str,
         idempotent: bool,
@@ -147,7 +155,7 @@ class Aio(Client):
             ]
             placed = [await future for future in futures]
         except MessageSizeTooLargeError as error:
-            raise TooLarge from error
+            raise RecordTooLargeError from error
         finally:
             await producer.stop()
         return [(m.partition, m.offset) if m is not None else (-1, -1) for m in placed]
@@ -161,8 +169,10 @@ class Aio(Client):
             max_partition_fetch_bytes=4 << 20,
         )
 
-    def consume(self, topic: str, partitions: Sequence[int], count: int, *, start: str | int = "earliest") -> list[Got]:
-        async def consume() -> list[Got]:
+    def consume(
+        self, topic: str, partitions: Sequence[int], count: int, *, start: str | int = "earliest"
+    ) -> list[ConsumedRecord]:
+        async def consume() -> list[ConsumedRecord]:
             consumer = self._consumer()
             await consumer.start()
             try:
@@ -179,8 +189,8 @@ class Aio(Client):
             finally:
                 await consumer.stop()
 
-        got: list[Got] = _loop().run(consume())
-        return got
+        consumed: list[ConsumedRecord] = _loop().run(consume())
+        return consumed
 
     def offset_at(self, topic: str, partition: int, timestamp_ms: int) -> int | None:
         async def ask() -> int | None:
@@ -196,8 +206,8 @@ class Aio(Client):
         offset: int | None = _loop().run(ask())
         return offset
 
-    def produce_after_seek_to_end(self, topic: str, value: bytes) -> list[Got]:
-        async def follow() -> list[Got]:
+    def produce_after_seek_to_end(self, topic: str, value: bytes) -> list[ConsumedRecord]:
+        async def follow() -> list[ConsumedRecord]:
             consumer = self._consumer()
             await consumer.start()
             try:
@@ -205,18 +215,18 @@ class Aio(Client):
                 consumer.assign([assigned])
                 await consumer.seek_to_end(assigned)
                 await consumer.position(assigned)
-                await self._produce(topic, [Sent(value, partition=0)], "all", "none", False, 1_000_000)
+                await self._produce(topic, [ProducerRecord(value, partition=0)], "all", "none", False, 1_000_000)
                 return await _poll_until(consumer, 1)
             finally:
                 await consumer.stop()
 
-        got: list[Got] = _loop().run(follow())
-        return got
+        consumed: list[ConsumedRecord] = _loop().run(follow())
+        return consumed
 
-    def member(self, membership: Membership) -> AioMember:
+    def member(self, membership: MemberConfig) -> AioMember:
         return AioMember(self.bootstrap_servers, membership)
 
-    def _ask(self, method: str, *arguments: Any, **options: Any) -> Any:
+    def _call(self, method: str, *arguments: Any, **options: Any) -> Any:
         async def ask() -> Any:
             admin = AIOKafkaAdminClient(bootstrap_servers=self.bootstrap_servers)
             await admin.start()
@@ -229,18 +239,18 @@ class Aio(Client):
 
     def create_topic(self, name: str, partitions: int, config: Mapping[str, str] | None = None) -> None:
         topic = NewTopic(name, num_partitions=partitions, replication_factor=1, topic_configs=dict(config or {}))
-        response = self._ask("create_topics", [topic])
+        response = self._call("create_topics", [topic])
         assert response.topic_errors[0][1] == 0, response
 
     def delete_topic(self, name: str) -> None:
-        response = self._ask("delete_topics", [name])
+        response = self._call("delete_topics", [name])
         assert response.topic_error_codes[0][1] == 0, response
 
     def list_topics(self) -> set[str]:
-        return set(self._ask("list_topics"))
+        return set(self._call("list_topics"))
 
     def partition_count(self, topic: str) -> int:
-        return len(self._ask("describe_topics", [topic])[0]["partitions"])
+        return len(self._call("describe_topics", [topic])[0]["partitions"])
 
     def topic_config(self, topic: str) -> Mapping[str, Any]:
         return self._config(ConfigResourceType.TOPIC, topic)
@@ -249,34 +259,34 @@ class Aio(Client):
         return self._config(ConfigResourceType.BROKER, str(broker_id))
 
     def _config(self, kind: ConfigResourceType, name: str) -> Mapping[str, Any]:
-        responses = self._ask("describe_configs", [ConfigResource(kind, name)])
+        responses = self._call("describe_configs", [ConfigResource(kind, name)])
         return {entry[0]: entry[1] for entry in responses[0].resources[0][4]}
 
     def broker_ids(self) -> set[int]:
-        return {broker["node_id"] for broker in self._ask("describe_cluster")["brokers"]}
+        return {broker["node_id"] for broker in self._call("describe_cluster")["brokers"]}
 
     def groups(self) -> set[str]:
-        return {group for group, _ in self._ask("list_consumer_groups")}
+        return {group for group, _ in self._call("list_consumer_groups")}
 
     def group_members(self, group: str) -> int:
-        return len(self._ask("describe_consumer_groups", [group])[0].groups[0][5])
+        return len(self._call("describe_consumer_groups", [group])[0].groups[0][5])
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
-        found = self._ask("list_consumer_group_offsets", group)
+        found = self._call("list_consumer_group_offsets", group)
         return {tp.partition: placed.offset for tp, placed in found.items() if tp.topic == topic}
 
 
-async def _poll_until(consumer: Any, count: int) -> list[Got]:
-    got: list[Got] = []
-    deadline = time.monotonic() + PATIENCE_S
-    while len(got) < count and time.monotonic() < deadline:
+async def _poll_until(consumer: Any, count: int) -> list[ConsumedRecord]:
+    consumed: list[ConsumedRecord] = []
+    deadline = time.monotonic() + TIMEOUT_S
+    while len(consumed) < count and time.monotonic() < deadline:
         for records in (await consumer.getmany(timeout_ms=100)).values():
-            got += [_got(record) for record in records]
-    return got
+            consumed += [_to_record(record) for record in records]
+    return consumed
 
 
-def _got(record: Any) -> Got:
-    return Got(
+def _to_record(record: Any) -> ConsumedRecord:
+    return ConsumedRecord(
         record.partition,
         record.offset,
         record.key,

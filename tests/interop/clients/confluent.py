@@ -20,12 +20,19 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
-from tests.interop.clients.face import PATIENCE_S, Client, Got, Membership, Sent, TooLarge
+from tests.interop.clients.face import (
+    TIMEOUT_S,
+    Client,
+    ConsumedRecord,
+    MemberConfig,
+    ProducerRecord,
+    RecordTooLargeError,
+)
 from tests.interop.clients.polling import PollingMember
 
 
 class ConfluentMember(PollingMember):
-    def __init__(self, servers: str, membership: Membership) -> None:
+    def __init__(self, servers: str, membership: MemberConfig) -> None:
         self._settings: dict[str, Any] = {
             "bootstrap.servers": servers,
             "group.id": membership.group,
@@ -47,12 +54,12 @@ class ConfluentMember(PollingMember):
         self._consumer = Consumer(self._settings)
         self._consumer.subscribe([self._topic])
 
-    def poll(self) -> tuple[list[Got], frozenset[tuple[str, int]]]:
-        got = []
+    def poll(self) -> tuple[list[ConsumedRecord], frozenset[tuple[str, int]]]:
+        consumed = []
         for message in self._consumer.consume(100, timeout=0.05):
             if message.error() is None:
-                got.append(_got(message))
-        return got, frozenset((tp.topic, tp.partition) for tp in self._consumer.assignment())
+                consumed.append(_to_record(message))
+        return consumed, frozenset((tp.topic, tp.partition) for tp in self._consumer.assignment())
 
     def commit_now(self, *, wait: bool) -> None:
         try:
@@ -73,7 +80,7 @@ class Confluent(Client):
     def produce(
         self,
         topic: str,
-        records: Sequence[Sent],
+        records: Sequence[ProducerRecord],
         *,
         acks: str = "all",
         codec: str = "none",
@@ -117,9 +124,9 @@ class Confluent(Client):
                 on_delivery=report(position),
                 **options,
             )
-        assert producer.flush(PATIENCE_S) == 0
+        assert producer.flush(TIMEOUT_S) == 0
         if any(f.code() == KafkaError.MSG_SIZE_TOO_LARGE for f in failures):
-            raise TooLarge
+            raise RecordTooLargeError
         assert not failures, failures
         return [p for p in placed if p is not None]
 
@@ -134,7 +141,9 @@ class Confluent(Client):
             }
         )
 
-    def consume(self, topic: str, partitions: Sequence[int], count: int, *, start: str | int = "earliest") -> list[Got]:
+    def consume(
+        self, topic: str, partitions: Sequence[int], count: int, *, start: str | int = "earliest"
+    ) -> list[ConsumedRecord]:
         places = {"earliest": OFFSET_BEGINNING, "latest": OFFSET_END}
         offset = places[start] if isinstance(start, str) else start
         consumer = self._consumer()
@@ -147,22 +156,22 @@ class Confluent(Client):
     def offset_at(self, topic: str, partition: int, timestamp_ms: int) -> int | None:
         consumer = self._consumer()
         try:
-            found = consumer.offsets_for_times([TopicPartition(topic, partition, timestamp_ms)], timeout=PATIENCE_S)[0]
+            found = consumer.offsets_for_times([TopicPartition(topic, partition, timestamp_ms)], timeout=TIMEOUT_S)[0]
             return int(found.offset) if found.offset >= 0 else None
         finally:
             consumer.close()
 
-    def produce_after_seek_to_end(self, topic: str, value: bytes) -> list[Got]:
+    def produce_after_seek_to_end(self, topic: str, value: bytes) -> list[ConsumedRecord]:
         consumer = self._consumer()
         try:
-            end = consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=PATIENCE_S)[1]
+            end = consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=TIMEOUT_S)[1]
             consumer.assign([TopicPartition(topic, 0, end)])
-            self.produce(topic, [Sent(value, partition=0)])
+            self.produce(topic, [ProducerRecord(value, partition=0)])
             return _poll_until(consumer, 1)
         finally:
             consumer.close()
 
-    def member(self, membership: Membership) -> ConfluentMember:
+    def member(self, membership: MemberConfig) -> ConfluentMember:
         return ConfluentMember(self.bootstrap_servers, membership)
 
     @cached_property
@@ -175,16 +184,16 @@ class Confluent(Client):
 
     def create_topic(self, name: str, partitions: int, config: Mapping[str, str] | None = None) -> None:
         topic = NewTopic(name, num_partitions=partitions, replication_factor=1, config=dict(config or {}))
-        self._admin().create_topics([topic])[name].result(PATIENCE_S)
+        self._admin().create_topics([topic])[name].result(TIMEOUT_S)
 
     def delete_topic(self, name: str) -> None:
-        self._admin().delete_topics([name])[name].result(PATIENCE_S)
+        self._admin().delete_topics([name])[name].result(TIMEOUT_S)
 
     def list_topics(self) -> set[str]:
-        return set(self._admin().list_topics(timeout=PATIENCE_S).topics)
+        return set(self._admin().list_topics(timeout=TIMEOUT_S).topics)
 
     def partition_count(self, topic: str) -> int:
-        described = self._admin().describe_topics(TopicCollection([topic]))[topic].result(PATIENCE_S)
+        described = self._admin().describe_topics(TopicCollection([topic]))[topic].result(TIMEOUT_S)
         return len(described.partitions)
 
     def topic_config(self, topic: str) -> Mapping[str, Any]:
@@ -195,21 +204,21 @@ class Confluent(Client):
 
     def _config(self, kind: ConfigResource.Type, name: str) -> Mapping[str, Any]:
         resource = ConfigResource(kind, name)
-        found = self._admin().describe_configs([resource])[resource].result(PATIENCE_S)
+        found = self._admin().describe_configs([resource])[resource].result(TIMEOUT_S)
         return {name: entry.value for name, entry in found.items()}
 
     def broker_ids(self) -> set[int]:
-        return {node.id for node in self._admin().describe_cluster().result(PATIENCE_S).nodes}
+        return {node.id for node in self._admin().describe_cluster().result(TIMEOUT_S).nodes}
 
     def groups(self) -> set[str]:
-        return {g.group_id for g in self._admin().list_consumer_groups().result(PATIENCE_S).valid}
+        return {g.group_id for g in self._admin().list_consumer_groups().result(TIMEOUT_S).valid}
 
     def group_members(self, group: str) -> int:
-        return len(self._admin().describe_consumer_groups([group])[group].result(PATIENCE_S).members)
+        return len(self._admin().describe_consumer_groups([group])[group].result(TIMEOUT_S).members)
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
         found = (
-            self._admin().list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(PATIENCE_S)
+            self._admin().list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(TIMEOUT_S)
         )
         return {tp.partition: tp.offset for tp in found.topic_partitions if tp.topic == topic}
 
@@ -229,23 +238,23 @@ class ConfluentConsumerProtocol(Confluent):
 
     name = "confluent-kafka-consumer-protocol"
 
-    def member(self, membership: Membership) -> ConfluentMember:
+    def member(self, membership: MemberConfig) -> ConfluentMember:
         return ConfluentConsumerProtocolMember(self.bootstrap_servers, membership)
 
 
-def _poll_until(consumer: Any, count: int) -> list[Got]:
-    got: list[Got] = []
-    deadline = time.monotonic() + PATIENCE_S
-    while len(got) < count and time.monotonic() < deadline:
+def _poll_until(consumer: Any, count: int) -> list[ConsumedRecord]:
+    consumed: list[ConsumedRecord] = []
+    deadline = time.monotonic() + TIMEOUT_S
+    while len(consumed) < count and time.monotonic() < deadline:
         message = consumer.poll(0.1)
         if message is not None:
             assert message.error() is None, message.error()
-            got.append(_got(message))
-    return got
+            consumed.append(_to_record(message))
+    return consumed
 
 
-def _got(message: Any) -> Got:
-    return Got(
+def _to_record(message: Any) -> ConsumedRecord:
+    return ConsumedRecord(
         message.partition(),
         message.offset(),
         message.key(),

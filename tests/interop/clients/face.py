@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 """Timeout for any client operation, long enough for a heavily loaded machine."""
 
 
 @dataclass(frozen=True)
-class Sent:
+class ProducerRecord:
     """A record to send."""
 
     value: bytes | None
@@ -23,7 +23,7 @@ class Sent:
 
 
 @dataclass(frozen=True)
-class Got:
+class ConsumedRecord:
     """A record returned by a consumer."""
 
     partition: int
@@ -35,7 +35,7 @@ class Got:
 
 
 @dataclass(frozen=True)
-class Membership:
+class MemberConfig:
     """The settings of a consumer group member."""
 
     group: str
@@ -49,7 +49,7 @@ class Membership:
     """Whether the member uses cooperative rebalancing (KIP-429)."""
 
 
-class TooLarge(Exception):
+class RecordTooLargeError(Exception):
     """The broker returned MESSAGE_TOO_LARGE."""
 
 
@@ -60,7 +60,7 @@ class Member(ABC):
     def assignment(self) -> frozenset[tuple[str, int]]: ...
 
     @abstractmethod
-    def received(self) -> list[Got]: ...
+    def received(self) -> list[ConsumedRecord]: ...
 
     @abstractmethod
     def commit(self, *, wait: bool) -> None:
@@ -86,7 +86,7 @@ class Client(ABC):
     def produce(
         self,
         topic: str,
-        records: Sequence[Sent],
+        records: Sequence[ProducerRecord],
         *,
         acks: str = "all",
         codec: str = "none",
@@ -96,7 +96,9 @@ class Client(ABC):
         """Send the records in order and return the (partition, offset) of each. Raises `RecordTooLargeError`."""
 
     @abstractmethod
-    def consume(self, topic: str, partitions: Sequence[int], count: int, *, start: str | int = "earliest") -> list[Got]:
+    def consume(
+        self, topic: str, partitions: Sequence[int], count: int, *, start: str | int = "earliest"
+    ) -> list[ConsumedRecord]:
         """Read `count` records without a group from "earliest", "latest" (returns none), or an offset."""
 
     @abstractmethod
@@ -104,15 +106,15 @@ class Client(ABC):
         """Return the first offset whose timestamp is at least `timestamp_ms`."""
 
     @abstractmethod
-    def produce_after_seek_to_end(self, topic: str, value: bytes) -> list[Got]:
+    def produce_after_seek_to_end(self, topic: str, value: bytes) -> list[ConsumedRecord]:
         """Seek to the end of partition 0, produce `value`, and return the first record consumed."""
 
-    def join(self, group: str, topic: str, **how: Any) -> Member:
+    def join(self, group: str, topic: str, **options: Any) -> Member:
         """Start a group member. The keyword arguments are fields of `MemberConfig`."""
-        return self.member(Membership(group, topic, **how))
+        return self.member(MemberConfig(group, topic, **options))
 
     @abstractmethod
-    def member(self, membership: Membership) -> Member: ...
+    def member(self, membership: MemberConfig) -> Member: ...
 
     @abstractmethod
     def create_topic(self, name: str, partitions: int, config: Mapping[str, str] | None = None) -> None: ...

@@ -11,14 +11,21 @@ from kafka.admin import ConfigResource, ConfigResourceType, NewTopic
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
 from kafka.errors import KafkaConnectionError, MessageSizeTooLargeError, RecordListTooLargeError
 
-from tests.interop.clients.face import PATIENCE_S, Client, Got, Membership, Sent, TooLarge
+from tests.interop.clients.face import (
+    TIMEOUT_S,
+    Client,
+    ConsumedRecord,
+    MemberConfig,
+    ProducerRecord,
+    RecordTooLargeError,
+)
 from tests.interop.clients.polling import PollingMember
 
 ACKS: dict[str, Any] = {"0": 0, "1": 1, "all": "all"}
 
 
 class KafkaPythonMember(PollingMember):
-    def __init__(self, servers: str, membership: Membership) -> None:
+    def __init__(self, servers: str, membership: MemberConfig) -> None:
         self._settings: dict[str, Any] = {
             "bootstrap_servers": servers,
             "group_id": membership.group,
@@ -38,13 +45,13 @@ class KafkaPythonMember(PollingMember):
     def open(self) -> None:
         self._consumer = KafkaConsumer(self._topic, **self._settings)
 
-    def poll(self) -> tuple[list[Got], frozenset[tuple[str, int]]]:
+    def poll(self) -> tuple[list[ConsumedRecord], frozenset[tuple[str, int]]]:
         try:
             found = self._consumer.poll(timeout_ms=50)
         except KafkaConnectionError:  # the broker is briefly down; an application would poll again
             found = {}
-        got = [_got(record) for records in found.values() for record in records]
-        return got, frozenset((tp.topic, tp.partition) for tp in self._consumer.assignment())
+        consumed = [_to_record(record) for records in found.values() for record in records]
+        return consumed, frozenset((tp.topic, tp.partition) for tp in self._consumer.assignment())
 
     def commit_now(self, *, wait: bool) -> None:
         if wait:
@@ -65,7 +72,7 @@ class KafkaPython(Client):
     def produce(
         self,
         topic: str,
-        records: Sequence[Sent],
+        records: Sequence[ProducerRecord],
         *,
         acks: str = "all",
         codec: str = "none",
@@ -92,11 +99,11 @@ class KafkaPython(Client):
                 )
                 for r in records
             ]
-            placed = [future.get(timeout=PATIENCE_S) for future in futures]
+            placed = [future.get(timeout=TIMEOUT_S) for future in futures]
         except (MessageSizeTooLargeError, RecordListTooLargeError) as error:
-            raise TooLarge from error
+            raise RecordTooLargeError from error
         finally:
-            producer.close(timeout=PATIENCE_S)
+            producer.close(timeout=TIMEOUT_S)
         return [(metadata.partition, metadata.offset) for metadata in placed]
 
     def _consumer(self) -> Any:
@@ -108,7 +115,9 @@ class KafkaPython(Client):
             max_partition_fetch_bytes=4 << 20,
         )
 
-    def consume(self, topic: str, partitions: Sequence[int], count: int, *, start: str | int = "earliest") -> list[Got]:
+    def consume(
+        self, topic: str, partitions: Sequence[int], count: int, *, start: str | int = "earliest"
+    ) -> list[ConsumedRecord]:
         consumer = self._consumer()
         try:
             assigned = [TopicPartition(topic, p) for p in partitions]
@@ -133,25 +142,25 @@ class KafkaPython(Client):
         finally:
             consumer.close()
 
-    def produce_after_seek_to_end(self, topic: str, value: bytes) -> list[Got]:
+    def produce_after_seek_to_end(self, topic: str, value: bytes) -> list[ConsumedRecord]:
         consumer = self._consumer()
         try:
             assigned = TopicPartition(topic, 0)
             consumer.assign([assigned])
             consumer.seek_to_end(assigned)
             consumer.position(assigned)
-            self.produce(topic, [Sent(value, partition=0)])
+            self.produce(topic, [ProducerRecord(value, partition=0)])
             return _poll_until(consumer, 1)
         finally:
             consumer.close()
 
-    def member(self, membership: Membership) -> KafkaPythonMember:
+    def member(self, membership: MemberConfig) -> KafkaPythonMember:
         return KafkaPythonMember(self.bootstrap_servers, membership)
 
     def _admin(self) -> Any:
         return KafkaAdminClient(bootstrap_servers=self.bootstrap_servers)
 
-    def _ask(self, method: str, *arguments: Any, **options: Any) -> Any:
+    def _call(self, method: str, *arguments: Any, **options: Any) -> Any:
         admin = self._admin()
         try:
             return getattr(admin, method)(*arguments, **options)
@@ -160,16 +169,16 @@ class KafkaPython(Client):
 
     def create_topic(self, name: str, partitions: int, config: Mapping[str, str] | None = None) -> None:
         topic = NewTopic(name, num_partitions=partitions, replication_factor=1, topic_configs=dict(config or {}))
-        self._ask("create_topics", [topic])
+        self._call("create_topics", [topic])
 
     def delete_topic(self, name: str) -> None:
-        self._ask("delete_topics", [name])
+        self._call("delete_topics", [name])
 
     def list_topics(self) -> set[str]:
-        return set(self._ask("list_topics"))
+        return set(self._call("list_topics"))
 
     def partition_count(self, topic: str) -> int:
-        return len(self._ask("describe_topics", [topic])[0]["partitions"])
+        return len(self._call("describe_topics", [topic])[0]["partitions"])
 
     def topic_config(self, topic: str) -> Mapping[str, Any]:
         return self._config(ConfigResourceType.TOPIC, topic)
@@ -178,22 +187,22 @@ class KafkaPython(Client):
         return self._config(ConfigResourceType.BROKER, str(broker_id))
 
     def _config(self, kind: ConfigResourceType, name: str) -> Mapping[str, Any]:
-        found = self._ask("describe_configs", [ConfigResource(kind, name)], config_filter="all")
+        found = self._call("describe_configs", [ConfigResource(kind, name)], config_filter="all")
         return _flat_config(found, name)
 
     def broker_ids(self) -> set[int]:
-        return {broker["broker_id"] for broker in self._ask("describe_cluster")["brokers"]}
+        return {broker["broker_id"] for broker in self._call("describe_cluster")["brokers"]}
 
     def groups(self) -> set[str]:
-        return {group["group_id"] for group in self._ask("list_groups")}
+        return {group["group_id"] for group in self._call("list_groups")}
 
     def group_members(self, group: str) -> int:
-        found = self._ask("describe_groups", [group])
+        found = self._call("describe_groups", [group])
         described = found[group] if isinstance(found, dict) else found[0]
         return len(described["members"])
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
-        found = self._ask("list_group_offsets", group)
+        found = self._call("list_group_offsets", group)
         offsets = found.get(group, found)
         return {tp.partition: placed.offset for tp, placed in offsets.items() if tp.topic == topic}
 
@@ -209,17 +218,17 @@ def _flat_config(found: Any, topic: str) -> Mapping[str, Any]:
     return {name: entry["value"] if isinstance(entry, dict) else entry for name, entry in found.items()}
 
 
-def _poll_until(consumer: Any, count: int) -> list[Got]:
-    got: list[Got] = []
-    deadline = time.monotonic() + PATIENCE_S
-    while len(got) < count and time.monotonic() < deadline:
+def _poll_until(consumer: Any, count: int) -> list[ConsumedRecord]:
+    consumed: list[ConsumedRecord] = []
+    deadline = time.monotonic() + TIMEOUT_S
+    while len(consumed) < count and time.monotonic() < deadline:
         for records in consumer.poll(timeout_ms=100).values():
-            got += [_got(record) for record in records]
-    return got
+            consumed += [_to_record(record) for record in records]
+    return consumed
 
 
-def _got(record: Any) -> Got:
-    return Got(
+def _to_record(record: Any) -> ConsumedRecord:
+    return ConsumedRecord(
         record.partition,
         record.offset,
         record.key,

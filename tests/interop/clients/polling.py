@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from abc import abstractmethod
 
-from tests.interop.clients.face import PATIENCE_S, Got, Member
+from tests.interop.clients.face import TIMEOUT_S, ConsumedRecord, Member
 
 
 class PollingMember(Member):
@@ -13,7 +13,7 @@ class PollingMember(Member):
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._received: list[Got] = []
+        self._received: list[ConsumedRecord] = []
         self._assignment: frozenset[tuple[str, int]] = frozenset()
         self._ending = False
         self._commit: str | None = None
@@ -26,7 +26,7 @@ class PollingMember(Member):
     def open(self) -> None: ...
 
     @abstractmethod
-    def poll(self) -> tuple[list[Got], frozenset[tuple[str, int]]]:
+    def poll(self) -> tuple[list[ConsumedRecord], frozenset[tuple[str, int]]]:
         """Poll for at most 50 ms and return the records and the current assignment."""
 
     @abstractmethod
@@ -39,9 +39,9 @@ class PollingMember(Member):
         try:
             self.open()
             while not self._ending:
-                got, assignment = self.poll()
+                consumed, assignment = self.poll()
                 with self._lock:
-                    self._received += got
+                    self._received += consumed
                     self._assignment = assignment
                 if self._commit is not None:
                     self.commit_now(wait=self._commit == "sync")
@@ -61,7 +61,7 @@ class PollingMember(Member):
         with self._lock:
             return self._assignment
 
-    def received(self) -> list[Got]:
+    def received(self) -> list[ConsumedRecord]:
         self._check()
         with self._lock:
             return list(self._received)
@@ -69,11 +69,11 @@ class PollingMember(Member):
     def commit(self, *, wait: bool) -> None:
         self._committed.clear()
         self._commit = "sync" if wait else "async"
-        assert self._committed.wait(PATIENCE_S), "timed out waiting for the commit"
+        assert self._committed.wait(TIMEOUT_S), "timed out waiting for the commit"
         self._check()
 
     def close(self) -> None:
         self._ending = True
-        self._thread.join(PATIENCE_S)
+        self._thread.join(TIMEOUT_S)
         assert not self._thread.is_alive(), "timed out waiting for the group member to stop"
         self._check()

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any, Protocol
 
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from tests.interop.java_shares import JavaShares, Taken
+from tests.interop.java_shares import DeliveredRecord, JavaShares
 from tests.raw import Raw
 
 GROUP = 32
@@ -17,7 +17,7 @@ SET = 0
 class Member(Protocol):
     """A share consumer that acknowledges explicitly or implicitly, depending on its configuration."""
 
-    def poll(self, timeout_ms: int = 500) -> list[Taken]: ...
+    def poll(self, timeout_ms: int = 500) -> list[DeliveredRecord]: ...
 
     def acknowledge(self, kind: str, *values: str) -> None:
         """Acknowledge the records with these values as ACCEPT, RELEASE or REJECT."""
@@ -59,13 +59,13 @@ class ConfluentMember:
         self._taken: dict[str, Any] = {}
         self._is_closed = False
 
-    def poll(self, timeout_ms: int = 500) -> list[Taken]:
+    def poll(self, timeout_ms: int = 500) -> list[DeliveredRecord]:
         found = []
         for message in self._consumer.poll(timeout_ms / 1000):
             assert message.error() is None, message.error()
             value = message.value().decode()
             self._taken[value] = message
-            found.append(Taken(value, message.partition(), message.offset(), message.delivery_count()))
+            found.append(DeliveredRecord(value, message.partition(), message.offset(), message.delivery_count()))
         return found
 
     def acknowledge(self, kind: str, *values: str) -> None:
@@ -108,9 +108,9 @@ def set_group_config(servers: str, group: str, **configs: object) -> None:
     time.sleep(0.1)  # let the change reach every broker
 
 
-def take(member: Member, count: int, timeout_s: float = 60) -> list[Taken]:
+def take(member: Member, count: int, timeout_s: float = 60) -> list[DeliveredRecord]:
     """Poll until at least `count` records have arrived, without acknowledging them explicitly."""
-    taken: list[Taken] = []
+    taken: list[DeliveredRecord] = []
     deadline = time.monotonic() + timeout_s
     while len(taken) < count:
         assert time.monotonic() < deadline, f"received only {len(taken)} of {count} records: {taken}"

@@ -19,26 +19,26 @@ from kafka.errors import InvalidProducerEpochError, ProducerFencedError
 from kafka.structs import OffsetAndMetadata
 
 from tests.interop.clients.aio import _loop
-from tests.interop.clients.face import PATIENCE_S
+from tests.interop.clients.face import TIMEOUT_S
 from tests.interop.java_transactions import JavaTransactions
 
 T = TypeVar("T")
 SESSION_MS = 10_000
-FORGETFUL_S = 30
+SEND_OFFSETS_TIMEOUT_S = 30
 
 
-def within(seconds: float, method: Callable[..., T], *arguments: Any) -> T:
+def call_with_timeout(seconds: float, method: Callable[..., T], *arguments: Any) -> T:
     """Call `method` in a thread and return its result. On timeout, raise TimeoutError and abandon the thread."""
-    answer: Future[T] = Future()
+    response: Future[T] = Future()
 
     def call() -> None:
         try:
-            answer.set_result(method(*arguments))
+            response.set_result(method(*arguments))
         except Exception as error:
-            answer.set_exception(error)
+            response.set_exception(error)
 
     threading.Thread(target=call, daemon=True).start()
-    return answer.result(seconds)
+    return response.result(seconds)
 
 
 class Fenced(Exception):
@@ -77,7 +77,7 @@ class Transactions(ABC):
         """Return the values from one poll, which may be empty."""
 
     @abstractmethod
-    def send_positions(self) -> None:
+    def send_offsets(self) -> None:
         """Add the consumer's offsets to the transaction. Raises `Fenced`."""
 
     @abstractmethod
@@ -95,7 +95,7 @@ class Transactions(ABC):
     def take(self, count: int) -> list[bytes]:
         """Poll until at least `count` values have arrived."""
         taken: list[bytes] = []
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while len(taken) < count:
             assert time.monotonic() < deadline, f"received only {len(taken)} of {count} records"
             taken += self.poll()
@@ -111,10 +111,10 @@ class ConfluentTransactions(Transactions):
         self._servers = servers
         settings = {"transactional.id": transactional_id, "transaction.timeout.ms": timeout_ms, "linger.ms": 1}
         self._producer = Producer({"bootstrap.servers": servers, "log_level": 0, **settings})
-        self._producer.init_transactions(PATIENCE_S)
+        self._producer.init_transactions(TIMEOUT_S)
         self._consumer: Consumer | None = None
 
-    def _ask(self, method: Callable[..., T], *arguments: Any) -> T:
+    def _call(self, method: Callable[..., T], *arguments: Any) -> T:
         while True:
             try:
                 return method(*arguments)
@@ -126,18 +126,18 @@ class ConfluentTransactions(Transactions):
                     raise
 
     def begin(self) -> None:
-        self._ask(self._producer.begin_transaction)
+        self._call(self._producer.begin_transaction)
 
     def send(self, topic: str, *values: bytes, partition: int = 0) -> None:
         for value in values:
-            self._ask(lambda sent: self._producer.produce(topic, sent, partition=partition), value)
-        assert self._ask(self._producer.flush, PATIENCE_S) == 0  # `commit` raises any produce errors
+            self._call(lambda sent: self._producer.produce(topic, sent, partition=partition), value)
+        assert self._call(self._producer.flush, TIMEOUT_S) == 0  # `commit` raises any produce errors
 
     def commit(self) -> None:
-        self._ask(self._producer.commit_transaction, PATIENCE_S)
+        self._call(self._producer.commit_transaction, TIMEOUT_S)
 
     def abort(self) -> None:
-        self._ask(self._producer.abort_transaction, PATIENCE_S)
+        self._call(self._producer.abort_transaction, TIMEOUT_S)
 
     def join(self, group: str, topic: str) -> None:
         settings = {"group.id": group, "enable.auto.commit": False, "auto.offset.reset": "earliest"}
@@ -149,12 +149,19 @@ class ConfluentTransactions(Transactions):
         assert self._consumer is not None
         return [message.value() for message in self._consumer.consume(10, 0.1) if message.error() is None]
 
-    def send_positions(self) -> None:
+    def send_offsets(self) -> None:
         assert self._consumer is not None
         positions = [at for at in self._consumer.position(self._consumer.assignment()) if at.offset >= 0]
         metadata = self._consumer.consumer_group_metadata()
         # librdkafka 2.16 can ignore the timeout and wait forever for a coordinator whose connection it has dropped.
-        within(FORGETFUL_S, self._ask, self._producer.send_offsets_to_transaction, positions, metadata, PATIENCE_S)
+        call_with_timeout(
+            SEND_OFFSETS_TIMEOUT_S,
+            self._call,
+            self._producer.send_offsets_to_transaction,
+            positions,
+            metadata,
+            TIMEOUT_S,
+        )
 
     def end(self) -> None:
         if self._consumer is not None:
@@ -170,30 +177,30 @@ class KafkaPythonTransactions(Transactions):
             bootstrap_servers=servers,
             transactional_id=transactional_id,
             transaction_timeout_ms=timeout_ms,
-            max_block_ms=PATIENCE_S * 1000,
+            max_block_ms=TIMEOUT_S * 1000,
         )
         self._producer.init_transactions()
         self._consumer: Any = None
 
-    def _ask(self, method: Callable[..., T], *arguments: Any) -> T:
+    def _call(self, method: Callable[..., T], *arguments: Any) -> T:
         try:
             return method(*arguments)
         except (ProducerFencedError, InvalidProducerEpochError) as error:
             raise Fenced from error
 
     def begin(self) -> None:
-        self._ask(self._producer.begin_transaction)
+        self._call(self._producer.begin_transaction)
 
     def send(self, topic: str, *values: bytes, partition: int = 0) -> None:
-        futures = [self._ask(lambda v: self._producer.send(topic, v, partition=partition), value) for value in values]
+        futures = [self._call(lambda v: self._producer.send(topic, v, partition=partition), value) for value in values]
         for future in futures:
-            self._ask(future.get, PATIENCE_S)
+            self._call(future.get, TIMEOUT_S)
 
     def commit(self) -> None:
-        self._ask(self._producer.commit_transaction)
+        self._call(self._producer.commit_transaction)
 
     def abort(self) -> None:
-        self._ask(self._producer.abort_transaction)
+        self._call(self._producer.abort_transaction)
 
     def join(self, group: str, topic: str) -> None:
         self._consumer = KafkaConsumer(
@@ -211,12 +218,12 @@ class KafkaPythonTransactions(Transactions):
     def poll(self) -> list[bytes]:
         return [record.value for records in self._consumer.poll(100).values() for record in records]
 
-    def send_positions(self) -> None:
+    def send_offsets(self) -> None:
         positions = {at: OffsetAndMetadata(self._consumer.position(at), "", -1) for at in self._consumer.assignment()}
-        self._ask(self._producer.send_offsets_to_transaction, positions, self._consumer.group_metadata())
+        self._call(self._producer.send_offsets_to_transaction, positions, self._consumer.group_metadata())
 
     def end(self) -> None:
-        self._producer.close(PATIENCE_S)
+        self._producer.close(TIMEOUT_S)
         if self._consumer is not None:
             self._consumer.close(autocommit=False)
 
@@ -237,27 +244,27 @@ class AioTransactions(Transactions):
 
         self._producer = _loop().run(start())
 
-    def _ask(self, coroutine: Any) -> Any:
+    def _call(self, coroutine: Any) -> Any:
         try:
             return _loop().run(coroutine)
         except (ProducerFenced, InvalidProducerEpoch) as error:
             raise Fenced from error
 
     def begin(self) -> None:
-        self._ask(self._producer.begin_transaction())
+        self._call(self._producer.begin_transaction())
 
     def send(self, topic: str, *values: bytes, partition: int = 0) -> None:
         async def send() -> None:
             for sent in [await self._producer.send(topic, value, partition=partition) for value in values]:
                 await sent
 
-        self._ask(send())
+        self._call(send())
 
     def commit(self) -> None:
-        self._ask(self._producer.commit_transaction())
+        self._call(self._producer.commit_transaction())
 
     def abort(self) -> None:
-        self._ask(self._producer.abort_transaction())
+        self._call(self._producer.abort_transaction())
 
     def join(self, group: str, topic: str) -> None:
         self._group = group
@@ -283,12 +290,12 @@ class AioTransactions(Transactions):
         found = _loop().run(self._consumer.getmany(timeout_ms=100))
         return [record.value for records in found.values() for record in records]
 
-    def send_positions(self) -> None:
+    def send_offsets(self) -> None:
         async def send() -> None:
             positions = {at: await self._consumer.position(at) for at in self._consumer.assignment()}
             await self._producer.send_offsets_to_transaction(positions, self._group)
 
-        self._ask(send())
+        self._call(send())
 
     def end(self) -> None:
         _loop().run(self._producer.stop())
@@ -305,38 +312,38 @@ class Java(Transactions):
     def __init__(self, servers: str, transactional_id: str, timeout_ms: int = 60_000) -> None:
         if Java._process is None:
             Java._process = JavaTransactions()
-        self._handle = self._ask("open", servers, transactional_id, timeout_ms)
+        self._handle = self._call("open", servers, transactional_id, timeout_ms)
 
-    def _ask(self, *words: Any) -> Any:
+    def _call(self, *words: Any) -> Any:
         assert Java._process is not None
-        answer = Java._process.ask(*words)
-        if "fenced" in answer:
-            raise Fenced(answer["fenced"])
-        return answer["answer"]
+        response = Java._process.ask(*words)
+        if "fenced" in response:
+            raise Fenced(response["fenced"])
+        return response["answer"]
 
     def begin(self) -> None:
-        self._ask("begin", self._handle)
+        self._call("begin", self._handle)
 
     def send(self, topic: str, *values: bytes, partition: int = 0) -> None:
-        self._ask("send", self._handle, topic, partition, *[value.decode() for value in values])
+        self._call("send", self._handle, topic, partition, *[value.decode() for value in values])
 
     def commit(self) -> None:
-        self._ask("commit", self._handle)
+        self._call("commit", self._handle)
 
     def abort(self) -> None:
-        self._ask("abort", self._handle)
+        self._call("abort", self._handle)
 
     def join(self, group: str, topic: str) -> None:
-        self._ask("join", self._handle, group, topic)
+        self._call("join", self._handle, group, topic)
 
     def poll(self) -> list[bytes]:
-        return [value.encode() for value in self._ask("poll", self._handle)]
+        return [value.encode() for value in self._call("poll", self._handle)]
 
-    def send_positions(self) -> None:
-        self._ask("positions", self._handle)
+    def send_offsets(self) -> None:
+        self._call("positions", self._handle)
 
     def end(self) -> None:
-        self._ask("close", self._handle)
+        self._call("close", self._handle)
 
 
 TRANSACTIONS: Sequence[type[Transactions]] = (
@@ -357,7 +364,7 @@ def read_with_confluent(servers: str, topic: str, *, committed: bool) -> list[by
     consumer.assign([TopicPartition(topic, 0, 0)])
     found: list[bytes] = []
     while True:
-        message = consumer.poll(PATIENCE_S)
+        message = consumer.poll(TIMEOUT_S)
         assert message is not None, "timed out waiting for a record"
         if message.error() is None:
             found.append(message.value())
@@ -373,7 +380,7 @@ def read_with_kafka_python(servers: str, topic: str, *, committed: bool) -> list
     consumer.assign([partition])
     consumer.seek_to_beginning(partition)
     end, found = consumer.end_offsets([partition])[partition], []
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while consumer.position(partition) < end:
         assert time.monotonic() < deadline, f"timed out after reading {found}"
         found += [record.value for record in consumer.poll(100).get(partition, ())]
@@ -390,7 +397,7 @@ def read_with_aiokafka(servers: str, topic: str, *, committed: bool) -> list[byt
         consumer.assign([partition])
         await consumer.seek_to_beginning(partition)
         end, found = (await consumer.end_offsets([partition]))[partition], []
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while await consumer.position(partition) < end:
             assert time.monotonic() < deadline, f"timed out after reading {found}"
             found += [record.value for record in (await consumer.getmany(timeout_ms=100)).get(partition, ())]

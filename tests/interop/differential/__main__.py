@@ -11,7 +11,7 @@ import json
 import sys
 
 from tests.interop.differential.compare import differences, rows, unexplained
-from tests.interop.differential.play import play
+from tests.interop.differential.play import run_script
 
 
 def main() -> int:
@@ -20,7 +20,7 @@ def main() -> int:
     parser.add_argument("--only", default="", help="Run only the sections whose name contains this text")
     parser.add_argument("--all", action="store_true", help="Also print the documented differences")
     options = parser.parse_args()
-    transcripts = [play(address, options.only) for address in options.address[:2]]
+    transcripts = [run_script(address, options.only) for address in options.address[:2]]
     if len(transcripts) == 1:
         json.dump(transcripts[0], sys.stdout, indent=1)
         return 0

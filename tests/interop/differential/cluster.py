@@ -21,11 +21,11 @@ from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.primitives import ZERO_UUID
 from tests.interop.differential.script import Script, title
-from tests.interop.differential.topics import make
+from tests.interop.differential.topics import create_topics
 
 
 def versions(script: Script) -> None:
-    response = script.quietly(ApiVersionsRequest(client_software_name="a", client_software_version="1"), 3)
+    response = script.send_unrecorded(ApiVersionsRequest(client_software_name="a", client_software_version="1"), 3)
     script.steps["api versions/served"] = {
         title(row.api_key): f"{row.min_version}-{row.max_version}" for row in response.api_keys
     }
@@ -34,7 +34,7 @@ def versions(script: Script) -> None:
     }
     for name, version in (("", "1"), ("a", ""), ("a b", "1"), ("-a", "1"), ("a", "1 2")):
         request = ApiVersionsRequest(client_software_name=name, client_software_version=version)
-        script.ask(f"api versions/client {name!r} {version!r}", request, 3)
+        script.record(f"api versions/client {name!r} {version!r}", request, 3)
     script.send("api versions/unknown version", struct.pack(">hhih", ApiKey.API_VERSIONS, 99, 7, -1) + b"\0")
 
 
@@ -64,7 +64,7 @@ def describe(script: Script) -> None:
     def ask(step: str, version: int, **fields: Any) -> None:
         operations = fields.pop("operations", False)
         request = DescribeClusterRequest(include_cluster_authorized_operations=operations, **fields)
-        script.ask(f"describe cluster/{step}", request, version)
+        script.record(f"describe cluster/{step}", request, version)
 
     ask("with operations", 0, operations=True)
     ask("controllers", 1, endpoint_type=2)
@@ -81,7 +81,7 @@ def describe(script: Script) -> None:
             )
             for name, indexes in topics
         ]
-        script.ask(f"describe quorum/{step}", DescribeQuorumRequest(topics=wanted), version)
+        script.record(f"describe quorum/{step}", DescribeQuorumRequest(topics=wanted), version)
 
     quorum("nothing")
     quorum("unknown topic", ("nothing", [0]))
@@ -103,11 +103,11 @@ def voters(script: Script) -> None:
             listeners=listeners,
         )
         for version in range(2):
-            script.ask(f"raft voters/add {step} {version}", request, version)
+            script.record(f"raft voters/add {step} {version}", request, version)
 
     def remove(step: str, voter_id: int, directory_id: bytes, cluster_id: str | None = None) -> None:
         request = RemoveRaftVoterRequest(cluster_id=cluster_id, voter_id=voter_id, voter_directory_id=directory_id)
-        script.ask(f"raft voters/remove {step}", request, 0)
+        script.record(f"raft voters/remove {step}", request, 0)
 
     add("to another cluster", 77, other, "CONTROLLER", cluster_id="another")
     add("a negative id", -1, other, "CONTROLLER")
@@ -120,13 +120,13 @@ def voters(script: Script) -> None:
 
 
 def log_directories(script: Script) -> None:
-    make(script, "stored", partitions=2)
+    create_topics(script, "stored", partitions=2)
 
     def ask(step: str, topics: dict[str, list[int]] | None, version: int = 4) -> None:
         wanted = None
         if topics is not None:
             wanted = [DescribeLogDirsRequest.Topic(topic=name, partitions=p) for name, p in topics.items()]
-        script.ask(f"describe log dirs/{step}", DescribeLogDirsRequest(topics=wanted), version)
+        script.record(f"describe log dirs/{step}", DescribeLogDirsRequest(topics=wanted), version)
 
     ask("some", {"stored": [0, 7], "nothing": [0]})
     ask("none", {})
@@ -137,9 +137,9 @@ def log_directories(script: Script) -> None:
         asked = AlterReplicaLogDirsRequest.Dir
         topics = [asked.Topic(name=name, partitions=[index]) for name, index in partitions]
         request = AlterReplicaLogDirsRequest(dirs=[asked(path=path, topics=topics)])
-        script.ask(f"alter log dirs/{step}", request, version)
+        script.record(f"alter log dirs/{step}", request, version)
 
-    here = script.ask("describe log dirs/where", DescribeLogDirsRequest(topics=[]), 4).results[0].log_dir
+    here = script.record("describe log dirs/where", DescribeLogDirsRequest(topics=[]), 4).results[0].log_dir
     for version in (1, 2):
         alter(f"where it is, version {version}", here, ("stored", 0), version=version)
     alter("unknown directory", f"{here}/nowhere", ("stored", 0))
@@ -149,13 +149,13 @@ def log_directories(script: Script) -> None:
 
 
 def elections(script: Script) -> None:
-    make(script, "elected", partitions=2)
+    create_topics(script, "elected", partitions=2)
 
     def ask(step: str, kind: int, *topics: tuple[str, list[int]], version: int = 2) -> None:
         wanted = [ElectLeadersRequest.TopicPartitions(topic=name, partitions=p) for name, p in topics]
         fields: Any = {"election_type": kind} if version else {}
         request = ElectLeadersRequest(topic_partitions=wanted, timeout_ms=10_000, **fields)
-        script.ask(f"elect leaders/{step}", request, version)
+        script.record(f"elect leaders/{step}", request, version)
 
     for name, kind in (("preferred", 0), ("unclean", 1), ("unknown kind", 9)):
         ask(f"{name}: not needed", kind, ("elected", [0]))
@@ -164,11 +164,11 @@ def elections(script: Script) -> None:
     ask("the same twice", 0, ("elected", [0]), ("elected", [0]))
     ask("version 0", 0, ("elected", [0]), version=0)
     everything = ElectLeadersRequest(topic_partitions=None, timeout_ms=10_000)
-    script.ask("elect leaders/everything", everything, 2)
+    script.record("elect leaders/everything", everything, 2)
 
 
 def reassignments(script: Script) -> None:
-    make(script, "moved", partitions=2)
+    create_topics(script, "moved", partitions=2)
 
     def ask(step: str, *partitions: tuple[str, int, list[int] | None], version: int = 1, **more: Any) -> None:
         wanted: Any = AlterPartitionReassignmentsRequest.Topic
@@ -177,7 +177,7 @@ def reassignments(script: Script) -> None:
             for name, index, replicas in partitions
         ]
         request = AlterPartitionReassignmentsRequest(topics=topics, timeout_ms=10_000, **more)
-        script.ask(f"alter reassignments/{step}", request, version)
+        script.record(f"alter reassignments/{step}", request, version)
 
     ask("nothing")
     ask("to where it is", ("moved", 0, [1]))
@@ -199,7 +199,7 @@ def reassignments(script: Script) -> None:
             asked = ListPartitionReassignmentsRequest.Topic
             wanted = [asked(name=name, partition_indexes=indexes) for name, indexes in topics.items()]
         request = ListPartitionReassignmentsRequest(topics=wanted, timeout_ms=10_000)
-        script.ask(f"list reassignments/{step}", request, 0)
+        script.record(f"list reassignments/{step}", request, 0)
 
     listed("all", None)
     listed("none", {})
@@ -213,7 +213,7 @@ def features(script: Script) -> None:
             for name, level, kind in updates
         ]
         request = UpdateFeaturesRequest(feature_updates=wanted, timeout_ms=10_000, validate_only=True)
-        script.ask(f"update features/{step}", request, version)
+        script.record(f"update features/{step}", request, version)
 
     ask("nothing")
     ask("unknown", ("nothing", 1, 1))
@@ -225,8 +225,8 @@ def features(script: Script) -> None:
     ask("negative", ("metadata.version", -1, 1))
     ask("the same twice", ("nothing", 1, 1), ("nothing", 2, 1))
     ask("good and bad, by itself", ("kraft.version", 1, 1), ("nothing", 1, 1), version=1)
-    script.ask("unregister broker/unknown", UnregisterBrokerRequest(broker_id=77), 0)
-    script.ask("unregister broker/negative", UnregisterBrokerRequest(broker_id=-1), 0)
+    script.record("unregister broker/unknown", UnregisterBrokerRequest(broker_id=77), 0)
+    script.record("unregister broker/negative", UnregisterBrokerRequest(broker_id=-1), 0)
 
 
 SECTIONS = (versions, frames, describe, voters, log_directories, elections, reassignments, features)

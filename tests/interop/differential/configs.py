@@ -9,7 +9,7 @@ from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from blumfeld.protocol.messages.list_config_resources import ListConfigResourcesRequest
 from tests.interop.differential.script import Script
-from tests.interop.differential.topics import CONFIGS, make
+from tests.interop.differential.topics import CONFIGS, create_topics
 
 TOPIC, BROKER, LOGGER, METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)
@@ -17,14 +17,14 @@ Wanted: Any = IncrementalAlterConfigsRequest.Resource
 
 
 def describe_configs(script: Script) -> None:
-    make(script, "configured-1", configs={"retention.ms": "1000"})
+    create_topics(script, "configured-1", configs={"retention.ms": "1000"})
 
     def ask(step: str, *resources: tuple[int, str, list[str] | None], version: int = 4, **more: Any) -> None:
         wanted = [
             DescribeConfigsRequest.Resource(resource_type=kind, resource_name=name, configuration_keys=keys)
             for kind, name, keys in resources
         ]
-        script.ask(f"describe configs/{step}", DescribeConfigsRequest(resources=wanted, **more), version)
+        script.record(f"describe configs/{step}", DescribeConfigsRequest(resources=wanted, **more), version)
 
     ask("nothing")
     ask("a topic", (TOPIC, "configured-1", None), include_synonyms=True)
@@ -55,11 +55,11 @@ def describe_configs(script: Script) -> None:
 
 
 def alter_configs(script: Script) -> None:
-    make(script, "altered", "altered-2", configs={"retention.ms": "1000", "segment.ms": "2000000"})
+    create_topics(script, "altered", "altered-2", configs={"retention.ms": "1000", "segment.ms": "2000000"})
 
     def ask(step: str, *resources: Any, version: int = 1, validate_only: bool = False) -> None:
         request = IncrementalAlterConfigsRequest(resources=list(resources), validate_only=validate_only)
-        script.ask(f"alter configs/{step}", request, version)
+        script.record(f"alter configs/{step}", request, version)
 
     def change(*changes: tuple[str, int, str | None], kind: int = TOPIC, name: str = "altered") -> Any:
         configs = [Wanted.Config(name=n, config_operation=operation, value=value) for n, operation, value in changes]
@@ -128,15 +128,15 @@ def describe_once(script: Script, step: str, topic: str, keys: list[str], *, ret
     request = DescribeConfigsRequest(resources=[resource])
 
     def heard() -> bool:
-        (result,) = script.quietly(request, 4).results
+        (result,) = script.send_unrecorded(request, 4).results
         return ("retention.ms", retention_ms) in [(config.name, config.value) for config in result.configs]
 
-    script.until(heard)
-    script.ask(step, request, 4)
+    script.wait_until(heard)
+    script.record(step, request, 4)
 
 
 def alter_configs_as_a_whole(script: Script) -> None:
-    make(script, "replaced", configs={"retention.ms": "1000", "segment.ms": "2000000"})
+    create_topics(script, "replaced", configs={"retention.ms": "1000", "segment.ms": "2000000"})
 
     def ask(
         step: str, *changes: tuple[str, str | None], kind: int = TOPIC, name: str = "replaced", **more: Any
@@ -145,7 +145,7 @@ def alter_configs_as_a_whole(script: Script) -> None:
         resource = AlterConfigsRequest.Resource(resource_type=kind, resource_name=name, configs=configs)
         version = more.pop("version", 2)
         request = AlterConfigsRequest(resources=[resource], validate_only=more.pop("validate_only", False))
-        script.ask(f"alter configs as a whole/{step}", request, version)
+        script.record(f"alter configs as a whole/{step}", request, version)
 
     ask("one is left", ("retention.ms", "5"))
     describe_once(
@@ -167,7 +167,7 @@ def alter_configs_as_a_whole(script: Script) -> None:
 def list_resources(script: Script) -> None:
     def ask(step: str, kinds: list[int], version: int = 1) -> None:
         request = ListConfigResourcesRequest(resource_types=kinds) if version else ListConfigResourcesRequest()
-        script.ask(f"list config resources/{step}", request, version)
+        script.record(f"list config resources/{step}", request, version)
 
     ask("brokers", [BROKER])
     ask("loggers", [LOGGER])

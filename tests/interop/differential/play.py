@@ -34,7 +34,7 @@ SECTIONS = (
 )
 
 
-def play(address: str, only: str = "") -> dict[str, Any]:
+def run_script(address: str, only: str = "") -> dict[str, Any]:
     """Run the script against a freshly started broker and return the responses by step."""
     script = Script(address)
     try:

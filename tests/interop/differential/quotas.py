@@ -69,37 +69,37 @@ def _describe(script: Script, step: str, version: int = 1) -> None:
                 for kind, how, match in components
             ]
             request = DescribeClientQuotasRequest(components=asked, strict=strict)
-            script.ask(f"client quotas/{step}/{name}{' alone' if strict else ''}", request, version)
+            script.record(f"client quotas/{step}/{name}{' alone' if strict else ''}", request, version)
 
 
 def _has(script: Script, user: str) -> bool:
     """Return whether the broker reports a quota for `user`."""
     asked = [DescribeClientQuotasRequest.Component(entity_type="user", match_type=0, match=user)]
-    return bool(script.quietly(DescribeClientQuotasRequest(components=asked, strict=False), 1).entries)
+    return bool(script.send_unrecorded(DescribeClientQuotasRequest(components=asked, strict=False), 1).entries)
 
 
 def client_quotas(script: Script) -> None:
     """Set a quota for each entity, try invalid values and each filter, then remove all quotas."""
     for name, (entity, key) in ENTITIES.items():
-        script.ask(f"client quotas/set/{name}", _alter((entity, [(key, 1e9)])), 1)
+        script.record(f"client quotas/set/{name}", _alter((entity, [(key, 1e9)])), 1)
     for key in ("producer_byte_rate", "request_percentage"):
         for value in VALUES:
             request = _alter(({"user": "values"}, [(key, value)]), only=True)
-            script.ask(f"client quotas/{key}/{value}", request, 0)
+            script.record(f"client quotas/{key}/{value}", request, 0)
     for value in VALUES:
         request = _alter(({"ip": "127.0.0.8"}, [("connection_creation_rate", value)]), only=True)
-        script.ask(f"client quotas/connection_creation_rate/{value}", request, 0)
+        script.record(f"client quotas/connection_creation_rate/{value}", request, 0)
     ann: Entity = {"user": "twice"}
-    script.ask("client quotas/nothing", _alter(), 1)
-    script.ask("client quotas/a key twice", _alter((ann, [("producer_byte_rate", 1.0)] * 2)), 1)
-    script.ask("client quotas/an entity twice", _alter(*[(ann, [("consumer_byte_rate", 1e9)])] * 2), 1)
-    script.ask("client quotas/remove what is not there", _alter((ann, [("request_percentage", None)])), 1)
-    script.until(lambda: _has(script, "twice"))
+    script.record("client quotas/nothing", _alter(), 1)
+    script.record("client quotas/a key twice", _alter((ann, [("producer_byte_rate", 1.0)] * 2)), 1)
+    script.record("client quotas/an entity twice", _alter(*[(ann, [("consumer_byte_rate", 1e9)])] * 2), 1)
+    script.record("client quotas/remove what is not there", _alter((ann, [("request_percentage", None)])), 1)
+    script.wait_until(lambda: _has(script, "twice"))
     _describe(script, "described")
     gone = [(entity, [(key, None)]) for entity, key in (*ENTITIES.values(), (ann, "consumer_byte_rate"))]
     for entity, removed in gone:
-        script.quietly(_alter((entity, removed)), 1)
-    script.until(lambda: not _has(script, "twice"))
+        script.send_unrecorded(_alter((entity, removed)), 1)
+    script.wait_until(lambda: not _has(script, "twice"))
     _describe(script, "gone", 0)
 
 

@@ -16,8 +16,8 @@ from blumfeld.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEp
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.records import Record, build_batch
-from tests.interop.differential.script import ANSWER_S, Script
-from tests.interop.differential.topics import UNKNOWN_ID, make
+from tests.interop.differential.script import RESPONSE_TIMEOUT_S, Script
+from tests.interop.differential.topics import UNKNOWN_ID, create_topics
 
 T0 = 1_700_000_000_000
 LENGTH_AT, EPOCH_AT, MAGIC_AT, CRC_AT, ATTRIBUTES_AT = 8, 12, 16, 17, 21
@@ -30,11 +30,11 @@ def batch(count: int = 1, *, key: bytes | None = b"k", timestamp: int = T0, size
     return build_batch(records, **more)
 
 
-def patched(data: bytes, at: int, form: str, value: int, *, seal: bool = True) -> bytes:
+def patched(data: bytes, at: int, form: str, value: int, *, update_crc: bool = True) -> bytes:
     """Return the batch with one header field overwritten. The CRC is recomputed unless disabled."""
     changed = bytearray(data)
     struct.pack_into(form, changed, at, value)
-    if seal:
+    if update_crc:
         struct.pack_into(">I", changed, CRC_AT, crc32c(bytes(changed[ATTRIBUTES_AT:])))
     return bytes(changed)
 
@@ -49,15 +49,15 @@ def message_set(magic: int) -> bytes:
 BATCHES: dict[str, bytes | None] = {
     "no records": None,
     "empty records": b"",
-    "wrong CRC": patched(batch(), CRC_AT, ">I", 1, seal=False),
+    "wrong CRC": patched(batch(), CRC_AT, ">I", 1, update_crc=False),
     "magic 0": message_set(0),
     "magic 1": message_set(1),
-    "magic 3": patched(batch(), MAGIC_AT, ">b", 3, seal=False),
+    "magic 3": patched(batch(), MAGIC_AT, ">b", 3, update_crc=False),
     "cut": batch()[:-1],
     "cut in the header": batch()[:30],
-    "length too small": patched(batch(), LENGTH_AT, ">i", 10, seal=False),
-    "length negative": patched(batch(), LENGTH_AT, ">i", -1, seal=False),
-    "length too large": patched(batch(), LENGTH_AT, ">i", 1000, seal=False),
+    "length too small": patched(batch(), LENGTH_AT, ">i", 10, update_crc=False),
+    "length negative": patched(batch(), LENGTH_AT, ">i", -1, update_crc=False),
+    "length too large": patched(batch(), LENGTH_AT, ">i", 1000, update_crc=False),
     "two batches": batch() + batch(),
     "a batch and garbage": batch() + b"garbage",
     "count too large": patched(batch(2), COUNT_AT, ">i", 3),
@@ -66,8 +66,8 @@ BATCHES: dict[str, bytes | None] = {
     "count negative": patched(batch(), COUNT_AT, ">i", -1),
     "last offset too large": patched(batch(2), LAST_DELTA_AT, ">i", 5),
     "last offset negative": patched(batch(), LAST_DELTA_AT, ">i", -1),
-    "base offset 5": patched(batch(), 0, ">q", 5, seal=False),
-    "leader epoch 77": patched(batch(), EPOCH_AT, ">i", 77, seal=False),
+    "base offset 5": patched(batch(), 0, ">q", 5, update_crc=False),
+    "leader epoch 77": patched(batch(), EPOCH_AT, ">i", 77, update_crc=False),
     "unknown codec": patched(batch(), ATTRIBUTES_AT, ">h", 5),
     "codec of another": patched(batch(), ATTRIBUTES_AT, ">h", 4),
     "control": patched(batch(), ATTRIBUTES_AT, ">h", 0x20),
@@ -99,66 +99,66 @@ SILENT = ("no records",)
 SILENT_S = 5.0
 
 
-def asked(name: str, records: bytes | None, *, index: int = 0, topic_id: bytes = ZERO_UUID) -> Any:
+def topic_data(name: str, records: bytes | None, *, index: int = 0, topic_id: bytes = ZERO_UUID) -> Any:
     partition = ProduceRequest.Topic.Partition(index=index, records=records)
     return ProduceRequest.Topic(name=name, topic_id=topic_id, partition_data=[partition])
 
 
 def produce(script: Script) -> None:
-    (topic_id,) = make(script, "produced", partitions=2)
-    make(script, "unopened")
-    make(script, "compacted", configs={"cleanup.policy": "compact"})
-    make(script, "stamped", configs={"message.timestamp.type": "LogAppendTime"})
-    make(script, "gzipped", configs={"compression.type": "gzip"})
-    make(script, "small", configs={"max.message.bytes": "200"})
-    make(script, "strict", configs={"message.timestamp.before.max.ms": "1000"})
-    make(script, "demanding", configs={"min.insync.replicas": "2"})
+    (topic_id,) = create_topics(script, "produced", partitions=2)
+    create_topics(script, "unopened")
+    create_topics(script, "compacted", configs={"cleanup.policy": "compact"})
+    create_topics(script, "stamped", configs={"message.timestamp.type": "LogAppendTime"})
+    create_topics(script, "gzipped", configs={"compression.type": "gzip"})
+    create_topics(script, "small", configs={"max.message.bytes": "200"})
+    create_topics(script, "strict", configs={"message.timestamp.before.max.ms": "1000"})
+    create_topics(script, "demanding", configs={"min.insync.replicas": "2"})
 
     def ask(step: str, *topics: Any, version: int = 9, acks: int = -1, transactional_id: str | None = None) -> None:
         request = ProduceRequest(transactional_id=transactional_id, acks=acks, timeout_ms=5000, topic_data=list(topics))
-        script.ask(f"produce/{step}", request, version, SILENT_S if step in SILENT else ANSWER_S)
+        script.record(f"produce/{step}", request, version, SILENT_S if step in SILENT else RESPONSE_TIMEOUT_S)
 
     for title, data in BATCHES.items():
-        ask(title, asked("unopened" if title in UNOPENED else "produced", data))
+        ask(title, topic_data("unopened" if title in UNOPENED else "produced", data))
     for name in ("compacted", "stamped", "gzipped", "small", "strict"):
         for title in ("without a key", "append time", "of the far future", "zstd", "wrong CRC"):
-            ask(f"{name}: {title}", asked(name, BATCHES[title]))
-        ask(f"{name}: good", asked(name, batch(2)))
-        ask(f"{name}: 300 bytes", asked(name, batch(size=300)))
-        ask(f"{name}: codec of another", asked(name, BATCHES["codec of another"]))
+            ask(f"{name}: {title}", topic_data(name, BATCHES[title]))
+        ask(f"{name}: good", topic_data(name, batch(2)))
+        ask(f"{name}: 300 bytes", topic_data(name, batch(size=300)))
+        ask(f"{name}: codec of another", topic_data(name, BATCHES["codec of another"]))
     for acks in (-2, -1, 0, 1, 2):
         if acks:
-            ask(f"acks {acks}", asked("produced", batch()), acks=acks)
-    ask("too few in sync", asked("demanding", batch()), acks=-1)
-    ask("too few in sync, acks 1", asked("demanding", batch()), acks=1)
+            ask(f"acks {acks}", topic_data("produced", batch()), acks=acks)
+    ask("too few in sync", topic_data("demanding", batch()), acks=-1)
+    ask("too few in sync, acks 1", topic_data("demanding", batch()), acks=1)
     ask("nothing")
-    ask("unknown topic", asked("nothing", batch()))
-    ask("bad topic name", asked("bad/name", batch()))
-    ask("no topic name", asked("", batch()))
-    ask("internal topic", asked("__consumer_offsets", batch()))
-    ask("unknown partition", asked("produced", batch(), index=7))
-    ask("negative partition", asked("produced", batch(), index=-1))
-    ask("good and bad", asked("produced", batch()), asked("nothing", batch()))
-    ask("a partition twice", asked("unopened", batch()), asked("unopened", batch()))
-    ask("unknown id", asked("", batch(), topic_id=UNKNOWN_ID), version=13)
-    ask("no id", asked("", batch()), version=13)
-    ask("by id", asked("", batch(), topic_id=topic_id), version=13)
-    ask("zstd before version 7", asked("produced", BATCHES["zstd"]), version=6)
-    ask("transactional id without a transaction", asked("produced", batch()), transactional_id="t")
+    ask("unknown topic", topic_data("nothing", batch()))
+    ask("bad topic name", topic_data("bad/name", batch()))
+    ask("no topic name", topic_data("", batch()))
+    ask("internal topic", topic_data("__consumer_offsets", batch()))
+    ask("unknown partition", topic_data("produced", batch(), index=7))
+    ask("negative partition", topic_data("produced", batch(), index=-1))
+    ask("good and bad", topic_data("produced", batch()), topic_data("nothing", batch()))
+    ask("a partition twice", topic_data("unopened", batch()), topic_data("unopened", batch()))
+    ask("unknown id", topic_data("", batch(), topic_id=UNKNOWN_ID), version=13)
+    ask("no id", topic_data("", batch()), version=13)
+    ask("by id", topic_data("", batch(), topic_id=topic_id), version=13)
+    ask("zstd before version 7", topic_data("produced", BATCHES["zstd"]), version=6)
+    ask("transactional id without a transaction", topic_data("produced", batch()), transactional_id="t")
     for version in range(3, 14):
-        ask(f"version {version}", asked("produced", batch(), topic_id=topic_id), version=version)
+        ask(f"version {version}", topic_data("produced", batch(), topic_id=topic_id), version=version)
     for title in ("wrong CRC", "control"):
         for version in (3, 7, 8):
-            ask(f"{title} in version {version}", asked("produced", BATCHES[title]), version=version)
+            ask(f"{title} in version {version}", topic_data("produced", BATCHES[title]), version=version)
 
 
 def idempotence(script: Script) -> None:
-    make(script, "sequenced")
+    create_topics(script, "sequenced")
 
     def ask(step: str, sequence: int, *, epoch: int = 0, count: int = 1, producer: int = 77_000) -> None:
         data = batch(count, producer_id=producer, producer_epoch=epoch, base_sequence=sequence)
-        request = ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[asked("sequenced", data)])
-        script.ask(f"idempotence/{step}", request, 9)
+        request = ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[topic_data("sequenced", data)])
+        script.record(f"idempotence/{step}", request, 9)
 
     ask("first", 0)
     ask("second", 1, count=3)
@@ -179,9 +179,9 @@ def idempotence(script: Script) -> None:
             DescribeProducersRequest.Topic(name="nothing", partition_indexes=[0]),
         ]
     )
-    script.ask("idempotence/described", request, 0)
+    script.record("idempotence/described", request, 0)
     plain = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1000)
-    script.until(lambda: script.quietly(plain, 4).error_code == 0)
+    script.wait_until(lambda: script.send_unrecorded(plain, 4).error_code == 0)
     for title, fields in {
         "plain": {},
         "bumped": {"producer_id": 77_000, "producer_epoch": 1},
@@ -189,18 +189,18 @@ def idempotence(script: Script) -> None:
         "epoch without an id": {"producer_epoch": 5},
     }.items():
         initial: Any = {"transactional_id": None, "transaction_timeout_ms": 1000, **fields}
-        script.ask(f"idempotence/init producer id: {title}", InitProducerIdRequest(**initial), 4)
+        script.record(f"idempotence/init producer id: {title}", InitProducerIdRequest(**initial), 4)
     for title, transactional_id, timeout in (("empty", "", 1000), ("no time", "t", 0), ("too much", "t", 2**31 - 1)):
         wrong = InitProducerIdRequest(transactional_id=transactional_id, transaction_timeout_ms=timeout)
-        script.ask(f"idempotence/init producer id: {title}", wrong, 4)
+        script.record(f"idempotence/init producer id: {title}", wrong, 4)
 
 
 def fetch(script: Script) -> None:
-    (topic_id,) = make(script, "fetched", partitions=2)
+    (topic_id,) = create_topics(script, "fetched", partitions=2)
     for _ in range(2):
-        request = ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[asked("fetched", batch(2))])
-        script.quietly(request, 9)
-    script.quietly(DeleteRecordsRequest(topics=[deleting("fetched", 1)], timeout_ms=5000), 2)
+        request = ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[topic_data("fetched", batch(2))])
+        script.send_unrecorded(request, 9)
+    script.send_unrecorded(DeleteRecordsRequest(topics=[deleting("fetched", 1)], timeout_ms=5000), 2)
 
     def partition(offset: int, *, index: int = 0, size: int = 1 << 20, epoch: int = -1, last: int = -1) -> Any:
         return FetchRequest.Topic.Partition(
@@ -214,7 +214,7 @@ def fetch(script: Script) -> None:
     def ask(step: str, *partitions: Any, name: str = "fetched", version: int = 12, **more: Any) -> Any:
         fields: Any = {"max_wait_ms": 0, "min_bytes": 1, **more}
         topic = FetchRequest.Topic(topic=name, topic_id=fields.pop("by", topic_id), partitions=list(partitions))
-        return script.ask(f"fetch/{step}", FetchRequest(topics=[topic] if partitions else [], **fields), version)
+        return script.record(f"fetch/{step}", FetchRequest(topics=[topic] if partitions else [], **fields), version)
 
     ask("nothing")
     for offset in (0, 1, 2, 4, 5, 2**63 - 1, -1, -2):
@@ -243,7 +243,7 @@ def fetch(script: Script) -> None:
 
 
 def fetch_sessions(script: Script) -> None:
-    make(script, "sessions", partitions=3)
+    create_topics(script, "sessions", partitions=3)
 
     def ask(step: str, session: int, epoch: int, *offsets: int, forgotten: list[int] | None = None) -> Any:
         partitions = [
@@ -259,7 +259,7 @@ def fetch_sessions(script: Script) -> None:
             topics=[FetchRequest.Topic(topic="sessions", partitions=partitions)] if partitions else [],
             forgotten_topics_data=gone,
         )
-        return script.ask(f"fetch sessions/{step}", request, 12)
+        return script.record(f"fetch sessions/{step}", request, 12)
 
     number = ask("begin", 0, 0, 0, 0).session_id
     ask("nothing new", number, 1)
@@ -279,10 +279,10 @@ def fetch_sessions(script: Script) -> None:
 
 
 def list_offsets(script: Script) -> None:
-    make(script, "listed", "listed-empty")
+    create_topics(script, "listed", "listed-empty")
     for i, timestamp in enumerate((T0, T0 + 500, T0 + 100)):
         data = batch(2, timestamp=timestamp, codec=(0, 1, 4)[i])
-        script.quietly(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[asked("listed", data)]), 9)
+        script.send_unrecorded(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[topic_data("listed", data)]), 9)
 
     def ask(step: str, timestamp: int, *, name: str = "listed", version: int = 9, **more: Any) -> None:
         replica_id, isolation = more.pop("replica_id", -1), more.pop("isolation_level", 0)
@@ -291,7 +291,7 @@ def list_offsets(script: Script) -> None:
         )
         topic = ListOffsetsRequest.Topic(name=name, partitions=[partition])
         request = ListOffsetsRequest(replica_id=replica_id, isolation_level=isolation, topics=[topic])
-        script.ask(f"list offsets/{step}", request, version)
+        script.record(f"list offsets/{step}", request, version)
 
     for timestamp in (-1, -2, -3, -4, -5, -6, -7, -100, 0, T0, T0 + 1, T0 + 2, T0 + 499, T0 + 501, T0 + 502, 2**62):
         ask(f"time {timestamp}", timestamp)
@@ -313,14 +313,14 @@ def list_offsets(script: Script) -> None:
         name="listed",
         partitions=[ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=t) for t in (-1, -2)],
     )
-    script.ask("list offsets/a partition twice", ListOffsetsRequest(replica_id=-1, topics=[topic]), 9)
+    script.record("list offsets/a partition twice", ListOffsetsRequest(replica_id=-1, topics=[topic]), 9)
     for version in range(1, 12):
         ask(f"version {version}", -1, version=version)
 
 
 def epochs(script: Script) -> None:
-    make(script, "epochs")
-    script.quietly(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[asked("epochs", batch(3))]), 9)
+    create_topics(script, "epochs")
+    script.send_unrecorded(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[topic_data("epochs", batch(3))]), 9)
 
     def ask(step: str, epoch: int, *, name: str = "epochs", version: int = 4, **where: int) -> None:
         partition = OffsetForLeaderEpochRequest.Topic.Partition(
@@ -328,7 +328,7 @@ def epochs(script: Script) -> None:
         )
         topic = OffsetForLeaderEpochRequest.Topic(topic=name, partitions=[partition])
         more: Any = {"replica_id": -1} if version >= 3 else {}
-        script.ask(f"offset for leader epoch/{step}", OffsetForLeaderEpochRequest(topics=[topic], **more), version)
+        script.record(f"offset for leader epoch/{step}", OffsetForLeaderEpochRequest(topics=[topic], **more), version)
 
     for epoch in (-2, -1, 0, 1, 2**31 - 1):
         ask(f"epoch {epoch}", epoch)
@@ -345,13 +345,13 @@ def deleting(name: str, offset: int, index: int = 0) -> Any:
 
 
 def delete_records(script: Script) -> None:
-    make(script, "trimmed")
-    make(script, "kept", configs={"cleanup.policy": "compact"})
+    create_topics(script, "trimmed")
+    create_topics(script, "kept", configs={"cleanup.policy": "compact"})
     for name in ("trimmed", "kept"):
-        script.quietly(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[asked(name, batch(5))]), 9)
+        script.send_unrecorded(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[topic_data(name, batch(5))]), 9)
 
     def ask(step: str, *topics: Any, version: int = 2) -> None:
-        script.ask(f"delete records/{step}", DeleteRecordsRequest(topics=list(topics), timeout_ms=5000), version)
+        script.record(f"delete records/{step}", DeleteRecordsRequest(topics=list(topics), timeout_ms=5000), version)
 
     ask("nothing")
     for offset in (0, 2, 2, 1, -2, 6, 2**63 - 1):

@@ -19,11 +19,11 @@ from blumfeld.protocol.schema import Request, Struct, StructMeta
 from tests.raw import Closed, Raw
 
 CLOSED = "connection closed"
-SILENCE = "no answer"
-ANSWER_S = 20.0
-ALIKE = ("throttle_time_ms",)
+NO_RESPONSE = "no answer"
+RESPONSE_TIMEOUT_S = 20.0
+IGNORED_FIELDS = ("throttle_time_ms",)
 """Fields that are left out of the comparison."""
-DRAWN = {
+PLACEHOLDERS = {
     "host": "<host>",
     "port": "<port>",
     "client_host": "<host>",
@@ -43,10 +43,10 @@ DRAWN = {
     "documentation": "<text>",
 }
 """Placeholders for fields that vary between runs. Values that mean "none" are kept."""
-NOTHING = (None, -1, 0, "")
+NULL_VALUES = (None, -1, 0, "")
 MEMBER_FIELDS = ("member_id", "leader")
-A_TIME = 1_500_000_000_000
-SHORT = 20
+MIN_TIMESTAMP_MS = 1_500_000_000_000
+MAX_SCRIPT_MEMBER_ID_LENGTH = 20
 """Maximum length of a member ID chosen by the script. Broker-generated IDs contain a UUID and are longer."""
 
 
@@ -64,45 +64,45 @@ class Script:
             self._raw.close()
             self._raw = None
 
-    def ask(self, step: str, request: Request, version: int, within_s: float = ANSWER_S) -> Any:
+    def record(self, step: str, request: Request, version: int, timeout_s: float = RESPONSE_TIMEOUT_S) -> Any:
         """Send a request and record the response under `step`. Return the response, or None if there was none."""
         assert step not in self.steps, f"duplicate step name {step!r}"
-        response = self.quietly(request, version, within_s)
-        self.steps[step] = response if isinstance(response, str) else self._shown(response, version)
+        response = self.send_unrecorded(request, version, timeout_s)
+        self.steps[step] = response if isinstance(response, str) else self._normalize(response, version)
         return None if isinstance(response, str) else response
 
-    def quietly(self, request: Request, version: int, within_s: float = ANSWER_S) -> Any:
+    def send_unrecorded(self, request: Request, version: int, timeout_s: float = RESPONSE_TIMEOUT_S) -> Any:
         """Send a request without recording the response. A non-default timeout uses a separate connection."""
-        if within_s != ANSWER_S:
+        if timeout_s != RESPONSE_TIMEOUT_S:
             self.close()
         if self._raw is None:
-            self._raw = Raw(self._address, within_s)
-        answer: Any
+            self._raw = Raw(self._address, timeout_s)
+        response: Any
         try:
-            answer = self._raw.ask(request, version)
+            response = self._raw.ask(request, version)
         except Closed:
-            answer = CLOSED
+            response = CLOSED
         except TimeoutError:
-            answer = SILENCE
-        if answer in (CLOSED, SILENCE) or within_s != ANSWER_S:
+            response = NO_RESPONSE
+        if response in (CLOSED, NO_RESPONSE) or timeout_s != RESPONSE_TIMEOUT_S:
             self.close()
-        return answer
+        return response
 
     def send(self, step: str, frame: bytes) -> None:
         """Send a raw frame, given without its size prefix, and record the response bytes."""
         self.close()
-        with Raw(self._address, ANSWER_S) as raw:
+        with Raw(self._address, RESPONSE_TIMEOUT_S) as raw:
             raw.send(len(frame).to_bytes(4) + frame)
             try:
                 self.steps[step] = raw.receive().hex()
             except Closed:
                 self.steps[step] = CLOSED
             except TimeoutError:
-                self.steps[step] = SILENCE
+                self.steps[step] = NO_RESPONSE
 
-    def until(self, condition: Callable[[], bool]) -> None:
+    def wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait until `condition` returns true."""
-        deadline = time.monotonic() + ANSWER_S
+        deadline = time.monotonic() + RESPONSE_TIMEOUT_S
         while not condition():
             assert time.monotonic() < deadline, "timed out waiting for the condition"
             time.sleep(0.02)
@@ -113,10 +113,10 @@ class Script:
         """Replace this ID with `name` in all later responses."""
         self._names[value if isinstance(value, str) else uuid_to_text(value)] = f"<{name}>"
 
-    def _shown(self, struct: Struct, version: int) -> dict[str, Any]:
+    def _normalize(self, struct: Struct, version: int) -> dict[str, Any]:
         shown = {}
         for one in type(struct).fields:
-            if version in one.versions and one.name not in ALIKE:
+            if version in one.versions and one.name not in IGNORED_FIELDS:
                 shown[one.name] = self._value(one.name, getattr(struct, one.name), version)
         return shown
 
@@ -125,9 +125,9 @@ class Script:
             items = [self._value(name, item, version) for item in value]
             return sorted(items, key=lambda item: json.dumps(item, sort_keys=True))
         if isinstance(type(value), StructMeta):
-            return self._shown(value, version)
-        if name in DRAWN and value not in NOTHING and value != ZERO_UUID:
-            return DRAWN[name]
+            return self._normalize(value, version)
+        if name in PLACEHOLDERS and value not in NULL_VALUES and value != ZERO_UUID:
+            return PLACEHOLDERS[name]
         if isinstance(value, bytes | bytearray | memoryview):
             return self._bytes(name, bytes(value))
         if isinstance(value, str):
@@ -143,7 +143,7 @@ class Script:
         return value.hex() if len(value) < 200 else f"<{len(value)} bytes>"
 
     def _text(self, name: str, value: str) -> str:
-        if name in MEMBER_FIELDS and len(value) > SHORT and value not in self._names:
+        if name in MEMBER_FIELDS and len(value) > MAX_SCRIPT_MEMBER_ID_LENGTH and value not in self._names:
             self.name(value, f"member {1 + sum(given.startswith('<member') for given in self._names.values())}")
         for known, given in self._names.items():
             value = value.replace(known, given)
@@ -154,7 +154,7 @@ class Script:
     def _number(name: str, value: int) -> int | str:
         if name.endswith("error_code"):
             return ErrorCode(value).name
-        return "<time>" if value > A_TIME and ("time" in name or "timestamp" in name) else value
+        return "<time>" if value > MIN_TIMESTAMP_MS and ("time" in name or "timestamp" in name) else value
 
 
 def title(key: int) -> str:

@@ -6,9 +6,9 @@ from typing import Any
 
 from blumfeld.protocol.keys import request_class
 from tests.broker.test_every_version import CASES, REQUESTS
-from tests.interop.differential.records import asked, batch
+from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import Script
-from tests.interop.differential.topics import make
+from tests.interop.differential.topics import create_topics
 
 ELSEWHERE = (
     "API_VERSIONS",
@@ -36,13 +36,13 @@ class Stage:
 def every_version(script: Script) -> None:
     from blumfeld.protocol.messages.produce import ProduceRequest
 
-    (topic_id,) = make(script, "shapes", partitions=2)
-    script.quietly(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[asked("shapes", batch())]), 9)
+    (topic_id,) = create_topics(script, "shapes", partitions=2)
+    script.send_unrecorded(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[topic_data("shapes", batch())]), 9)
     stage: Any = Stage("shapes", topic_id)
     for key, version in CASES:
         if key.name not in ELSEWHERE:
             request = REQUESTS[key](stage, request_class(key), version)
-            script.ask(f"shapes/{key.name} {version}", request, version)
+            script.record(f"shapes/{key.name} {version}", request, version)
 
 
 SECTIONS = (every_version,)

@@ -22,16 +22,16 @@ from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
-from tests.interop.differential.groups import is_loaded, joining
-from tests.interop.differential.records import asked, batch
+from tests.interop.differential.groups import is_loaded, join_request
+from tests.interop.differential.records import batch, topic_data
 from tests.interop.differential.script import Script
-from tests.interop.differential.topics import make
+from tests.interop.differential.topics import create_topics
 
 GROUP, TOPIC = "sharers", "shared"
 ACCEPT, RELEASE, REJECT = 1, 2, 3
 
 
-def beating(member: str = "ada", epoch: int = 0, **more: Any) -> ShareGroupHeartbeatRequest:
+def heartbeat_request(member: str = "ada", epoch: int = 0, **more: Any) -> ShareGroupHeartbeatRequest:
     """Build a heartbeat request. At epoch 0 it includes the subscription."""
     fields: dict[str, Any] = {"group_id": GROUP, "member_id": member, "member_epoch": epoch}
     if epoch == 0:
@@ -47,11 +47,18 @@ class Fetcher:
         self.epoch = 0
 
     def fetch(
-        self, step: str | None, said: Iterable[tuple[int, int, list[int]]] = (), partition: int = 0, **more: Any
+        self,
+        step: str | None,
+        acknowledgements: Iterable[tuple[int, int, list[int]]] = (),
+        partition: int = 0,
+        **more: Any,
     ) -> Any:
         """Send a ShareFetch request with acknowledgements for earlier records."""
         kind = ShareFetchRequest.Topic.Partition
-        batches = [kind.AcknowledgementBatch(first_offset=f, last_offset=e, acknowledge_types=k) for f, e, k in said]
+        batches = [
+            kind.AcknowledgementBatch(first_offset=f, last_offset=e, acknowledge_types=k)
+            for f, e, k in acknowledgements
+        ]
         parts = [kind(partition_index=partition, acknowledgement_batches=batches)]
         fields: dict[str, Any] = {
             "group_id": GROUP,
@@ -67,9 +74,14 @@ class Fetcher:
         }
         return self._ask(step, ShareFetchRequest(**(fields | more)), more.get("share_session_epoch"))
 
-    def acknowledge(self, step: str, *said: tuple[int, int, list[int]], partition: int = 0, **more: Any) -> Any:
+    def acknowledge(
+        self, step: str, *acknowledgements: tuple[int, int, list[int]], partition: int = 0, **more: Any
+    ) -> Any:
         kind = ShareAcknowledgeRequest.Topic.Partition
-        batches = [kind.AcknowledgementBatch(first_offset=f, last_offset=e, acknowledge_types=k) for f, e, k in said]
+        batches = [
+            kind.AcknowledgementBatch(first_offset=f, last_offset=e, acknowledge_types=k)
+            for f, e, k in acknowledgements
+        ]
         parts = [kind(partition_index=partition, acknowledgement_batches=batches)]
         fields: dict[str, Any] = {
             "group_id": GROUP,
@@ -80,71 +92,77 @@ class Fetcher:
         return self._ask(step, ShareAcknowledgeRequest(**(fields | more)), more.get("share_session_epoch"))
 
     def _ask(self, step: str | None, request: Any, epoch: int | None) -> Any:
-        answer = self.script.quietly(request, 1) if step is None else self.script.ask(f"share/{step}", request, 1)
-        if epoch is None and answer is not None and not answer.error_code:
+        response = (
+            self.script.send_unrecorded(request, 1) if step is None else self.script.record(f"share/{step}", request, 1)
+        )
+        if epoch is None and response is not None and not response.error_code:
             self.epoch += 1
-        return answer
+        return response
 
 
 def share_members(script: Script) -> None:
-    make(script, TOPIC, partitions=2)
-    script.until(lambda: is_loaded(script))
+    create_topics(script, TOPIC, partitions=2)
+    script.wait_until(lambda: is_loaded(script))
 
     def beat(step: str, request: ShareGroupHeartbeatRequest) -> Any:
-        return script.ask(f"share group/{step}", request, 1)
+        return script.record(f"share group/{step}", request, 1)
 
     def describe(step: str, *groups: str) -> None:
         asking = ShareGroupDescribeRequest(group_ids=list(groups), include_authorized_operations=True)
-        script.ask(f"share group/describe: {step}", asking, 1)
+        script.record(f"share group/describe: {step}", asking, 1)
 
-    beat("no group", beating(group_id=""))
-    beat("no member id", beating(""))
-    beat("empty rack", beating(rack_id=" "))
-    beat("no subscription", beating(subscribed_topic_names=None))
-    beat("subscribes to nothing", beating(subscribed_topic_names=[]))
-    beat("epoch -2", beating(epoch=-2))
-    beat("unknown group", beating(epoch=3))
-    beat("leaving an unknown group", beating(epoch=-1))
-    answer = script.quietly(beating(), 1)
-    script.until(lambda: _has_all(script, answer))
+    beat("no group", heartbeat_request(group_id=""))
+    beat("no member id", heartbeat_request(""))
+    beat("empty rack", heartbeat_request(rack_id=" "))
+    beat("no subscription", heartbeat_request(subscribed_topic_names=None))
+    beat("subscribes to nothing", heartbeat_request(subscribed_topic_names=[]))
+    beat("epoch -2", heartbeat_request(epoch=-2))
+    beat("unknown group", heartbeat_request(epoch=3))
+    beat("leaving an unknown group", heartbeat_request(epoch=-1))
+    response = script.send_unrecorded(heartbeat_request(), 1)
+    script.wait_until(lambda: _has_all(script, response))
     describe("stable", GROUP, "unheard of", "")
-    epoch = script.quietly(beating(epoch=answer.member_epoch), 1).member_epoch or answer.member_epoch
-    beat("epoch too high", beating(epoch=epoch + 9))
-    beat("unknown member", beating("nobody", epoch))
-    script.ask("share group/listed", ListGroupsRequest(states_filter=["stable"], types_filter=["Share"]), 5)
-    script.ask("share group/as a classic one", DescribeGroupsRequest(groups=[GROUP]), 6)
-    script.ask("share group/joined by a classic member", joining(GROUP), 9)
-    script.ask("share group/deleted with members", DeleteGroupsRequest(groups_names=[GROUP]), 2)
-    script.quietly(joining("classic, not shared"), 3)
-    beat("a group of others", beating(group_id="classic, not shared"))
+    epoch = (
+        script.send_unrecorded(heartbeat_request(epoch=response.member_epoch), 1).member_epoch or response.member_epoch
+    )
+    beat("epoch too high", heartbeat_request(epoch=epoch + 9))
+    beat("unknown member", heartbeat_request("nobody", epoch))
+    script.record("share group/listed", ListGroupsRequest(states_filter=["stable"], types_filter=["Share"]), 5)
+    script.record("share group/as a classic one", DescribeGroupsRequest(groups=[GROUP]), 6)
+    script.record("share group/joined by a classic member", join_request(GROUP), 9)
+    script.record("share group/deleted with members", DeleteGroupsRequest(groups_names=[GROUP]), 2)
+    script.send_unrecorded(join_request("classic, not shared"), 3)
+    beat("a group of others", heartbeat_request(group_id="classic, not shared"))
 
 
-def _has_all(script: Script, answer: Any) -> bool:
+def _has_all(script: Script, response: Any) -> bool:
     """Send a heartbeat, merge its response into the previous one, and return whether partitions are assigned."""
-    told = script.quietly(beating(epoch=answer.member_epoch), 1)
-    answer.member_epoch = told.member_epoch
-    if told.assignment is not None:
-        answer.assignment = told.assignment
-    return answer.assignment is not None and bool(answer.assignment.topic_partitions)
+    latest = script.send_unrecorded(heartbeat_request(epoch=response.member_epoch), 1)
+    response.member_epoch = latest.member_epoch
+    if latest.assignment is not None:
+        response.assignment = latest.assignment
+    return response.assignment is not None and bool(response.assignment.topic_partitions)
 
 
 def share_records(script: Script) -> None:
-    (topic_id,) = make(script, "given-out", partitions=2)
+    (topic_id,) = create_topics(script, "given-out", partitions=2)
     config = IncrementalAlterConfigsRequest.Resource.Config(
         name="share.auto.offset.reset", config_operation=0, value="earliest"
     )
     group = IncrementalAlterConfigsRequest.Resource(resource_type=32, resource_name=GROUP, configs=[config])
-    script.ask("share/earliest", IncrementalAlterConfigsRequest(resources=[group], validate_only=False), 1)
-    joined = script.quietly(beating("eve", subscribed_topic_names=["given-out"]), 1)
-    script.until(lambda: bool(_states(script, topic_id)))
+    script.record("share/earliest", IncrementalAlterConfigsRequest(resources=[group], validate_only=False), 1)
+    joined = script.send_unrecorded(heartbeat_request("eve", subscribed_topic_names=["given-out"]), 1)
+    script.wait_until(lambda: bool(_states(script, topic_id)))
     for _ in range(6):
-        script.quietly(ProduceRequest(acks=1, timeout_ms=10_000, topic_data=[asked("given-out", batch())]), 9)
+        script.send_unrecorded(
+            ProduceRequest(acks=1, timeout_ms=10_000, topic_data=[topic_data("given-out", batch())]), 9
+        )
     eve = Fetcher(script, topic_id, "eve")
     eve.fetch("no group", group_id=None)
     eve.fetch("no member", member_id="")
     eve.fetch("unknown session", share_session_epoch=5)
     eve.fetch("acknowledges in its first request", [(0, 0, [ACCEPT])])
-    script.until(lambda: bool(_acquired(eve.fetch(None))))
+    script.wait_until(lambda: bool(_acquired(eve.fetch(None))))
     eve.fetch("wrong epoch", share_session_epoch=77)
     eve.fetch("nothing left")
     eve.fetch("a partition that is none", partition=9)
@@ -161,28 +179,28 @@ def share_records(script: Script) -> None:
     eve.fetch("released")
     eve.fetch("the last", [(5, 5, [ACCEPT])], share_session_epoch=-1)
     eve.acknowledge("after the last", (2, 2, [ACCEPT]))
-    script.quietly(beating("eve", -1), 1)
+    script.send_unrecorded(heartbeat_request("eve", -1), 1)
     assert joined.member_epoch
 
 
 def _states(script: Script, topic_id: bytes) -> list[Any]:
     """Return the group's share offsets for the topic, which are empty until they are initialized."""
     group = DescribeShareGroupOffsetsRequest.Group(group_id=GROUP, topics=None)
-    [found] = script.quietly(DescribeShareGroupOffsetsRequest(groups=[group]), 0).groups
+    [found] = script.send_unrecorded(DescribeShareGroupOffsetsRequest(groups=[group]), 0).groups
     return [topic for topic in found.topics if topic.topic_id == topic_id]
 
 
-def _acquired(answer: Any) -> list[Any]:
-    return [part for topic in answer.responses for found in topic.partitions for part in found.acquired_records]
+def _acquired(response: Any) -> list[Any]:
+    return [part for topic in response.responses for found in topic.partitions for part in found.acquired_records]
 
 
 def share_states(script: Script) -> None:
     """Run the steps for the inter-broker share state APIs."""
-    (topic_id,) = make(script, "with-states", partitions=2)
+    (topic_id,) = create_topics(script, "with-states", partitions=2)
 
     def ask(step: str, kind: Any, partition: int = 0, group_id: str = "states", **fields: Any) -> None:
         topics = [kind.Topic(topic_id=topic_id, partitions=[kind.Topic.Partition(partition=partition, **fields)])]
-        script.ask(f"share state/{step}", kind(group_id=group_id, topics=topics), 0)
+        script.record(f"share state/{step}", kind(group_id=group_id, topics=topics), 0)
 
     good = WriteShareGroupStateRequest.Topic.Partition.StateBatch(
         first_offset=10, last_offset=14, delivery_state=0, delivery_count=1
@@ -208,21 +226,21 @@ def share_states(script: Script) -> None:
 
 
 def share_offsets(script: Script) -> None:
-    (topic_id,) = make(script, "with-offsets", partitions=2)
+    (topic_id,) = create_topics(script, "with-offsets", partitions=2)
     script.name(topic_id, "with-offsets")
 
     def describe(step: str, group_id: str, topics: Any = None, version: int = 0) -> None:
         group = DescribeShareGroupOffsetsRequest.Group(group_id=group_id, topics=topics)
-        script.ask(f"share offsets/{step}", DescribeShareGroupOffsetsRequest(groups=[group]), version)
+        script.record(f"share offsets/{step}", DescribeShareGroupOffsetsRequest(groups=[group]), version)
 
     def alter(step: str, group_id: str, topic: str = "with-offsets", partition: int = 0) -> None:
         kind = AlterShareGroupOffsetsRequest.Topic
         wanted = [kind(topic_name=topic, partitions=[kind.Partition(partition_index=partition, start_offset=0)])]
-        script.ask(f"share offsets/{step}", AlterShareGroupOffsetsRequest(group_id=group_id, topics=wanted), 0)
+        script.record(f"share offsets/{step}", AlterShareGroupOffsetsRequest(group_id=group_id, topics=wanted), 0)
 
     def delete(step: str, group_id: str, topic: str = "with-offsets") -> None:
         wanted = [DeleteShareGroupOffsetsRequest.Topic(topic_name=topic)]
-        script.ask(f"share offsets/{step}", DeleteShareGroupOffsetsRequest(group_id=group_id, topics=wanted), 0)
+        script.record(f"share offsets/{step}", DeleteShareGroupOffsetsRequest(group_id=group_id, topics=wanted), 0)
 
     kind = DescribeShareGroupOffsetsRequest.Group.Topic
     describe("of nobody", "nobody shares")
@@ -233,7 +251,7 @@ def share_offsets(script: Script) -> None:
     alter("altered", "altered")
     describe("after that", "altered")
     describe("after that, with lag", "altered", version=1)
-    script.quietly(beating("zoe"), 1)
+    script.send_unrecorded(heartbeat_request("zoe"), 1)
     alter("altered with members", GROUP, "shared")
     delete("deleted without a group", "")
     delete("deleted for nobody", "nobody shares")
@@ -243,7 +261,7 @@ def share_offsets(script: Script) -> None:
     delete("deleted again", "altered")
     delete("deleted with members", GROUP, "shared")
     describe("deleted, described", "altered")
-    script.ask("share offsets/group deleted", DeleteGroupsRequest(groups_names=["altered"]), 2)
+    script.record("share offsets/group deleted", DeleteGroupsRequest(groups_names=["altered"]), 2)
 
 
 SECTIONS = (share_members, share_records, share_states, share_offsets)

@@ -20,7 +20,7 @@ from tests.interop.differential.compare import (
     rows,
     unexplained,
 )
-from tests.interop.differential.play import play
+from tests.interop.differential.play import run_script
 from tests.interop.java import require_java
 
 SETTINGS = {
@@ -55,7 +55,7 @@ def blumfeld(tmp_path: Path) -> Iterator[str]:
 @pytest.mark.java
 @pytest.mark.slow
 def test_differences_from_apache_kafka_match_the_documented_table(apache_kafka: str, blumfeld: str) -> None:
-    kafka, ours = play(apache_kafka), play(blumfeld)
+    kafka, ours = run_script(apache_kafka), run_script(blumfeld)
     assert len(kafka) > 900
     new, stale = unexplained(differences(kafka, ours), rows())
     assert not new, "not in docs/reference/compatibility.md:\n" + "\n".join(map(str, new))

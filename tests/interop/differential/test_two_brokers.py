@@ -10,10 +10,10 @@ from bench.peers.kafka import KafkaPeer
 from blumfeld.testing import Cluster
 from tests.interop.differential.compare import Row, differences, rows, unexplained
 from tests.interop.differential.test_differential import SETTINGS
-from tests.interop.differential.two_brokers import play
+from tests.interop.differential.two_brokers import run_script
 from tests.interop.java import require_java
 
-OF_TWO = {
+TWO_BROKER_CONFIG = {
     **SETTINGS,
     "offsets.topic.replication.factor": "2",
     "offsets.topic.num.partitions": "1",
@@ -22,7 +22,7 @@ OF_TWO = {
     "transaction.state.log.min.isr": "1",
 }
 
-ONLY_OF_TWO = (
+TWO_BROKER_DIFFERENCES = (
     Row(
         "transactions/init producer id: timeout 1",
         "*",
@@ -32,7 +32,7 @@ ONLY_OF_TWO = (
     ),
     Row("transactions/*: producers", "*.coordinator_epoch", "*", "*", "depends on the number of coordinator elections"),
 )
-A_FOLLOWERS = Row(
+FOLLOWER_DIFFERENCE = Row(
     "transactions/*: records at isolation *", "*", "*", "*", "depends on how far the follower has replicated"
 )
 
@@ -45,14 +45,14 @@ def test_two_broker_cluster_has_only_known_differences(tmp_path: Path, astray: b
     peer = KafkaPeer(tmp_path / "kafka", 2)
     for node in (1, 2):
         with open(tmp_path / "kafka" / str(node) / "server.properties", "a", encoding="utf-8") as properties:
-            properties.writelines(f"{name}={value}\n" for name, value in OF_TWO.items())
+            properties.writelines(f"{name}={value}\n" for name, value in TWO_BROKER_CONFIG.items())
     with peer:
         peer.start()
         peer.wait_ready()
-        kafka = play(peer.bootstrap_servers, astray=astray)
-    with Cluster(2, data=tmp_path / "ours", profile="none", config=OF_TWO) as cluster:
-        ours = play(cluster.bootstrap_servers, astray=astray)
+        kafka = run_script(peer.bootstrap_servers, misrouted=astray)
+    with Cluster(2, data=tmp_path / "ours", profile="none", config=TWO_BROKER_CONFIG) as cluster:
+        ours = run_script(cluster.bootstrap_servers, misrouted=astray)
     assert len(kafka) > 300
-    known = [*rows(), *ONLY_OF_TWO, *([A_FOLLOWERS] if astray else [])]
+    known = [*rows(), *TWO_BROKER_DIFFERENCES, *([FOLLOWER_DIFFERENCE] if astray else [])]
     new, _ = unexplained(differences(kafka, ours), known)
     assert not new, "not in docs/reference/compatibility.md:\n" + "\n".join(map(str, new))

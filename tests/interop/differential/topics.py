@@ -96,24 +96,26 @@ def topic(
     )
 
 
-def make(script: Script, *names: str, partitions: int = 1, configs: Mapping[str, str] | None = None) -> list[bytes]:
+def create_topics(
+    script: Script, *names: str, partitions: int = 1, configs: Mapping[str, str] | None = None
+) -> list[bytes]:
     """Create topics, wait for their leaders, and register names for their IDs. Nothing is recorded."""
     wanted = [topic(name, partitions, configs=configs) for name in names]
-    answer = script.quietly(CreateTopicsRequest(topics=wanted, timeout_ms=10_000), 7)
-    assert not any(made.error_code for made in answer.topics), answer
-    by_name = {made.name: made.topic_id for made in answer.topics}
+    response = script.send_unrecorded(CreateTopicsRequest(topics=wanted, timeout_ms=10_000), 7)
+    assert not any(made.error_code for made in response.topics), response
+    by_name = {made.name: made.topic_id for made in response.topics}
     for name, topic_id in by_name.items():
         script.name(topic_id, f"id of {name}")
-    script.until(lambda: has_leaders(script, names) and all(serves(script, name, partitions) for name in names))
+    script.wait_until(lambda: has_leaders(script, names) and all(serves(script, name, partitions) for name in names))
     return [by_name[name] for name in names]
 
 
 def has_leaders(script: Script, names: tuple[str, ...]) -> bool:
     asked = [MetadataRequest.Topic(name=name) for name in names]
-    answer = script.quietly(MetadataRequest(topics=asked, allow_auto_topic_creation=False), 9)
+    response = script.send_unrecorded(MetadataRequest(topics=asked, allow_auto_topic_creation=False), 9)
     return all(
         not found.error_code and found.partitions and all(p.leader_id >= 0 for p in found.partitions)
-        for found in answer.topics
+        for found in response.topics
     )
 
 
@@ -123,13 +125,13 @@ def serves(script: Script, name: str, partitions: int) -> bool:
     topic = ListOffsetsRequest.Topic(
         name=name, partitions=[asked(partition_index=index, timestamp=-1) for index in range(partitions)]
     )
-    answer = script.quietly(ListOffsetsRequest(replica_id=-1, topics=[topic]), 4)
-    return not any(partition.error_code for partition in answer.topics[0].partitions)
+    response = script.send_unrecorded(ListOffsetsRequest(replica_id=-1, topics=[topic]), 4)
+    return not any(partition.error_code for partition in response.topics[0].partitions)
 
 
 def create(script: Script) -> None:
     def ask(step: str, *topics: Any, version: int = 7, **more: Any) -> Any:
-        return script.ask(
+        return script.record(
             f"create/{step}", CreateTopicsRequest(topics=list(topics), timeout_ms=10_000, **more), version
         )
 
@@ -170,15 +172,15 @@ def create(script: Script) -> None:
     ask("good and bad", topic("mixed-good"), topic("mixed/bad"), topic("created"))
     for version in range(2, 8):
         ask(f"version {version}", topic(f"created-{version}"), topic("created"), version=version)
-    script.until(lambda: has_leaders(script, ("created", "created-7")))
+    script.wait_until(lambda: has_leaders(script, ("created", "created-7")))
 
 
 def grow(script: Script) -> None:
-    make(script, "grown", partitions=2)
+    create_topics(script, "grown", partitions=2)
 
     def ask(step: str, *topics: Any, version: int = 3, validate_only: bool = True) -> None:
         request = CreatePartitionsRequest(topics=list(topics), timeout_ms=10_000, validate_only=validate_only)
-        script.ask(f"create partitions/{step}", request, version)
+        script.record(f"create partitions/{step}", request, version)
 
     def to(count: int, assignments: list[list[int]] | None = None, name: str = "grown") -> Any:
         wanted = None
@@ -200,12 +202,12 @@ def grow(script: Script) -> None:
 
 
 def delete(script: Script) -> None:
-    first, second = make(script, "doomed-1", "doomed-2")
-    make(script, "doomed-3", "doomed-4")
+    first, second = create_topics(script, "doomed-1", "doomed-2")
+    create_topics(script, "doomed-3", "doomed-4")
     deleting: Any = DeleteTopicsRequest.Topic
 
     def ask(step: str, *topics: Any) -> None:
-        script.ask(f"delete/{step}", DeleteTopicsRequest(topics=list(topics), timeout_ms=10_000), 6)
+        script.record(f"delete/{step}", DeleteTopicsRequest(topics=list(topics), timeout_ms=10_000), 6)
 
     def by_name(name: str | None) -> Any:
         return deleting(name=name, topic_id=ZERO_UUID)
@@ -230,16 +232,16 @@ def delete(script: Script) -> None:
         request = DeleteTopicsRequest(
             topic_names=["nothing", "doomed-3"] if version == 3 else ["nothing"], timeout_ms=10_000
         )
-        script.ask(f"delete/version {version}", request, version)
+        script.record(f"delete/version {version}", request, version)
 
 
 def metadata(script: Script) -> None:
-    (known,) = make(script, "described", partitions=2)
+    (known,) = create_topics(script, "described", partitions=2)
     asked: Any = MetadataRequest.Topic
 
     def ask(step: str, topics: list[Any] | None, version: int = 12, **more: Any) -> None:
         request = MetadataRequest(topics=topics, allow_auto_topic_creation=False, **more)
-        script.ask(f"metadata/{step}", request, version)
+        script.record(f"metadata/{step}", request, version)
 
     ask("no topics", [])
     ask("unknown name", [asked(name="nothing")])
@@ -259,18 +261,18 @@ def metadata(script: Script) -> None:
     for version in range(14):
         more: Any = {"allow_auto_topic_creation": False} if version >= 4 else {}
         request = MetadataRequest(topics=[asked(name="described")], **more)
-        script.ask(f"metadata/version {version}", request, version)
+        script.record(f"metadata/version {version}", request, version)
     created = MetadataRequest(topics=[asked(name="made-by-asking")], allow_auto_topic_creation=True)
-    script.quietly(created, 9)
-    script.until(lambda: has_leaders(script, ("made-by-asking",)))
-    script.ask("metadata/a topic made by asking", created, 9)
+    script.send_unrecorded(created, 9)
+    script.wait_until(lambda: has_leaders(script, ("made-by-asking",)))
+    script.record("metadata/a topic made by asking", created, 9)
     for name in ("bad/name", "", "cre.ated"):
         request = MetadataRequest(topics=[asked(name=name)], allow_auto_topic_creation=True)
-        script.ask(f"metadata/making {name!r} by asking", request, 9)
+        script.record(f"metadata/making {name!r} by asking", request, 9)
 
 
 def pages(script: Script) -> None:
-    make(script, "paged-1", "paged-2", "paged-3", partitions=3)
+    create_topics(script, "paged-1", "paged-2", "paged-3", partitions=3)
     cursor: Any = DescribeTopicPartitionsRequest.Cursor
 
     def ask(step: str, names: list[str], limit: int = 2000, at: tuple[str, int] | None = None) -> None:
@@ -279,7 +281,7 @@ def pages(script: Script) -> None:
             response_partition_limit=limit,
             cursor=None if at is None else cursor(topic_name=at[0], partition_index=at[1]),
         )
-        script.ask(f"describe topic partitions/{step}", request, 0)
+        script.record(f"describe topic partitions/{step}", request, 0)
 
     three = ["paged-1", "paged-2", "paged-3"]
     ask("three", three)

@@ -12,8 +12,8 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.schema import Request
 from tests.interop.differential import transactions
-from tests.interop.differential.script import ANSWER_S, Script
-from tests.interop.placing import place
+from tests.interop.differential.script import RESPONSE_TIMEOUT_S, Script
+from tests.interop.placing import reassign_topic
 
 LEADER, COORDINATOR = 1, 2
 COORDINATED = {
@@ -33,24 +33,24 @@ INTERNAL = (("__consumer_offsets", 0), ("__transaction_state", 1))
 class TwoBrokers(Script):
     """A script that routes requests as a client would. With `misrouted`, recorded steps go to the other broker."""
 
-    def __init__(self, leader: str, coordinator: str, *, astray: bool) -> None:
+    def __init__(self, leader: str, coordinator: str, *, misrouted: bool) -> None:
         super().__init__(leader)
         self._coordinator = Script(coordinator)
-        self._astray = astray
-        self._is_asking = False
+        self._misrouted = misrouted
+        self._is_recording = False
 
     def close(self) -> None:
         super().close()
         self._coordinator.close()
 
-    def ask(self, step: str, request: Request, version: int, within_s: float = ANSWER_S) -> Any:
-        self._is_asking = True
+    def record(self, step: str, request: Request, version: int, timeout_s: float = RESPONSE_TIMEOUT_S) -> Any:
+        self._is_recording = True
         try:
-            return super().ask(step, request, version, within_s)
+            return super().record(step, request, version, timeout_s)
         finally:
-            self._is_asking = False
+            self._is_recording = False
 
-    def quietly(self, request: Request, version: int, within_s: float = ANSWER_S) -> Any:
+    def send_unrecorded(self, request: Request, version: int, timeout_s: float = RESPONSE_TIMEOUT_S) -> Any:
         if isinstance(request, CreateTopicsRequest):
             for topic in request.topics:
                 assignment = CreateTopicsRequest.Topic.Assignment
@@ -59,20 +59,20 @@ class TwoBrokers(Script):
                     for index in range(topic.num_partitions)
                 ]
                 topic.num_partitions = topic.replication_factor = -1
-        if (type(request).KEY in COORDINATED) != (self._astray and self._is_asking):
-            return self._coordinator.quietly(request, version, within_s)
-        return super().quietly(request, version, within_s)
+        if (type(request).KEY in COORDINATED) != (self._misrouted and self._is_recording):
+            return self._coordinator.send_unrecorded(request, version, timeout_s)
+        return super().send_unrecorded(request, version, timeout_s)
 
 
-def play(addresses: str, *, astray: bool) -> dict[str, Any]:
+def run_script(addresses: str, *, misrouted: bool) -> dict[str, Any]:
     """Run the transaction steps against freshly started nodes 1 and 2 and return the responses by step."""
     leader, coordinator = addresses.split(",")
-    script = TwoBrokers(leader, coordinator, astray=astray)
+    script = TwoBrokers(leader, coordinator, misrouted=misrouted)
     for topic, kind in INTERNAL:
         request = FindCoordinatorRequest(key_type=kind, coordinator_keys=["anybody"])
-        script.until(lambda request=request: script.quietly(request, 4).coordinators[0].error_code == 0)
+        script.wait_until(lambda request=request: script.send_unrecorded(request, 4).coordinators[0].error_code == 0)
         for address in (leader, coordinator):  # both brokers must see the new leader
-            place(address, topic, [COORDINATOR, LEADER])
+            reassign_topic(address, topic, [COORDINATOR, LEADER])
     try:
         for section in transactions.SECTIONS:
             section(script)

@@ -86,9 +86,9 @@ def steps(servers: str) -> Iterator[Step]:
     yield "delete groups", lambda: done(admin.delete_consumer_groups([GROUP]))
 
 
-def done(answer: Any) -> None:
+def done(response: Any) -> None:
     """Wait for a future, or for every future in a dictionary."""
-    for future in answer.values() if isinstance(answer, dict) else [answer]:
+    for future in response.values() if isinstance(response, dict) else [response]:
         future.result(timeout=15)
 
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import read_records
-from tests.protocol.golden.logged import METADATA, OFFSETS, TRANSACTIONS, Logged
+from tests.protocol.golden.logged import METADATA, OFFSETS, TRANSACTIONS, LogRecord
 
 
-def harvest(data: Path) -> Iterator[Logged]:
+def read_internal_logs(data: Path) -> Iterator[LogRecord]:
     """Yield every record of the internal logs and metadata snapshots, including control records."""
     for log in (METADATA, OFFSETS, TRANSACTIONS):
         for file in sorted(data.glob(f"{log}-*/*")):
@@ -18,7 +18,7 @@ def harvest(data: Path) -> Iterator[Logged]:
                 yield from _records(log, file.read_bytes())
 
 
-def _records(log: str, segment: bytes) -> Iterator[Logged]:
+def _records(log: str, segment: bytes) -> Iterator[LogRecord]:
     for batch in iterate_batches(segment, torn_tail=True):
         for record in read_records(batch):
-            yield Logged(log, batch.is_control, record.key, record.value)
+            yield LogRecord(log, batch.is_control, record.key, record.value)

@@ -7,10 +7,10 @@ import json
 import socket
 import sys
 
-with socket.create_connection(("127.0.0.1", int(sys.argv[1]))) as door:
-    door.sendall(json.dumps(sys.argv[2:]).encode())
-    door.shutdown(socket.SHUT_WR)
-    answer = json.loads(b"".join(iter(lambda: door.recv(1 << 16), b"")))
-print(answer["out"], end="")
-print(answer["err"], end="", file=sys.stderr)
-sys.exit(answer["code"])
+with socket.create_connection(("127.0.0.1", int(sys.argv[1]))) as connection:
+    connection.sendall(json.dumps(sys.argv[2:]).encode())
+    connection.shutdown(socket.SHUT_WR)
+    response = json.loads(b"".join(iter(lambda: connection.recv(1 << 16), b"")))
+print(response["out"], end="")
+print(response["err"], end="", file=sys.stderr)
+sys.exit(response["code"])

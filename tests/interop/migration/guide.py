@@ -64,7 +64,7 @@ class Guide:
         self._processes: list[BrokerProcess] = []
         self._stack = ExitStack()
         self._tools = JavaTools()
-        self._door = socket.create_server(("127.0.0.1", 0))
+        self._server = socket.create_server(("127.0.0.1", 0))
 
     def __enter__(self) -> Guide:
         self._stack.callback(self._tools.close)
@@ -73,7 +73,7 @@ class Guide:
 
     def __exit__(self, *exc: object) -> None:
         self._stack.close()
-        self._door.close()
+        self._server.close()
 
     @property
     def directories(self) -> list[Path]:
@@ -82,7 +82,7 @@ class Guide:
 
     def address(self, node: int) -> str:
         """Return a node's client address, which is known before the node starts."""
-        return self._here(f"127.0.0.1:9{node}92")
+        return self._localize(f"127.0.0.1:9{node}92")
 
     def begin(self) -> None:
         """Create the initial Blumfeld cluster, using the guide's instructions for joining nodes."""
@@ -92,15 +92,15 @@ class Guide:
 
     def migrate(self, product: str) -> None:
         """Run all steps of the guide to move the cluster to nodes of `product`."""
-        later = self.brokers[0] - OLD
-        steps = [*self._blocks("## Before", product, later), *self._blocks("## 1.", product, later)]
-        steps += [*self._blocks("## 2.", product, later), *self._blocks("## 3.", self._product, later)]
+        id_offset = self.brokers[0] - OLD
+        steps = [*self._blocks("## Before", product, id_offset), *self._blocks("## 1.", product, id_offset)]
+        steps += [*self._blocks("## 2.", product, id_offset), *self._blocks("## 3.", self._product, id_offset)]
         self._run(steps)
-        self.brokers = [later + NEW + number for number in range(self._nodes)]
+        self.brokers = [id_offset + NEW + number for number in range(self._nodes)]
         self._product = product
 
-    def _blocks(self, heading: str, product: str, later: int) -> Iterator[str]:
-        """Write a section's files and yield its commands for each node. Node IDs are shifted by `later`."""
+    def _blocks(self, heading: str, product: str, id_offset: int) -> Iterator[str]:
+        """Write a section's files and yield its commands for each node. Node IDs are shifted by `id_offset`."""
         section = PAGE.read_text().partition(f"\n{heading}")[2].partition("\n## ")[0].replace("\\\n", "")
         others = [mark for marks in (JOINS, STOPS) for name, mark in marks.items() if name != product]
         blocks = re.findall(r"^```(\w+)\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
@@ -108,24 +108,26 @@ class Guide:
         for is_for_nodes, group in groupby(mine, lambda found: _is_for_a_node(found[1])):
             known = list(group)
             for number, (kind, block) in product_of(range(self._nodes if is_for_nodes else 1), known):
-                text = self._here(_of_node(block, later + number, self._nodes, later))
+                text = self._localize(_rewrite_for_node(block, id_offset + number, self._nodes, id_offset))
                 if kind == "properties":
                     own = "".join(f"{name}={value}\n" for name, value in self._properties.items())
                     (self.home / text.partition("\n")[0].removeprefix("# ")).write_text(text + own)
                 else:
                     yield re.sub(r"^\$ ", "", text, flags=re.MULTILINE)
 
-    def _here(self, printed: str) -> str:
+    def _localize(self, printed: str) -> str:
         """Replace the guide's ports and directories with those of this run."""
 
-        def there(found: re.Match[str]) -> str:
+        def substitute(found: re.Match[str]) -> str:
             taken = {int(port) for port in self._ports.values()}
             return f"127.0.0.1:{self._ports.setdefault(found[1], str(free_port('127.0.0.1', taken)))}"
 
-        return re.sub(r"127\.0\.0\.1:(\d+)", there, printed).replace("/var/lib", str(self.home))
+        return re.sub(r"127\.0\.0\.1:(\d+)", substitute, printed).replace("/var/lib", str(self.home))
 
     def _run(self, steps: list[str]) -> None:
-        ask = f'ask() {{ {sys.executable} -IS {Path(__file__).parent / "ask.py"} {self._door.getsockname()[1]} "$@"; }}'
+        ask = (
+            f'ask() {{ {sys.executable} -IS {Path(__file__).parent / "ask.py"} {self._server.getsockname()[1]} "$@"; }}'
+        )
         functions = [f'{name}() {{ ask {name} "$@"; }}' for name in (*TOOLS, *OWN)]
         beginning = ["PS4='+ $(date +%T) '", "set -exo pipefail", ask, *functions, BLUMFELD, SLEEP]
         log = self.home / "guide.log"
@@ -147,13 +149,13 @@ class Guide:
     def _serve(self) -> None:
         while True:
             try:
-                asker, _ = self._door.accept()
+                connection, _ = self._server.accept()
             except OSError:
                 return
-            with asker, asker.makefile("rwb") as file:
-                file.write(json.dumps(self._answer(*json.loads(file.read()))).encode())
+            with connection, connection.makefile("rwb") as file:
+                file.write(json.dumps(self._run_command(*json.loads(file.read()))).encode())
 
-    def _answer(self, command: str, *arguments: str) -> dict[str, Any]:
+    def _run_command(self, command: str, *arguments: str) -> dict[str, Any]:
         own: dict[str, Callable[..., None]] = {
             "up": self._up,
             "kafka-server-start.sh": self._start,
@@ -216,9 +218,9 @@ def _is_for_a_node(block: str) -> bool:
     return re.search(NODE, block) is not None
 
 
-def _of_node(block: str, higher: int, nodes: int, later: int) -> str:
+def _rewrite_for_node(block: str, higher: int, nodes: int, id_offset: int) -> str:
     """Rewrite a block about the first old or new node for another node, and expand lists of new nodes."""
-    new = [later + NEW + number for number in range(nodes)]
+    new = [id_offset + NEW + number for number in range(nodes)]
     lists = {"4,5,6": ",".join(map(str, new)), ",".join(map(CONTROLLER, (4, 5, 6))): ",".join(map(CONTROLLER, new))}
     for mark, printed in enumerate(lists):
         block = block.replace(printed, f"<{mark}>")

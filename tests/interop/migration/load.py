@@ -22,24 +22,24 @@ from confluent_kafka import Producer
 from blumfeld.testing import Kafka
 from tests.crash.checker import check
 from tests.crash.churn import PARTITIONS, Group, Member, foreign_programs
-from tests.crash.history import History, Reading
+from tests.crash.history import CommittedReadHistory, History
 from tests.crash.settling import settle
 from tests.crash.transforming import Transformers
-from tests.crash.workload import QUICK, ConfluentMember, ConfluentProducer, Load
+from tests.crash.workload import FAST_RECONNECT, ConfluentMember, ConfluentProducer, Load
 from tests.interop.clients.shares import set_group_config
 
 TOPICS = {"exact": 2, "source": 2}
 TARGET = "target"
 ALL = {**TOPICS, TARGET: 2}
-LASTING = "lasting"
-PATIENCE_S = 300.0
-TURN_S = 0.5
-LOOK_S = 0.1
-BEHIND_S = 30.0
+LONG_TRANSACTION = "lasting"
+TIMEOUT_S = 300.0
+PRODUCE_INTERVAL_S = 0.5
+POLL_INTERVAL_S = 0.1
+STALE_OFFSETS_S = 30.0
 """How long stale committed offsets are tolerated. A new Apache Kafka coordinator serves only offsets below its high
 watermark, which lags until its followers have fetched.
 """
-ONCE = {"max.in.flight": 1}
+SINGLE_IN_FLIGHT = {"max.in.flight": 1}
 """Makes librdkafka write each record exactly once when leaders move. Together with `haste=0`, this holds even if the
 old leader is slow to reject a request.
 """
@@ -56,12 +56,16 @@ class Clients:
         """Create the clients. `members` holds pairs of group name and member kind, as in `tests/crash/churn.py`."""
         self.history = history = History()
         self._servers = servers
-        self._kafka = Kafka(servers, timeout_s=PATIENCE_S)
+        self._kafka = Kafka(servers, timeout_s=TIMEOUT_S)
         for topic, partitions in ALL.items():
             self._kafka.topic(topic, partitions=partitions)
         self._producers: list[Load] = [
-            ConfluentProducer(history, servers, "exact", "exact", TOPICS["exact"], 200, exact=True, haste=0, **ONCE),
-            ConfluentProducer(history, servers, "source", "source", TOPICS["source"], 20, exact=True, haste=0, **ONCE),
+            ConfluentProducer(
+                history, servers, "exact", "exact", TOPICS["exact"], 200, exact=True, haste=0, **SINGLE_IN_FLIGHT
+            ),
+            ConfluentProducer(
+                history, servers, "source", "source", TOPICS["source"], 20, exact=True, haste=0, **SINGLE_IN_FLIGHT
+            ),
         ]
         self._transformers = [
             Transformers(
@@ -69,16 +73,16 @@ class Clients:
             )
             for client in ("confluent-kafka", "java")
         ]
-        self._lasting = Producer(
+        self._long_transaction_producer = Producer(
             {
                 "bootstrap.servers": servers,
-                "transactional.id": LASTING,
+                "transactional.id": LONG_TRANSACTION,
                 "transaction.timeout.ms": 900_000,
-                **ONCE,
-                **QUICK,
+                **SINGLE_IN_FLIGHT,
+                **FAST_RECONNECT,
             }
         )
-        self._readers = [Reading("group"), Reading("reader")]
+        self._readers = [CommittedReadHistory("group"), CommittedReadHistory("reader")]
         history.groups.append(self._readers[0])
         history.readers.append(self._readers[1])
         self._members: list[Load] = [
@@ -109,16 +113,17 @@ class Clients:
         ]
 
     def __enter__(self) -> Clients:
-        self._lasting.init_transactions(PATIENCE_S)
-        self._lasting.begin_transaction()
-        self._lasting.produce(LASTING, b"before")
-        self._lasting.flush()
+        self._long_transaction_producer.init_transactions(TIMEOUT_S)
+        self._long_transaction_producer.begin_transaction()
+        self._long_transaction_producer.produce(LONG_TRANSACTION, b"before")
+        self._long_transaction_producer.flush()
         for load in (*self._producers, *self._transformers, *self._members):
             load.start()
         for thread in self._threads:
             thread.start()
         self._kafka.wait_until(
-            lambda: all(transforming.have_begun for transforming in self._transformers), "all transformers have started"
+            lambda: all(transforming.has_committed for transforming in self._transformers),
+            "all transformers have started",
         )
         self._kafka.wait_until(
             lambda: all(group.done or all(m.owned for m in group.members) for group in self._groups.values()),
@@ -138,9 +143,14 @@ class Clients:
 
     def _feed(self) -> None:
         """Keep producing one record per partition to each group's topic, once the previous ones are delivered."""
-        settings = {"bootstrap.servers": self._servers, "enable.idempotence": True, **ONCE, **QUICK}
+        settings = {
+            "bootstrap.servers": self._servers,
+            "enable.idempotence": True,
+            **SINGLE_IN_FLIGHT,
+            **FAST_RECONNECT,
+        }
         producers = {group.topic: Producer(settings) for group in self._groups.values()}
-        while not self._ending.wait(TURN_S):
+        while not self._ending.wait(PRODUCE_INTERVAL_S):
             for topic, producer in producers.items():
                 producer.poll(0)
                 if not len(producer):
@@ -154,19 +164,19 @@ class Clients:
         """Poll a group's committed offsets or accepted records, and record the intervals between advances."""
         known: dict[object, int] = {}
         since: dict[object, float] = {}
-        with Kafka(self._servers, timeout_s=PATIENCE_S) as kafka:
-            while not self._ending.wait(LOOK_S):
+        with Kafka(self._servers, timeout_s=TIMEOUT_S) as kafka:
+            while not self._ending.wait(POLL_INTERVAL_S):
                 if group.name == "share":
                     now: dict[object, int] = {group.name: len(group.done)}
                 else:
-                    group.look(kafka, BEHIND_S)
+                    group.check_offsets(kafka, STALE_OFFSETS_S)
                     now = dict(group.committed)
                 at = time.monotonic()
-                for place, offset in now.items():
-                    if offset > known.get(place, 0):
-                        if since.get(place, 0.0) > self._began:
-                            self._waits.setdefault(group.name, []).append((since[place], at))
-                        known[place], since[place] = offset, at
+                for topic_partition, offset in now.items():
+                    if offset > known.get(topic_partition, 0):
+                        if since.get(topic_partition, 0.0) > self._began:
+                            self._waits.setdefault(group.name, []).append((since[topic_partition], at))
+                        known[topic_partition], since[topic_partition] = offset, at
         ended = time.monotonic()
         self._waits.setdefault(group.name, []).extend((at, ended) for at in since.values() if at > self._began)
 
@@ -176,9 +186,9 @@ class Clients:
         self._ending.set()
         for thread in self._threads:
             thread.join()
-        self._lasting.produce(LASTING, b"after")
-        self._lasting.commit_transaction(PATIENCE_S)
-        written = [record.value for record in self._kafka.consume(LASTING, read_committed=True)]
+        self._long_transaction_producer.produce(LONG_TRANSACTION, b"after")
+        self._long_transaction_producer.commit_transaction(TIMEOUT_S)
+        written = [record.value for record in self._kafka.consume(LONG_TRANSACTION, read_committed=True)]
         if written != [b"before", b"after"]:
             self.history.broken.append(f"the long-running transaction wrote {written}")
         settle(self.history, self._kafka, TOPICS, TARGET, brokers, self._producers, self._transformers, self._members)
@@ -187,14 +197,14 @@ class Clients:
             for member in group.members:
                 member.leave()
             for member in group.members:
-                member.ends()
+                member.wait_for_exit()
 
     def _is_settled(self, group: Group) -> bool:
         server = self._servers.split(",")[-1]  # a broker of the final cluster
         produced = self._fed[group.topic]
-        return group.is_settled(self._kafka, produced) or group.is_done_with(server, produced)
+        return group.is_settled(self._kafka, produced) or group.has_no_share_lag(server, produced)
 
-    def pauses(self) -> str:
+    def stall_report(self) -> str:
         """Return a report of the longest stall of each producer, transformer, consumer and group."""
         history = self.history
         times = {one.name: [ack.time for ack in one.acks] for one in history.producers}
@@ -217,8 +227,8 @@ class Clients:
         lines += [f"{one.name}: {setback}" for one in history.transformers for setback in one.setbacks]
         return "\n".join(lines)
 
-    def wrong(self, directories: list[Path]) -> list[str]:
+    def violations(self, directories: list[Path]) -> list[str]:
         """Return the violated guarantees. `directories` are the log directories of the final brokers."""
         return check(self.history, directories, ALL).violations + [
-            what for group in self._groups.values() for what in group.wrong
+            what for group in self._groups.values() for what in group.errors
         ]

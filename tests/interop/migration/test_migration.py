@@ -28,7 +28,7 @@ def settings(replicas: int) -> dict[str, str]:
     }
 
 
-def there_and_back(home: Path, nodes: int, members: Sequence[tuple[str, str]], *foreign: str) -> None:
+def migrate_and_return(home: Path, nodes: int, members: Sequence[tuple[str, str]], *foreign: str) -> None:
     """Migrate to Apache Kafka and back with `nodes` nodes. `members` is as in `tests/crash/churn.py`."""
     with Guide(home, nodes, settings(nodes)) as guide:
         guide.begin()
@@ -37,17 +37,17 @@ def there_and_back(home: Path, nodes: int, members: Sequence[tuple[str, str]], *
             guide.migrate("Apache Kafka")
             guide.migrate("Blumfeld")
             clients.finish(guide.brokers)
-    print(clients.pauses())
-    assert not clients.wrong(guide.directories)
+    print(clients.stall_report())
+    assert not clients.violations(guide.directories)
 
 
 @pytest.mark.timeout(600)
 def test_single_node_migrates_to_apache_kafka_and_back(tmp_path: Path) -> None:
-    there_and_back(tmp_path, 1, [("consumer", "consumer"), ("share", "share")])
+    migrate_and_return(tmp_path, 1, [("consumer", "consumer"), ("share", "share")])
 
 
 @pytest.mark.full
 @pytest.mark.timeout(1800)
 def test_three_nodes_migrate_with_groups_of_every_type(tmp_path: Path) -> None:
     members = [(name, name) for name in ("eager", "cooperative", "consumer", "share", "streams")]
-    there_and_back(tmp_path, 3, [*members, ("consumer", "java")], "java", "streams")
+    migrate_and_return(tmp_path, 3, [*members, ("consumer", "java")], "java", "streams")

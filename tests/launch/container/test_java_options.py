@@ -9,7 +9,7 @@ import pytest
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
-from blumfeld.launch.resolution import Request, resolve
+from blumfeld.launch.resolution import StartOptions, resolve
 from blumfeld.security.sasl.mechanisms import serve_mechanisms
 
 TEXT = """
@@ -28,7 +28,7 @@ def served(path: Path, listener: str) -> object:
         "KAFKA_OPTS": f"-Xmx1g -Djava.security.auth.login.config={path} -Dx=y",
         "KAFKA_SASL_ENABLED_MECHANISMS": "PLAIN",
     }
-    config = resolve(Request(port=1), environment).config
+    config = resolve(StartOptions(port=1), environment).config
     return serve_mechanisms(listener, config, Env.real(), SecurityImage)["PLAIN"]()
 
 

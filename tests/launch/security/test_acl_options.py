@@ -5,11 +5,11 @@ from __future__ import annotations
 import click
 import pytest
 
-from blumfeld.launch.security.acl_options import rules_of
+from blumfeld.launch.security.acl_options import parse_rules
 from blumfeld.security.acls import Operation, PatternType, Permission, ResourceType
 
 
-def said(text: str) -> set[str]:
+def acl_summaries(text: str) -> set[str]:
     """Return each ACL in the short form `User:alice read topic orders`, omitting defaults."""
     return {
         " ".join(
@@ -22,7 +22,7 @@ def said(text: str) -> set[str]:
                 *([] if rule.host == "*" else [rule.host]),
             ]
         )
-        for rule in rules_of(text)
+        for rule in parse_rules(text)
     }
 
 
@@ -58,7 +58,7 @@ def said(text: str) -> set[str]:
     ],
 )  # fmt: skip
 def test_options_expand_to_the_expected_acls(text: str, rules: set[str]) -> None:
-    assert said(text) == rules
+    assert acl_summaries(text) == rules
 
 
 @pytest.mark.parametrize(
@@ -85,4 +85,4 @@ def test_options_expand_to_the_expected_acls(text: str, rules: set[str]) -> None
 )
 def test_invalid_options_are_rejected_with_the_reason(text: str, message: str) -> None:
     with pytest.raises(click.BadParameter, match=message.replace("?", r"\?")):
-        rules_of(text)
+        parse_rules(text)

@@ -9,8 +9,8 @@ from pathlib import Path
 from confluent_kafka import Producer
 
 from blumfeld.config.properties import parse_properties
-from blumfeld.launch.security.certificates import encrypt
-from blumfeld.launch.security.cluster_security import Guard
+from blumfeld.launch.security.certificates import enable_tls
+from blumfeld.launch.security.cluster_security import ClusterSecurity
 from blumfeld.security.tls.certificates import read_certificate
 from blumfeld.testing import Kafka
 from tests.launch.brokers import running
@@ -19,8 +19,8 @@ from tests.launch.brokers import running
 def test_certificate_covers_local_and_advertised_hosts_and_ca_is_reused(tmp_path: Path) -> None:
     authorities = set()
     for _ in range(2):
-        guard = Guard(str(tmp_path / "guard"))
-        encrypt(guard, ["CLIENTS://kafka.example.org:9092"])
+        guard = ClusterSecurity(str(tmp_path / "guard"))
+        enable_tls(guard, ["CLIENTS://kafka.example.org:9092"])
         guard.save()
         authorities.add(guard.files["ca.pem"])
     assert len(authorities) == 1

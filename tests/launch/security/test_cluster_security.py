@@ -10,28 +10,28 @@ import pytest
 
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.plan import PLAN_FILE, Plan
-from blumfeld.launch.resolution import Request, resolve, resolve_planned
-from blumfeld.launch.security.cluster_security import Guard, Signposts, guard_at
+from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
+from blumfeld.launch.security.cluster_security import ClusterSecurity, PortRegistration, security_directory_for_port
 from blumfeld.launch.security.token_issuer import AUDIENCE, KEY_FILE, PUBLIC_FILE, Issuer, sign
-from blumfeld.security.oauth.claims import Rules, bearer
-from blumfeld.security.oauth.key_sets import FileKeys, verified
+from blumfeld.security.oauth.claims import ClaimRules, validate_claims
+from blumfeld.security.oauth.key_sets import FileKeySet, verify_token
 
 
 def test_all_planned_nodes_stay_secured_after_restart(tmp_path: Path) -> None:
     data = str(tmp_path / "data")
     for again in (False, True):
-        guard = Guard.beside(data)
+        guard = ClusterSecurity.for_data(data)
         with Issuer(guard) as issuer:
-            asked = Request(brokers=3, data=data, guard=guard)
-            resolved = resolve(asked, {})
-            resolved.plan.keep(data)
+            requested = StartOptions(brokers=3, data=data, guard=guard)
+            resolved = resolve(requested, {})
+            resolved.plan.save_in(data)
             guard.save()
         if not again:
-            first, key = issuer.url, guard.kept(KEY_FILE)
-    assert (issuer.url, guard.kept(KEY_FILE)) == (first, key)
+            first, key = issuer.url, guard.read_saved(KEY_FILE)
+    assert (issuer.url, guard.read_saved(KEY_FILE)) == (first, key)
     plan = Plan.load(os.path.join(data, PLAN_FILE))
     for node in plan.nodes:
-        config = resolve_planned(plan, node.id, Request(), {}).config
+        config = resolve_planned(plan, node.id, StartOptions(), {}).config
         clients, internal, _ = config.list("listeners")
         assert (clients, internal) == (f"CLIENTS://127.0.0.1:{node.port}", "INTERNAL://127.0.0.1:0")
         assert config.list("sasl.enabled.mechanisms") == ["OAUTHBEARER"]
@@ -39,7 +39,7 @@ def test_all_planned_nodes_stay_secured_after_restart(tmp_path: Path) -> None:
 
 
 def test_security_files_are_readable_only_by_the_owner(tmp_path: Path) -> None:
-    guard = Guard.beside(str(tmp_path))
+    guard = ClusterSecurity.for_data(str(tmp_path))
     with Issuer(guard):
         guard.save()
     directory = Path(guard.directory)
@@ -50,31 +50,31 @@ def test_security_files_are_readable_only_by_the_owner(tmp_path: Path) -> None:
 
 
 def test_temporary_security_files_are_removed_and_custom_listeners_rejected() -> None:
-    with Guard.beside(None) as guard, Issuer(guard):
+    with ClusterSecurity.for_data(None) as guard, Issuer(guard):
         with pytest.raises(ConfigError, match="omitted with --user, --oauth or --tls"):
-            resolve(Request(settings=("listeners=PLAINTEXT://127.0.0.1:9999",), guard=guard), {})
+            resolve(StartOptions(settings=("listeners=PLAINTEXT://127.0.0.1:9999",), guard=guard), {})
         guard.save()
         assert Path(guard.directory).exists()
     assert not Path(guard.directory).exists()
 
 
 async def test_signed_token_verifies_against_the_issuer_key(tmp_path: Path) -> None:
-    guard = Guard.beside(str(tmp_path))
+    guard = ClusterSecurity.for_data(str(tmp_path))
     with Issuer(guard):
         guard.save()
     token = sign(guard.files[KEY_FILE], "alice", lifetime_s=5, scopes=("a", "b"))
-    claims = await verified(token, FileKeys(guard.path(PUBLIC_FILE)))
+    claims = await verify_token(token, FileKeySet(guard.path(PUBLIC_FILE)))
     assert claims["scope"] == ["a", "b"]
-    assert bearer(claims, Rules((AUDIENCE,), "blumfeld"), claims["iat"] * 1000).name == "alice"
+    assert validate_claims(claims, ClaimRules((AUDIENCE,), "blumfeld"), claims["iat"] * 1000).name == "alice"
 
 
 def test_security_directory_of_running_cluster_is_found_by_port(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
-    with Signposts("/there", [9092, 9093]):
-        assert guard_at(9093) == "/there"
-    assert guard_at(9093) is None
+    with PortRegistration("/there", [9092, 9093]):
+        assert security_directory_for_port(9093) == "/there"
+    assert security_directory_for_port(9093) is None
     next(tmp_path.iterdir()).chmod(0o755)
     with pytest.raises(PermissionError):
-        guard_at(9092)
+        security_directory_for_port(9092)

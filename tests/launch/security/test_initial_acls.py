@@ -7,27 +7,27 @@ from pathlib import Path
 import pytest
 
 from blumfeld.launch.errors import StartError
-from blumfeld.launch.security.acl_options import rules_of
-from blumfeld.launch.security.cluster_security import Guard
-from blumfeld.launch.security.initial_acls import permit
+from blumfeld.launch.security.acl_options import parse_rules
+from blumfeld.launch.security.cluster_security import ClusterSecurity
+from blumfeld.launch.security.initial_acls import enable_acls
 
-RULES = rules_of("alice --consumer --topic orders --group g")
+RULES = parse_rules("alice --consumer --topic orders --group g")
 
 
 def test_initial_acls_persist_and_cannot_be_changed_by_flags(tmp_path: Path) -> None:
-    guard = Guard.beside(str(tmp_path))
-    permit(guard, RULES, is_new=True)
+    guard = ClusterSecurity.for_data(str(tmp_path))
+    enable_acls(guard, RULES, is_new=True)
     assert guard.nodes["super.users"] == "User:nodes"
-    assert guard.nodes["blumfeld.create.acls"].splitlines() == ["\t".join(rule.words) for rule in RULES]
+    assert guard.nodes["blumfeld.create.acls"].splitlines() == ["\t".join(rule.display_fields) for rule in RULES]
     guard.save()
     for rules in (RULES, []):
-        again = Guard.beside(str(tmp_path))
-        permit(again, rules, is_new=False)
+        again = ClusterSecurity.for_data(str(tmp_path))
+        enable_acls(again, rules, is_new=False)
         assert (again.nodes, again.files) == (guard.nodes, guard.files)
     with pytest.raises(StartError, match="Use `blumfeld acls` to change its ACLs"):
-        permit(Guard.beside(str(tmp_path)), RULES[:1], is_new=False)
+        enable_acls(ClusterSecurity.for_data(str(tmp_path)), RULES[:1], is_new=False)
 
 
 def test_acls_cannot_be_enabled_on_an_existing_cluster(tmp_path: Path) -> None:
     with pytest.raises(StartError, match="Choose another --data"):
-        permit(Guard.beside(str(tmp_path)), RULES, is_new=False)
+        enable_acls(ClusterSecurity.for_data(str(tmp_path)), RULES, is_new=False)

@@ -12,8 +12,8 @@ from blumfeld.config.properties import parse_properties
 from blumfeld.env.entropy import SystemEntropy
 from blumfeld.launch.bootstrap_metadata import parse_user
 from blumfeld.launch.errors import StartError
-from blumfeld.launch.security.cluster_security import Guard
-from blumfeld.launch.security.users import admit, read_users
+from blumfeld.launch.security.cluster_security import ClusterSecurity
+from blumfeld.launch.security.users import enable_users, read_users
 from blumfeld.security.sasl.jaas import parse_jaas
 from blumfeld.testing import Kafka
 from tests.launch.brokers import running
@@ -28,9 +28,11 @@ def test_passwords_come_from_option_prompt_or_file(tmp_path: Path) -> None:
             read_users([wrong], lambda name: "")
 
 
-def saved(directory: Path, users: dict[str, str], mechanism: str | None = None, *, is_new: bool = True) -> Guard:
-    guard = Guard(str(directory))
-    admit(guard, users, mechanism, is_new=is_new)
+def saved(
+    directory: Path, users: dict[str, str], mechanism: str | None = None, *, is_new: bool = True
+) -> ClusterSecurity:
+    guard = ClusterSecurity(str(directory))
+    enable_users(guard, users, mechanism, is_new=is_new)
     guard.save()
     return guard
 

@@ -16,7 +16,7 @@ FILE = Path(__file__).parent / "logged.jsonl"
 METADATA, OFFSETS, TRANSACTIONS = "__cluster_metadata", "__consumer_offsets", "__transaction_state"
 
 
-class Logged(NamedTuple):
+class LogRecord(NamedTuple):
     """One record from an internal log."""
 
     log: str
@@ -32,9 +32,9 @@ class Logged(NamedTuple):
         return self.log, self.control, of_key, of_value
 
 
-def choose(records: Iterable[Logged]) -> list[Logged]:
+def choose(records: Iterable[LogRecord]) -> list[LogRecord]:
     """Return the longest record of each kind, which exercises the most fields."""
-    chosen: dict[tuple[object, ...], Logged] = {}
+    chosen: dict[tuple[object, ...], LogRecord] = {}
     for record in records:
         best = chosen.get(record.kind)
         if best is None or len(record.value or b"") > len(best.value or b""):
@@ -43,12 +43,12 @@ def choose(records: Iterable[Logged]) -> list[Logged]:
 
 
 @cache
-def logged() -> tuple[Logged, ...]:
+def logged() -> tuple[LogRecord, ...]:
     lines = (json.loads(line) for line in FILE.read_text().splitlines())
-    return tuple(Logged(one["log"], one["control"], _bytes(one["key"]), _bytes(one["value"])) for one in lines)
+    return tuple(LogRecord(one["log"], one["control"], _bytes(one["key"]), _bytes(one["value"])) for one in lines)
 
 
-def write(records: list[Logged]) -> None:
+def write(records: list[LogRecord]) -> None:
     lines = (
         {"log": one.log, "control": one.control, "key": _hex(one.key), "value": _hex(one.value)} for one in records
     )

@@ -19,11 +19,11 @@ EXCHANGES = [
     for exchange in golden(client)
 ]
 
-LEAST_APIS = {"aiokafka": 25, "apache-kafka": 3, "confluent-kafka": 36, "kafka-python": 47}
+MIN_API_COUNTS = {"aiokafka": 25, "apache-kafka": 3, "confluent-kafka": 36, "kafka-python": 47}
 """The minimum number of distinct APIs in each client's recording."""
 
 
-FOLLOWED_BY = {
+TRAILING_BYTES = {
     "confluent-kafka-Metadata-v13": 3,
     "confluent-kafka-AlterUserScramCredentials-v0": 1,
 }
@@ -40,7 +40,7 @@ def test_recorded_request_round_trips(exchange: Exchange, request: pytest.Fixtur
     assert (header.request_api_key, header.request_api_version) == (exchange.key, exchange.version)
     message = request_class(exchange.key).decode(body, exchange.version)
     written = encode_request(exchange.key, exchange.version, header.correlation_id, header.client_id, message)
-    extra = FOLLOWED_BY.get(request.node.callspec.id, 0)
+    extra = TRAILING_BYTES.get(request.node.callspec.id, 0)
     assert b"".join(written) == whole_frame(exchange.request[: len(exchange.request) - extra])
 
 
@@ -51,6 +51,6 @@ def test_recorded_response_round_trips(exchange: Exchange) -> None:
     assert b"".join(written) == whole_frame(exchange.response)
 
 
-@pytest.mark.parametrize("client", LEAST_APIS)
+@pytest.mark.parametrize("client", MIN_API_COUNTS)
 def test_recording_covers_the_apis_of_the_client(client: str) -> None:
-    assert len({exchange.key for exchange in golden(client)}) >= LEAST_APIS[client]
+    assert len({exchange.key for exchange in golden(client)}) >= MIN_API_COUNTS[client]

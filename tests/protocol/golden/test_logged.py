@@ -9,7 +9,7 @@ from blumfeld.protocol.messages.coordinator_log import RecordTypes, encode_key, 
 from blumfeld.protocol.messages.metadata_log import decode_versioned_metadata_record, encode_metadata_record
 from blumfeld.protocol.records import ControlType
 from blumfeld.protocol.schema import Data
-from tests.protocol.golden.logged import METADATA, OFFSETS, TRANSACTIONS, Logged, logged
+from tests.protocol.golden.logged import METADATA, OFFSETS, TRANSACTIONS, LogRecord, logged
 
 RECORD_TYPES: dict[str, RecordTypes] = {
     OFFSETS: offsets_log.RECORD_TYPES,
@@ -34,7 +34,7 @@ def records(*logs: str, control: bool = False) -> pytest.MarkDecorator:
 
 
 @records(METADATA)
-def test_metadata_record_round_trips(record: Logged) -> None:
+def test_metadata_record_round_trips(record: LogRecord) -> None:
     assert record.key is None
     assert record.value is not None
     message, version = decode_versioned_metadata_record(record.value)
@@ -42,7 +42,7 @@ def test_metadata_record_round_trips(record: Logged) -> None:
 
 
 @records(OFFSETS, TRANSACTIONS)
-def test_coordinator_record_round_trips(record: Logged) -> None:
+def test_coordinator_record_round_trips(record: LogRecord) -> None:
     assert record.key is not None
     types = RECORD_TYPES[record.log]
     key = types.decode_key(record.key)
@@ -54,7 +54,7 @@ def test_coordinator_record_round_trips(record: Logged) -> None:
 
 
 @records(METADATA, control=True)
-def test_raft_control_record_round_trips(record: Logged) -> None:
+def test_raft_control_record_round_trips(record: LogRecord) -> None:
     assert record.key is not None
     assert record.value is not None
     declaration = CONTROL_RECORDS[ControlType(int.from_bytes(record.key[2:], "big"))]
@@ -63,7 +63,7 @@ def test_raft_control_record_round_trips(record: Logged) -> None:
 
 
 @records(OFFSETS, control=True)
-def test_transaction_marker_round_trips(record: Logged) -> None:
+def test_transaction_marker_round_trips(record: LogRecord) -> None:
     assert record.value is not None
     marker = control_records.EndTxnMarker.decode(record.value[2:], 0)
     assert encode_versioned(marker, 0) == record.value

@@ -7,7 +7,7 @@ from importlib import import_module
 from types import ModuleType
 from typing import NamedTuple
 
-from blumfeld.protocol.keys import DEAD_KEYS, ApiKey, request_class, response_class
+from blumfeld.protocol.keys import REMOVED_KEYS, ApiKey, request_class, response_class
 from blumfeld.protocol.schema import Message
 
 PACKAGE = "blumfeld.protocol.messages"
@@ -45,7 +45,7 @@ class Versioned(NamedTuple):
 @cache
 def api_messages() -> tuple[type[Message], ...]:
     """Return the request and response classes in API key order."""
-    keys = [key for key in ApiKey if key not in DEAD_KEYS and key not in UNDECLARED_KEYS]
+    keys = [key for key in ApiKey if key not in REMOVED_KEYS and key not in UNDECLARED_KEYS]
     return tuple(find(key) for key in keys for find in (request_class, response_class))
 
 

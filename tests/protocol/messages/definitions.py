@@ -48,7 +48,7 @@ _JAR = re.compile(r"kafka-(clients|metadata|raft|(group|transaction|share)-coord
 
 
 @cache
-def of_kafka_python() -> dict[str, Definition]:
+def kafka_python_definitions() -> dict[str, Definition]:
     """Return the definitions that kafka-python ships, by message name."""
     folder = resources.files("kafka.protocol.schemas.resources")
     texts = (file.read_text() for file in folder.iterdir() if file.name.endswith(".json"))
@@ -56,7 +56,7 @@ def of_kafka_python() -> dict[str, Definition]:
 
 
 @cache
-def of_jars(jars: tuple[str, ...]) -> dict[str, Definition]:
+def jar_definitions(jars: tuple[str, ...]) -> dict[str, Definition]:
     """Return the definitions in Kafka's jars, by message name."""
     return _by_name(text for jar in jars if _JAR.match(Path(jar).name) for text in _in_jar(jar))
 
@@ -81,7 +81,7 @@ FORMER_NAMES = {("TxnOffsetCommitRequest", "generationid"): "generationidormembe
 """Fields that Kafka 4.4 renamed, by message."""
 
 
-def plain(name: str, message: str = "") -> str:
+def normalize_name(name: str, message: str = "") -> str:
     """Normalize a field name across naming conventions and releases, so `KRaftVersion` equals `kraft_version`."""
     name = name.replace("_", "").lower()
     return FORMER_NAMES.get((message, name), name)
@@ -111,19 +111,21 @@ class _Comparison:
         self.found: list[str] = []
 
     def compare(self, ours: StructMeta, theirs: list[Definition], versions: VersionRange, path: str) -> None:
-        declared = {plain(field.name): field for field in ours.fields}
-        defined = {plain(field["name"], path): field for field in theirs}
+        declared = {normalize_name(field.name): field for field in ours.fields}
+        defined = {normalize_name(field["name"], path): field for field in theirs}
         order = [name for name in declared if name in defined]
         if order != [name for name in defined if name in declared]:
             self.found.append(f"{path}: the order is {order}")
         for name in declared.keys() | defined.keys():
-            there = f"{path}.{name}"
+            field_path = f"{path}.{name}"
             definition = defined.get(name)
             present = _field_versions(definition, versions) if definition else VersionRange(0, -1)
             field = declared.get(name)
-            self._say(there, "versions", _within(field.versions, versions) if field else [], list(present.all))
+            self._expect_equal(
+                field_path, "versions", _within(field.versions, versions) if field else [], list(present.all)
+            )
             if field and definition and present.all:
-                self._compare_field(field, definition, present, versions, there)
+                self._compare_field(field, definition, present, versions, field_path)
 
     def _compare_field(
         self, field: Field, definition: Definition, present: VersionRange, parent: VersionRange, path: str
@@ -132,16 +134,18 @@ class _Comparison:
         is_array = definition["type"] != kind
         nullable = parse_versions(definition.get("nullableVersions", "none"))
         tagged = parse_versions(definition.get("taggedVersions", "none"))
-        self._say(path, "array", field.is_array, is_array)
-        self._say(path, "null", _within(field.nullable, present), _within(nullable, present))
-        self._say(path, "tagged", _within(field.tagged, present), _within(tagged, present))
-        self._say(path, "tag", field.tag, definition.get("tag"))
+        self._expect_equal(path, "array", field.is_array, is_array)
+        self._expect_equal(path, "null", _within(field.nullable, present), _within(nullable, present))
+        self._expect_equal(path, "tagged", _within(field.tagged, present), _within(tagged, present))
+        self._expect_equal(path, "tag", field.tag, definition.get("tag"))
         can_be_null = bool(_within(nullable, present))
-        self._say(path, "default", _default_of(field), _defined_default(definition, kind, is_array, can_be_null))
+        self._expect_equal(
+            path, "default", _default_of(field), _defined_default(definition, kind, is_array, can_be_null)
+        )
         if present != parent:
-            self._say(path, "ignorable", field.ignorable, definition.get("ignorable", False))
+            self._expect_equal(path, "ignorable", field.ignorable, definition.get("ignorable", False))
         if isinstance(field.type, str):
-            self._say(path, "type", field.type, PRIMITIVES.get(kind, kind))
+            self._expect_equal(path, "type", field.type, PRIMITIVES.get(kind, kind))
         else:
             inner = definition.get("fields") or self.common.get(kind)
             if inner is None:
@@ -149,9 +153,9 @@ class _Comparison:
             else:
                 self.compare(field.type, inner, present, path)
 
-    def _say(self, path: str, what: str, ours: object, theirs: object) -> None:
+    def _expect_equal(self, path: str, aspect: str, ours: object, theirs: object) -> None:
         if ours != theirs:
-            self.found.append(f"{path}: {what} is {ours!r}, defined as {theirs!r}")
+            self.found.append(f"{path}: {aspect} is {ours!r}, defined as {theirs!r}")
 
 
 def _field_versions(definition: Definition, versions: VersionRange) -> VersionRange:

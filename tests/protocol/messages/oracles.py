@@ -25,7 +25,7 @@ from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.schema import Message, Struct
 from tests.interop.java import java_command
 from tests.protocol.messages.catalogue import Versioned
-from tests.protocol.messages.definitions import of_kafka_python, plain, versions_of
+from tests.protocol.messages.definitions import kafka_python_definitions, normalize_name, versions_of
 
 JAVA_PROGRAM = Path(__file__).parents[2] / "interop" / "java" / "Messages.java"
 
@@ -73,7 +73,7 @@ class KafkaPython:
     name = "kafka-python"
 
     def has(self, subject: Versioned) -> bool:
-        definition = of_kafka_python().get(subject.message.__name__)
+        definition = kafka_python_definitions().get(subject.message.__name__)
         return definition is not None and subject.version in versions_of(definition)
 
     def read_and_write(self, subject: Versioned, data: bytes) -> bytes:
@@ -93,7 +93,7 @@ def _kafka_python_struct(name: str) -> tuple[Any, bool]:
     return StructField(definition), definition["type"] == "header"
 
 
-class Answer(NamedTuple):
+class RoundTripResult(NamedTuple):
     """The result of decoding and re-encoding a message with Kafka's class."""
 
     data: bytes
@@ -110,17 +110,17 @@ class Kafka:
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, encoding="utf-8", bufsize=1
         )
 
-    def ask(self, subject: Versioned, data: bytes) -> Answer | None:
+    def ask(self, subject: Versioned, data: bytes) -> RoundTripResult | None:
         """Round-trip `data` in Kafka and assert success. Return None for an unknown message or version."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.write(f"{subject.message.__name__} {subject.version} {data.hex() or '-'}\n")
-        answer = self._process.stdout.readline().rstrip("\n")
-        if answer == "unknown":
+        line = self._process.stdout.readline().rstrip("\n")
+        if line == "unknown":
             return None
-        written, _, fields = answer.partition(" ")
+        written, _, fields = line.partition(" ")
         assert written not in ("", "error"), f"{subject}: Kafka returned {fields!r} for {data.hex()}"
-        return Answer(b"" if written == "-" else bytes.fromhex(written), json.loads(fields))
+        return RoundTripResult(b"" if written == "-" else bytes.fromhex(written), json.loads(fields))
 
     def close(self) -> None:
         self._process.communicate(timeout=10)
@@ -132,17 +132,17 @@ def disagreements(message: Message, version: int, fields: dict[str, Any]) -> lis
 
 
 def _disagree(struct: Struct, version: int, fields: dict[str, Any], path: str) -> list[str]:
-    named = {plain(name, path): value for name, value in fields.items()}
+    named = {normalize_name(name, path): value for name, value in fields.items()}
     found = []
     for field in type(struct).fields:
         value = getattr(struct, field.name)
-        name, there = plain(field.name), f"{path}.{field.name}"
+        name, field_path = normalize_name(field.name), f"{path}.{field.name}"
         if version not in field.versions or field.type == "Records":
             named.pop(name, None)
         elif name in named:
-            found += _differ(value, version, named.pop(name), field.type, there)
+            found += _differ(value, version, named.pop(name), field.type, field_path)
         elif version not in field.tagged or value != _default(field):
-            found.append(f"{there}: {value!r} is missing from Kafka's JSON")
+            found.append(f"{field_path}: {value!r} is missing from Kafka's JSON")
     return found + [f"{path}: field {name} is not declared" for name in named]
 
 

@@ -7,7 +7,13 @@ import pytest
 from blumfeld.protocol.schema import Message
 from tests.interop.java import require_java
 from tests.protocol.messages.catalogue import Versioned, all_messages, all_versions
-from tests.protocol.messages.definitions import Definition, differences, of_jars, of_kafka_python, versions_of
+from tests.protocol.messages.definitions import (
+    Definition,
+    differences,
+    jar_definitions,
+    kafka_python_definitions,
+    versions_of,
+)
 
 NEWER_THAN_THE_JARS = frozenset(
     {
@@ -29,12 +35,12 @@ messages = pytest.mark.parametrize("message", all_messages(), ids=lambda message
 
 @pytest.fixture(scope="module")
 def definitions_in_jars() -> dict[str, Definition]:
-    return of_jars(tuple(require_java()))
+    return jar_definitions(tuple(require_java()))
 
 
 @messages
 def test_declaration_matches_the_definition_in_kafka_python(message: type[Message]) -> None:
-    definition = of_kafka_python().get(message.__name__)
+    definition = kafka_python_definitions().get(message.__name__)
     assert definition is None or differences(message, definition) == []
 
 

@@ -59,35 +59,35 @@ def test_message_round_trips_and_matches_every_oracle(kafka: Kafka | None, subje
 
 
 def compare(kafka: Kafka, subject: Versioned, message: Message, encoded: bytes) -> None:
-    answer = kafka.ask(subject, encoded)
-    if answer is None:
+    result = kafka.ask(subject, encoded)
+    if result is None:
         assert str(subject) in NEWER_THAN_THE_JARS
         return
-    assert answer.data == encoded
-    assert disagreements(message, subject.version, answer.fields) == []
+    assert result.data == encoded
+    assert disagreements(message, subject.version, result.fields) == []
 
 
 def without_unknown_tags(message: Message) -> Message:
     """Remove unknown tagged fields in place, because the Python oracles do not keep them."""
-    _forget(message)
+    _drop_unknown_tags(message)
     return message
 
 
-def _forget(value: object) -> None:
+def _drop_unknown_tags(value: object) -> None:
     if isinstance(value, list):
         for element in value:
-            _forget(element)
+            _drop_unknown_tags(element)
     elif isinstance(value, Struct):
         if value.unknown_tagged_fields is not None:
             value.unknown_tagged_fields = None
         for field in type(value).fields:
-            _forget(getattr(value, field.name))
+            _drop_unknown_tags(getattr(value, field.name))
 
 
 @pytest.mark.java
 def test_apache_kafka_oracle_is_available(kafka: Kafka | None) -> None:
     require_java()
     assert kafka is not None
-    answer = kafka.ask(Versioned(MetadataRequest, 0), bytes.fromhex("00000001 0001 61"))
-    assert answer is not None
-    assert answer.fields == {"topics": [{"name": "a"}]}
+    result = kafka.ask(Versioned(MetadataRequest, 0), bytes.fromhex("00000001 0001 61"))
+    assert result is not None
+    assert result.fields == {"topics": [{"name": "a"}]}

@@ -15,8 +15,8 @@ from blumfeld.config.sources import Config, Layer
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
 from blumfeld.security.oauth.sources import token_source
-from blumfeld.security.oauth.unsecured import UnsecuredRules, unsecured_bearer
-from blumfeld.security.sasl.exchange import ClientGround, LoginRefused
+from blumfeld.security.oauth.unsecured import UnsecuredRules, validate_unsecured_token
+from blumfeld.security.sasl.exchange import AuthenticationError, SaslClientContext
 from tests.certificates import Certificates
 
 ENV = Env.real()
@@ -25,7 +25,7 @@ SECRET = {"clientId": "me", "clientSecret": "secret"}
 
 
 def source(properties: dict[str, str], options: dict[str, str] | None = None) -> Any:
-    return token_source(ClientGround("OAUTHBEARER", Config([Layer("a file", properties)]), ENV), options or {})
+    return token_source(SaslClientContext("OAUTHBEARER", Config([Layer("a file", properties)]), ENV), options or {})
 
 
 class Issuer(asyncio.Protocol):
@@ -69,10 +69,10 @@ async def test_client_credentials_grant_returns_a_cached_token_or_an_error(
         assert len(issuer.forms) == 1
         assert b"Authorization: Basic " + b64encode(b"me:secret") in issuer.forms[0]
     else:
-        with pytest.raises(LoginRefused) as refused:
+        with pytest.raises(AuthenticationError) as refused:
             await get()
-        assert result in refused.value.why
-        assert "secret" not in refused.value.why
+        assert result in refused.value.reason
+        assert "secret" not in refused.value.reason
     server.close()
     issuer.transport.close()
 
@@ -86,7 +86,7 @@ async def test_token_endpoint_is_verified_with_the_configured_trust_store(tmp_pa
     url = {URL: f"https://localhost:{server.sockets[0].getsockname()[1]}/", "sasl.oauthbearer.scope": "a b"}
     trusted = {"ssl.truststore.type": "PEM", "ssl.truststore.location": here.ca}
     assert await source(url, {**SECRET, **trusted})() == "a.b.c"
-    with pytest.raises(LoginRefused, match="CERTIFICATE_VERIFY_FAILED"):
+    with pytest.raises(AuthenticationError, match="CERTIFICATE_VERIFY_FAILED"):
         await source(url, SECRET)()
     server.close()
 
@@ -94,7 +94,7 @@ async def test_token_endpoint_is_verified_with_the_configured_trust_store(tmp_pa
 async def test_token_is_read_from_a_file_or_a_property(tmp_path: Path) -> None:
     path = tmp_path / "token"
     get = source({URL: path.as_uri()})
-    with pytest.raises(LoginRefused, match="cannot read the token file"):
+    with pytest.raises(AuthenticationError, match="cannot read the token file"):
         await get()
     path.write_text("a.b.c\n")
     assert await get() == "a.b.c"
@@ -104,7 +104,7 @@ async def test_token_is_read_from_a_file_or_a_property(tmp_path: Path) -> None:
 async def test_generated_unsecured_token_passes_unsecured_validation() -> None:
     options = {"unsecuredLoginStringClaim_sub": "alice", "unsecuredLoginListClaim_scope": "|a|b"}
     rules = UnsecuredRules(scopes=("a", "b"))
-    assert unsecured_bearer(await source({}, options)(), rules, ENV.clock.time_ms()).name == "alice"
+    assert validate_unsecured_token(await source({}, options)(), rules, ENV.clock.time_ms()).name == "alice"
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,9 @@ from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.environment import Env
 from blumfeld.protocol.messages.metadata_log import DelegationTokenRecord
-from blumfeld.security.delegation_tokens import hmac_of
+from blumfeld.security.delegation_tokens import token_hmac
 from blumfeld.security.principal import Principal
-from blumfeld.security.sasl.exchange import ClientGround, Ground, LoginRefused, Step
+from blumfeld.security.sasl.exchange import AuthenticationError, SaslClientContext, SaslServerContext, Step
 from blumfeld.security.sasl.scram import connect, serve
 
 ENV = Env.real()
@@ -29,11 +29,11 @@ TOKEN = DelegationTokenRecord(
 )
 
 
-async def log_in(token_id: str, proof: str, properties: dict[str, str], *extra: str) -> Step:
+async def authenticate(token_id: str, proof: str, properties: dict[str, str], *extra: str) -> Step:
     text = f'ScramLoginModule required username="{token_id}" password="{proof}" tokenauth="true";'
     image = SecurityImage(tokens={TOKEN.token_id: TOKEN})
-    begin = serve(Ground("SCRAM-SHA-512", "IN", Config([Layer("f", properties)]), ENV, lambda: image))
-    ours: Any = connect(ClientGround("SCRAM-SHA-512", Config([Layer("f", {"sasl.jaas.config": text})]), ENV))()
+    begin = serve(SaslServerContext("SCRAM-SHA-512", "IN", Config([Layer("f", properties)]), ENV, lambda: image))
+    ours: Any = connect(SaslClientContext("SCRAM-SHA-512", Config([Layer("f", {"sasl.jaas.config": text})]), ENV))()
     theirs: Any = begin()
     shown = await theirs.step(ours.first())
     last: Step = theirs.step(await ours.step(shown.reply))
@@ -42,8 +42,8 @@ async def log_in(token_id: str, proof: str, properties: dict[str, str], *extra: 
 
 
 async def test_delegation_token_authenticates_as_its_owner() -> None:
-    step = await log_in("an-id", b64encode(hmac_of("s3cret", "an-id")).decode(), SECRET)
-    assert (step.principal, step.ends_at_ms) == (Principal("User", "alice", by_token=True), 5)
+    step = await authenticate("an-id", b64encode(token_hmac("s3cret", "an-id")).decode(), SECRET)
+    assert (step.principal, step.expires_at_ms) == (Principal("User", "alice", by_token=True), 5)
 
 
 @pytest.mark.parametrize(
@@ -55,6 +55,6 @@ async def test_delegation_token_authenticates_as_its_owner() -> None:
     ],
 )
 async def test_invalid_delegation_token_is_rejected(token_id: str, properties: dict[str, str], why: str) -> None:
-    with pytest.raises(LoginRefused, match=why) as refused:
-        await log_in(token_id, "wrong", properties)
-    assert refused.value.told is None
+    with pytest.raises(AuthenticationError, match=why) as raised:
+        await authenticate(token_id, "wrong", properties)
+    assert raised.value.client_message is None

@@ -6,7 +6,7 @@ import pytest
 
 from blumfeld.config.sources import Config, Layer
 from blumfeld.config.values import ConfigError
-from blumfeld.security.sasl.jaas import JaasError, login_module, parse_jaas, parse_jaas_file, written
+from blumfeld.security.sasl.jaas import JaasError, format_login_module, login_module, parse_jaas, parse_jaas_file
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule"
 
@@ -56,7 +56,7 @@ def test_jaas_file_is_parsed_into_sections() -> None:
 
 def test_formatted_entry_round_trips() -> None:
     options = {"username": 'a"b\\c', "password": "new\nline;"}
-    assert parse_jaas(written(PLAIN, list(options.items())))[0].options == options
+    assert parse_jaas(format_login_module(PLAIN, list(options.items())))[0].options == options
 
 
 def test_wrong_login_module_is_named_in_the_error() -> None:

@@ -9,7 +9,7 @@ from blumfeld.config.sources import Config, Layer
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
 from blumfeld.security.principal import Principal
-from blumfeld.security.sasl.exchange import LoginRefused, Step
+from blumfeld.security.sasl.exchange import AuthenticationError, Step
 from blumfeld.security.sasl.mechanisms import serve_mechanisms
 from blumfeld.security.sasl.plain import PlainClient
 
@@ -63,14 +63,14 @@ def test_plain_accepts_valid_credentials_and_rejects_the_rest(token: bytes, told
         step = exchange.step(token)
         assert step == Step(b"", Principal("User", token.split(b"\0")[1].decode()))
         return
-    with pytest.raises(LoginRefused) as refused:
+    with pytest.raises(AuthenticationError) as raised:
         exchange.step(token)
-    assert refused.value.told.startswith(told)
-    assert "secret" not in refused.value.why
+    assert raised.value.client_message.startswith(told)
+    assert "secret" not in raised.value.reason
 
 
 def test_quoted_password_is_diagnosed_for_the_log() -> None:
-    with pytest.raises(LoginRefused, match="without the surrounding quotes, spaces or line breaks"):
+    with pytest.raises(AuthenticationError, match="without the surrounding quotes, spaces or line breaks"):
         served(PLAIN)["PLAIN"]().step(b'\0alice\0"secret"\n')
 
 

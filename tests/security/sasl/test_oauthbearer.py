@@ -16,7 +16,7 @@ from blumfeld.config.values import ConfigError
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.environment import Env
 from blumfeld.security.principal import Principal
-from blumfeld.security.sasl.exchange import LoginRefused, Step
+from blumfeld.security.sasl.exchange import AuthenticationError, Step
 from blumfeld.security.sasl.mechanisms import serve_mechanisms
 from blumfeld.security.sasl.oauthbearer import OAuthBearerClient
 from tests.security.oauth.tokens import NOW, key_set, token
@@ -28,7 +28,7 @@ PACKAGE = "org.apache.kafka.common.security.oauthbearer"
 EXPECTED = {"sasl.oauthbearer.expected.audience": "kafka,spark", "sasl.oauthbearer.expected.issuer": "https://issuer"}
 
 
-class Door:
+class Listener:
     """The OAUTHBEARER mechanism of a listener, with a manual clock."""
 
     def __init__(self, properties: dict[str, str]) -> None:
@@ -38,7 +38,7 @@ class Door:
         config = Config([Layer("a file", {"sasl.enabled.mechanisms": "OAUTHBEARER", **properties})])
         self.begin = serve_mechanisms("IN", config, env, SecurityImage)["OAUTHBEARER"]
 
-    async def log_in(self, text: str) -> Step | tuple[str, str]:
+    async def authenticate(self, text: str) -> Step | tuple[str, str]:
         """Authenticate and return the final step, or on failure the logged reason and the error sent to the client."""
 
         async def get() -> str:
@@ -51,11 +51,11 @@ class Door:
             return step
         last = client.step(step.reply)
         assert last is not None
-        with pytest.raises(LoginRefused) as refused:
+        with pytest.raises(AuthenticationError) as raised:
             exchange.step(last)
-        assert refused.value.told == step.reply.decode()
-        assert refused.value.why == step.trouble
-        return refused.value.why, step.reply.decode()
+        assert raised.value.client_message == step.reply.decode()
+        assert raised.value.reason == step.failure_reason
+        return raised.value.reason, step.reply.decode()
 
 
 @pytest.fixture
@@ -71,11 +71,13 @@ def unsigned(algorithm: str = "none", **claims: Any) -> str:
 
 
 async def test_tokens_signed_with_every_key_type_are_accepted(keys: Path) -> None:
-    door = Door({URL: f"file://{keys}", **EXPECTED})
+    listener = Listener({URL: f"file://{keys}", **EXPECTED})
     for name in ("rsa", "ec", "ed"):
-        assert await door.log_in(token(name)) == Step(b"", Principal("User", "alice"), (NOW + 3600) * 1000)
-    assert (await door.log_in(token(headers={}))).principal
-    assert (await door.log_in(token(scope=5))).principal, "like Apache Kafka, ignore a scope claim of another type"
+        assert await listener.authenticate(token(name)) == Step(b"", Principal("User", "alice"), (NOW + 3600) * 1000)
+    assert (await listener.authenticate(token(headers={}))).principal
+    assert (await listener.authenticate(token(scope=5))).principal, (
+        "like Apache Kafka, ignore a scope claim of another type"
+    )
 
 
 @pytest.mark.parametrize(
@@ -106,7 +108,7 @@ async def test_tokens_signed_with_every_key_type_are_accepted(keys: Path) -> Non
     ],
 )
 async def test_invalid_token_is_rejected_without_being_logged(keys: Path, text: str, why: str) -> None:
-    said, told = await Door({URL: f"file://{keys}", **EXPECTED}).log_in(text)
+    said, told = await Listener({URL: f"file://{keys}", **EXPECTED}).authenticate(text)
     assert why in said
     assert told == '{"status":"invalid_token"}'
     assert not any(part in said for part in text.split(".") if len(part) > 20)
@@ -114,19 +116,21 @@ async def test_invalid_token_is_rejected_without_being_logged(keys: Path, text: 
 
 async def test_subject_claim_name_and_clock_skew_are_configurable(keys: Path) -> None:
     names = {"sasl.oauthbearer.sub.claim.name": "client", "sasl.oauthbearer.clock.skew.seconds": "90"}
-    door = Door({URL: f"file://{keys}", **names})
-    assert (await door.log_in(token(aud=None, client=" bob ", at=NOW - 3680))).principal == Principal("User", "bob")
-    assert "expected.audience is not set" in (await door.log_in(token(client="bob")))[0]
+    listener = Listener({URL: f"file://{keys}", **names})
+    assert (await listener.authenticate(token(aud=None, client=" bob ", at=NOW - 3680))).principal == Principal(
+        "User", "bob"
+    )
+    assert "expected.audience is not set" in (await listener.authenticate(token(client="bob")))[0]
 
 
 async def test_key_set_file_is_reloaded_when_replaced(keys: Path, caplog: pytest.LogCaptureFixture) -> None:
-    door = Door({URL: f"file:{keys}".replace(".", "%2E"), **EXPECTED})
+    listener = Listener({URL: f"file:{keys}".replace(".", "%2E"), **EXPECTED})
     keys.write_text("{")
-    assert (await door.log_in(token())).principal
+    assert (await listener.authenticate(token())).principal
     assert "keeping the previous keys" in caplog.text
     keys.write_text(key_set("other"))
-    assert (await door.log_in(token("other"))).principal
-    assert "not in" in (await door.log_in(token()))[0]
+    assert (await listener.authenticate(token("other"))).principal
+    assert "not in" in (await listener.authenticate(token()))[0]
 
 
 class Issuer(asyncio.Protocol):
@@ -134,7 +138,7 @@ class Issuer(asyncio.Protocol):
 
     def __init__(self) -> None:
         self.document = ""
-        self.asked = 0
+        self.request_count = 0
         self.status = "200 OK"
 
     def __call__(self) -> Issuer:
@@ -144,36 +148,36 @@ class Issuer(asyncio.Protocol):
         self.transport = transport
 
     def data_received(self, data: bytes) -> None:
-        self.asked += 1
+        self.request_count += 1
         assert data.startswith(b"GET /keys?of=all HTTP/1.1\r\n")
-        answer = f"HTTP/1.1 {self.status}\r\nContent-Length: {len(self.document)}\r\n\r\n{self.document}"
-        self.transport.write(answer.encode())
+        response = f"HTTP/1.1 {self.status}\r\nContent-Length: {len(self.document)}\r\n\r\n{self.document}"
+        self.transport.write(response.encode())
 
 
 async def test_key_set_is_fetched_over_http_and_refreshed(caplog: pytest.LogCaptureFixture) -> None:
     issuer = Issuer()
     server = await asyncio.get_running_loop().create_server(issuer, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    door = Door({URL: f"http://127.0.0.1:{port}/keys?of=all", **EXPECTED})
-    assert "no keys are available" in (await door.log_in(token()))[0]
+    listener = Listener({URL: f"http://127.0.0.1:{port}/keys?of=all", **EXPECTED})
+    assert "no keys are available" in (await listener.authenticate(token()))[0]
     assert "the document is not a JSON Web Key Set" in caplog.text
     issuer.document = key_set("rsa")
-    assert "no keys are available" in (await door.log_in(token()))[0], "no retry during the backoff"
-    door.clock.advance(1)
-    steps = await asyncio.gather(*(door.log_in(token()) for _ in range(5)))
+    assert "no keys are available" in (await listener.authenticate(token()))[0], "no retry during the backoff"
+    listener.clock.advance(1)
+    steps = await asyncio.gather(*(listener.authenticate(token()) for _ in range(5)))
     assert all(step.principal for step in steps)
-    assert issuer.asked == 2
+    assert issuer.request_count == 2
     issuer.document = key_set("rsa", "ec")
-    door.clock.advance(1)
-    assert (await door.log_in(token("ec"))).principal, "an unknown key ID triggers a refresh"
+    listener.clock.advance(1)
+    assert (await listener.authenticate(token("ec"))).principal, "an unknown key ID triggers a refresh"
     for _ in range(3):
-        door.clock.advance(1)
-        assert "not in http" in (await door.log_in(token("ed")))[0]
-    assert issuer.asked == 4, "a missing key triggers only one refresh"
-    door.clock.advance(3600)
+        listener.clock.advance(1)
+        assert "not in http" in (await listener.authenticate(token("ed")))[0]
+    assert issuer.request_count == 4, "a missing key triggers only one refresh"
+    listener.clock.advance(3600)
     issuer.status = "503 Busy"
-    assert (await door.log_in(token(at=NOW + 3600))).principal, "the previous keys stay in use"
-    assert issuer.asked == 5
+    assert (await listener.authenticate(token(at=NOW + 3600))).principal, "the previous keys stay in use"
+    assert issuer.request_count == 5
     server.close()
 
 
@@ -193,7 +197,7 @@ async def test_key_set_is_fetched_over_http_and_refreshed(caplog: pytest.LogCapt
 )
 def test_invalid_oauthbearer_config_is_rejected_with_the_cause(properties: dict[str, str], says: str) -> None:
     with pytest.raises(ConfigError) as error:
-        Door(properties)
+        Listener(properties)
     assert says in str(error.value)
 
 
@@ -211,8 +215,8 @@ def test_invalid_oauthbearer_config_is_rejected_with_the_cause(properties: dict[
 )
 async def test_unsecured_tokens_are_validated_when_enabled(text: str, told: str | None) -> None:
     scope = "" if told is None and "c2NvcGU" not in text else 'unsecuredValidatorRequiredScope="a b"'
-    door = Door({JAAS: f'{MODULE} unsecuredLoginStringClaim_sub="me" {scope};'})
-    result = await door.log_in(text)
+    listener = Listener({JAAS: f'{MODULE} unsecuredLoginStringClaim_sub="me" {scope};'})
+    result = await listener.authenticate(text)
     assert isinstance(result, Step) if told is None else result[1] == told
 
 
@@ -230,11 +234,11 @@ async def test_unsecured_tokens_are_validated_when_enabled(text: str, told: str 
     ],
 )
 async def test_client_first_message_is_validated(keys: Path, first: bytes, told: str | None) -> None:
-    exchange: Any = Door({URL: f"file://{keys}", **EXPECTED}).begin()
+    exchange: Any = Listener({URL: f"file://{keys}", **EXPECTED}).begin()
     text = first.replace(b"%s", token().encode())
     if told is None:
         assert (await exchange.step(text)).principal
         return
-    with pytest.raises(LoginRefused) as refused:
+    with pytest.raises(AuthenticationError) as raised:
         await exchange.step(text)
-    assert told in (refused.value.told or "")
+    assert told in (raised.value.client_message or "")

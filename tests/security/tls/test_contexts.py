@@ -9,7 +9,7 @@ import pytest
 from blumfeld.config.sources import Config, load
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.security.certificate_authority import Authority
-from blumfeld.security.tls.contexts import client_context, own_keys, server_context
+from blumfeld.security.tls.contexts import client_context, require_key_store, server_context
 
 ISSUED = Authority().issue("broker", ["localhost"])
 OLD, NEW = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
@@ -22,7 +22,7 @@ def configured(*settings: str) -> Config:
 
 def server(*settings: str) -> ssl.SSLContext:
     config = configured(*settings)
-    return server_context(config, own_keys(config))
+    return server_context(config, require_key_store(config))
 
 
 @pytest.mark.parametrize(

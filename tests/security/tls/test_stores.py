@@ -16,7 +16,7 @@ from blumfeld.config.sources import Config, load
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.security.certificate_authority import Authority
 from blumfeld.security.tls.certificates import read_certificate
-from blumfeld.security.tls.contexts import client_context, own_keys, server_context
+from blumfeld.security.tls.contexts import client_context, require_key_store, server_context
 from blumfeld.security.tls.stores import read_key_store, read_trust_store
 
 AUTHORITY = Authority()
@@ -96,7 +96,7 @@ def test_pem_and_pkcs12_key_stores_provide_the_key_and_chain(files: Path, given:
 
 def test_jks_loads_as_key_store_and_trust_store(files: Path) -> None:
     config = configured(files, "keystore.location=key.jks keystore.password=secret key.password=keysecret")
-    store = own_keys(config)
+    store = require_key_store(config)
     assert [read_certificate(certificate).subject for certificate in store.chain] == ["CN=localhost"]
     server_context(config, store)
     assert read_trust_store(configured(files, "truststore.location=key.jks truststore.password=secret")) == store.chain
@@ -119,9 +119,9 @@ def test_pem_and_pkcs12_trust_stores_are_loaded(files: Path, given: str) -> None
 def test_only_pkcs12_needs_cryptography(files: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.serialization.pkcs12", None)
     with pytest.raises(ConfigError, match=r"pip install 'cryptography>=42'"):
-        own_keys(configured(files, "keystore.location=key.p12 keystore.password=secret"))
-    own_keys(configured(files, "keystore.type=PEM keystore.location=plain.pem"))
-    own_keys(configured(files, "keystore.location=key.jks keystore.password=secret key.password=keysecret"))
+        require_key_store(configured(files, "keystore.location=key.p12 keystore.password=secret"))
+    require_key_store(configured(files, "keystore.type=PEM keystore.location=plain.pem"))
+    require_key_store(configured(files, "keystore.location=key.jks keystore.password=secret key.password=keysecret"))
 
 
 def test_inline_pem_is_accepted_without_line_breaks() -> None:
@@ -134,7 +134,7 @@ def test_inline_pem_is_accepted_without_line_breaks() -> None:
         "ssl.truststore.certificates": AUTHORITY.certificate.replace("\n", " "),
     }
     config = load(profile="none", settings=[f"{name}={text}" for name, text in texts.items()])
-    keys = own_keys(config)
+    keys = require_key_store(config)
     assert keys.chain == (CERTIFICATE, TRUSTED)
     server_context(config, keys)
     assert read_trust_store(config) == (TRUSTED,)
@@ -173,7 +173,7 @@ def test_invalid_key_store_error_names_the_property_but_no_password(
 ) -> None:
     config = configured(files, given)
     with pytest.raises(ConfigError, match=words) as refusal:
-        server_context(config, own_keys(config))
+        server_context(config, require_key_store(config))
     assert refusal.value.name == name
     assert "secret" not in str(refusal.value).replace("'[hidden]'", "")
 
@@ -202,5 +202,5 @@ def test_key_in_traditional_openssl_encryption_is_loaded() -> None:
     assert "Proc-Type:" in old
     texts = ["ssl.keystore.type=PEM", f"ssl.keystore.key={old}", f"ssl.keystore.certificate.chain={ISSUED.chain}"]
     config = load(profile="none", settings=[*texts, "ssl.key.password=keysecret"])
-    server_context(config, own_keys(config))
+    server_context(config, require_key_store(config))
     assert b64encode(CERTIFICATE).decode()[:60] in ISSUED.chain

@@ -14,8 +14,8 @@ from blumfeld.config.sources import load
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.security.certificate_authority import Authority
 from blumfeld.security.principal import ANONYMOUS, Principal
-from blumfeld.security.tls.certificates import date_of, distinguished_name, read_certificate
-from blumfeld.security.tls.users import NoRule, Users
+from blumfeld.security.tls.certificates import distinguished_name, format_date, read_certificate
+from blumfeld.security.tls.users import NoMatchingRuleError, PrincipalMapper
 
 ATTRIBUTES = x509.NameAttribute
 
@@ -65,26 +65,26 @@ SHORT = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/,RULE:^CN=(.*?),OU=(.*?),O=(.*?)$/
     ],
 )
 def test_mapping_rules_derive_the_principal_name(rules: str, subject: str, user: str | None) -> None:
-    users = Users(load(profile="none", settings=[f"ssl.principal.mapping.rules={rules}"]))
+    users = PrincipalMapper(load(profile="none", settings=[f"ssl.principal.mapping.rules={rules}"]))
     if user is None:
-        with pytest.raises(NoRule):
-            users.named(subject)
+        with pytest.raises(NoMatchingRuleError):
+            users.from_subject(subject)
     else:
-        assert users.named(subject) == Principal("User", user)
+        assert users.from_subject(subject) == Principal("User", user)
 
 
 @pytest.mark.parametrize("rules", ["x", "RULE:a/b", "RULE:(/b/", "DEFAULT/L"])
 def test_malformed_mapping_rules_are_rejected(rules: str) -> None:
     with pytest.raises(ConfigError):
-        Users(load(profile="none", settings=[f"ssl.principal.mapping.rules={rules}"]))
+        PrincipalMapper(load(profile="none", settings=[f"ssl.principal.mapping.rules={rules}"]))
 
 
 def test_certificate_maps_to_its_subject_and_none_to_anonymous() -> None:
     issued = Authority().issue("client", ["localhost", "127.0.0.1", "::1"])
     certificate = ssl.PEM_cert_to_DER_cert(issued.chain)
-    users = Users(load(profile="none"))
-    assert users.of(certificate) == Principal("User", "CN=client")
-    assert users.of(None) is ANONYMOUS
+    users = PrincipalMapper(load(profile="none"))
+    assert users.from_certificate(certificate) == Principal("User", "CN=client")
+    assert users.from_certificate(None) is ANONYMOUS
     read = read_certificate(certificate)
     assert (read.issuer, read.names) == ("CN=Blumfeld's own CA", ("localhost", "127.0.0.1", "::1"))
     for damaged in (b"", b"\x30\x03\x02\x01", certificate[:50], b"\x30\x84\xff\xff\xff\xff"):
@@ -109,5 +109,9 @@ def test_certificate_validity_dates_are_parsed() -> None:
     from cryptography.hazmat.primitives.serialization import Encoding
 
     read = read_certificate(certificate.public_bytes(Encoding.DER))
-    assert (read.begins, read.ends) == (int(begins.timestamp()), int(ends.timestamp()))
-    assert (date_of(read.begins), date_of(read.ends + 2), date_of(0)) == ("2000-02-28", "2096-02-29", "1970-01-01")
+    assert (read.not_before, read.not_after) == (int(begins.timestamp()), int(ends.timestamp()))
+    assert (format_date(read.not_before), format_date(read.not_after + 2), format_date(0)) == (
+        "2000-02-28",
+        "2096-02-29",
+        "1970-01-01",
+    )

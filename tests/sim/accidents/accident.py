@@ -193,9 +193,9 @@ class Accident:
         while leader >= 0 and position <= max(expected):
             (fetched,) = await Consumer(self._client).fetch(leader, {TOPIC: topic.topic_id}, {(TOPIC, index): position})
             found.update((record.offset, record.value) for record in fetched.records)
-            if fetched.code is not ErrorCode.NONE or fetched.following <= position:
+            if fetched.code is not ErrorCode.NONE or fetched.next_offset <= position:
                 break
-            position = fetched.following
+            position = fetched.next_offset
         missing = [offset for offset, value in expected.items() if found.get(offset) != value]
         if missing:
             self._problem = f"leader {leader} of {TOPIC}-{index} lacks {len(missing)} records from offset {missing[0]}"

@@ -64,8 +64,8 @@ class Processes:
         shutil.rmtree(self.log_directory(node))
 
     async def elect_unclean(self, topic: str, partition: int) -> None:
-        place = ("--topic", topic, "--partition", str(partition))
-        self._run("elect-leaders", "--unclean", *place, "-b", self.bootstrap_servers, check=False)
+        topic_partition = ("--topic", topic, "--partition", str(partition))
+        self._run("elect-leaders", "--unclean", *topic_partition, "-b", self.bootstrap_servers, check=False)
 
     def recover_quorum(self, node: int, backup: str | None) -> None:
         source = () if backup is None else ("--metadata", backup)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.client.admin.leaders import UNCLEAN, Leaders
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.launch.plan import BEGUN, PLAN_FILE
+from blumfeld.launch.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE
 from blumfeld.testing.simulation import SimulatedCluster, Universe
 from blumfeld.testing.simulation.cluster import CONTROLLER_PORT, DIRECTORY
 from tests.sim.accidents.accident import Accident, AccidentFailed
@@ -55,7 +55,10 @@ class Simulated:
 
     def wipe(self, node: int) -> None:
         self.disk(node).remove_tree(DIRECTORY)
-        for name in (PLAN_FILE, f"{node}{BEGUN}"):  # With these files, the node takes a new directory ID.
+        for name in (
+            PLAN_FILE,
+            f"{node}{FORMATTED_MARKER_SUFFIX}",
+        ):  # With these files, the node takes a new directory ID.
             self.disk(node).write_file_atomically(f"/{name}", b"")
 
     async def elect_unclean(self, topic: str, partition: int) -> None:

@@ -10,10 +10,10 @@ from __future__ import annotations
 import sys
 
 from tests.sim.cluster.plants import PLANTS
-from tests.sim.cluster.world import FAULTS, HAPPENINGS, STEPS, World
+from tests.sim.cluster.world import EVENTS, FAULTS, STEPS, World
 from tests.sim.seeds import Simulation
 
-SIMULATION = Simulation("cluster", World, (*FAULTS, *HAPPENINGS), PLANTS, steps=STEPS)
+SIMULATION = Simulation("cluster", World, (*FAULTS, *EVENTS), PLANTS, steps=STEPS)
 run_seeds, find_plant = SIMULATION.run_seeds, SIMULATION.find_plant
 
 if __name__ == "__main__":

@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, Any, cast
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.context import Broker, Context
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
+from blumfeld.broker.fetch.fetch_session_cache import FetchSessionCache
 from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
 from blumfeld.cluster.log_ends import LOG_ENDS_TAG
-from blumfeld.cluster.membership.broker_lifecycle import FORGOTTEN
+from blumfeld.cluster.membership.broker_lifecycle import UNKNOWN_REGISTRATION_ERRORS
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
-from blumfeld.cluster.replica.alter_partition_manager import IsrQueue
-from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, Replication
+from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionQueue
+from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, FollowerFetchState
 from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.cluster.replica.log_end_reporter import LogEndReporter
 from blumfeld.cluster.replica.partition import Partition
@@ -73,7 +73,7 @@ def _config() -> Config:
     )
 
 
-class Inline(Executor):
+class InlineExecutor(Executor):
     """An executor that runs each task immediately, because threads are not deterministic."""
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
@@ -102,7 +102,7 @@ class Logs(LogManager):
         log = super().create(topic, partition, topic_id, overrides, directory_id=directory_id, holds_data=holds_data)
         if is_new:
             log.flush()
-            self._disk.sync_directory(log.home.path)
+            self._disk.sync_directory(log.log_dir.path)
         return log
 
 
@@ -124,7 +124,7 @@ class SkewedClock:
 
 
 class _Fetching:
-    """The leader of each followed partition. It implements `replicas.Followed`."""
+    """The leader of each followed partition. It implements `replicas.FetcherControl`."""
 
     def __init__(self, broker: SimBroker) -> None:
         self._broker = broker
@@ -177,7 +177,7 @@ class SimBroker:
         self.incarnation += 1
         self.incarnation_id = (self.node_id * 1000 + self.incarnation).to_bytes(16, "big")
         entropy = SeededEntropy(random.randrange(1 << 30))
-        self.logs = Logs(_config(), self.disk, self.clock, entropy, executor=Inline())
+        self.logs = Logs(_config(), self.disk, self.clock, entropy, executor=InlineExecutor())
         self.logs.open(CLUSTER_ID, self.node_id)
         self.applied = 0
         self.image: MetadataImage = EMPTY_IMAGE
@@ -185,11 +185,11 @@ class SimBroker:
         self.is_fenced = True
         self.caught_up = False
         self.membership = Membership(self.node_id, EMPTY_IMAGE.cluster)
-        self.isr_queue = IsrQueue(self.membership)
+        self.isr_queue = AlterPartitionQueue(self.membership)
         self.fetching = _Fetching(self)
-        self._replications: dict[int, Replication] = {}
-        self._asking: dict[int, int] = {}
-        self._questions = 0
+        self._replications: dict[int, FollowerFetchState] = {}
+        self._in_flight: dict[int, int] = {}
+        self._fetch_count = 0
         self._altering = False
         self.waiting: dict[Signal, list[Callable[[], bool]]] = {}
         self.replicas = ReplicaManager(
@@ -198,9 +198,9 @@ class SimBroker:
             self.clock,
             _config(),
             wake=self._wake,
-            followed=self.fetching,
+            fetchers=self.fetching,
             propose=self._propose,
-            note_directory=lambda *_: None,
+            report_directory=lambda *_: None,
         )
         self.log_ends = LogEndReporter(self.replicas)
         self.broker = Broker(
@@ -213,10 +213,10 @@ class SimBroker:
             groups=cast(Any, None),
             controller=cast(Any, None),
             purgatory=cast(Any, None),
-            fetch_sessions=FetchSessions(slots=random.choice([0, 1, 2, 10])),
+            fetch_sessions=FetchSessionCache(slots=random.choice([0, 1, 2, 10])),
             recently_fenced=RecentlyFenced(self.clock),
         )
-        self.learn_soon()
+        self.schedule_metadata_fetch()
         self._every(0.01, self._register)
         self._every(LAG_S / 2, self._shrink_isrs)
         self._every(0.1, self._turn_logs)
@@ -246,16 +246,16 @@ class SimBroker:
 
     # Controller requests
 
-    def _ask_controller(self, request: Any, heed: Callable[[Any], None], lost: Callable[[], None]) -> None:
+    def _send_to_controller(self, request: Any, on_response: Callable[[Any], None], lost: Callable[[], None]) -> None:
         """Send one request to the controller, and ignore a response that arrives after a restart."""
         world, incarnation = self.world, self.incarnation
         answered = False
 
-        def answer(response: Any) -> None:
+        def deliver(response: Any) -> None:
             nonlocal answered
             if not answered and self.incarnation == incarnation:
                 answered = True
-                heed(response)
+                on_response(response)
 
         def give_up() -> None:
             nonlocal answered
@@ -267,7 +267,7 @@ class SimBroker:
             self.node_id,
             CONTROLLER,
             lambda: world.controller.handle(
-                request, lambda response: world.send(CONTROLLER, self.node_id, lambda: answer(response), to=self)
+                request, lambda response: world.send(CONTROLLER, self.node_id, lambda: deliver(response), to=self)
             ),
         )
         world.after(RPC_TIMEOUT_S, give_up, at=self)
@@ -289,7 +289,7 @@ class SimBroker:
             log_dirs=self.logs.directory_ids(),
             previous_broker_epoch=self.logs.clean_shutdown_broker_epoch,
         )
-        self._ask_controller(request, self._registered, lambda: None)
+        self._send_to_controller(request, self._registered, lambda: None)
         return RPC_TIMEOUT_S
 
     def _registered(self, response: BrokerRegistrationResponse) -> None:
@@ -297,13 +297,13 @@ class SimBroker:
             self.broker_epoch = self.membership.broker_epoch = response.broker_epoch
             self._begin_if_caught_up()
             for leader, replication in self._replications.items():
-                replication.failed()
+                replication.handle_disconnect()
                 self.poll_soon(leader)
 
     def _begin_if_caught_up(self) -> None:
         if not self.caught_up and 0 <= self.broker_epoch <= self.image.offset:
             self.caught_up = True
-            self.replicas.begin()
+            self.replicas.start()
             self.replicas.remove_strays()
 
     def _heartbeat(self) -> None:
@@ -315,10 +315,10 @@ class SimBroker:
             want_shut_down=self.leaving,
             unknown_tagged_fields={LOG_ENDS_TAG: self.log_ends.report() if self.caught_up else b""},
         )
-        self._ask_controller(request, self._heard, lambda: None)
+        self._send_to_controller(request, self._on_heartbeat_response, lambda: None)
 
-    def _heard(self, response: BrokerHeartbeatResponse) -> None:
-        if response.error_code in FORGOTTEN:
+    def _on_heartbeat_response(self, response: BrokerHeartbeatResponse) -> None:
+        if response.error_code in UNKNOWN_REGISTRATION_ERRORS:
             self.broker_epoch = -1
         if response.error_code != ErrorCode.NONE:
             return
@@ -326,14 +326,18 @@ class SimBroker:
         if self.leaving and response.should_shut_down:
             self.world.left(self)
 
-    def learn_soon(self) -> None:
+    def schedule_metadata_fetch(self) -> None:
         """Schedule a fetch of newly committed metadata."""
         delay = self.world.random.random() * self.world.metadata_delay_s
         self.world.after(
-            delay, lambda: self.world.send(CONTROLLER, self.node_id, self._learn, to=self, patience=True), at=self
+            delay,
+            lambda: self.world.send(
+                CONTROLLER, self.node_id, self._apply_metadata, to=self, retry_until_delivered=True
+            ),
+            at=self,
         )
 
-    def _learn(self) -> None:
+    def _apply_metadata(self) -> None:
         """Apply some or all of the committed metadata that is not yet applied."""
         controller = self.world.controller
         target = controller.committed
@@ -350,7 +354,7 @@ class SimBroker:
         self.log_ends.apply(delta)
         self._begin_if_caught_up()
         if self.applied < controller.committed:
-            self.learn_soon()
+            self.schedule_metadata_fetch()
 
     # ISR changes
 
@@ -364,33 +368,33 @@ class SimBroker:
         self._altering = True
         self.world.counts["isr change"] += 1
 
-        def heed(response: AlterPartitionResponse) -> None:
-            done(self.isr_queue.answered(response, self.clock.monotonic()))
+        def on_response(response: AlterPartitionResponse) -> None:
+            done(self.isr_queue.handle_response(response, self.clock.monotonic()))
 
         def lost() -> None:
-            done(self.isr_queue.failed(ErrorCode.REQUEST_TIMED_OUT))
+            done(self.isr_queue.handle_failure(ErrorCode.REQUEST_TIMED_OUT))
 
         def done(changed: list[Partition]) -> None:
             self._altering = False
             for partition in changed:
-                self.replicas.settle(partition)
+                self.replicas.notify_waiters(partition)
             self.world.after(0.02, self._alter_partition, at=self)
 
-        self._ask_controller(request, heed, lost)
+        self._send_to_controller(request, on_response, lost)
 
     def _shrink_isrs(self) -> None:
         self.replicas.shrink_isrs()
 
     def _turn_logs(self) -> None:
-        self.logs.turn(self.clock.time_ms())
+        self.logs.poll(self.clock.time_ms())
 
     # Replica fetching
 
-    def replication(self, leader: int) -> Replication:
+    def replication(self, leader: int) -> FollowerFetchState:
         found = self._replications.get(leader)
         if found is None:
             options = FetchOptions(max_wait_ms=0, min_bytes=0, max_bytes=600, response_max_bytes=2000, backoff_s=0.2)
-            found = self._replications[leader] = Replication(self.node_id, options)
+            found = self._replications[leader] = FollowerFetchState(self.node_id, options)
         return found
 
     def poll_soon(self, leader: int) -> None:
@@ -398,7 +402,7 @@ class SimBroker:
         self.world.after(self.world.random.uniform(0.0, 0.005), lambda: self._poll(leader), at=self)
 
     def _poll(self, leader: int) -> None:
-        if leader in self._asking or self.broker_epoch < 0:
+        if leader in self._in_flight or self.broker_epoch < 0:
             return
         replication = self.replication(leader)
         now = self.clock.monotonic()
@@ -408,32 +412,35 @@ class SimBroker:
             if ready is not None:
                 self.world.after(max(ready - now, 0.001), lambda: self._poll(leader), at=self)
             return
-        self._questions += 1
-        question = self._asking[leader] = self._questions
+        self._fetch_count += 1
+        fetch_id = self._in_flight[leader] = self._fetch_count
         number, incarnation = replication.request_number, self.incarnation
         peer = self.world.brokers[leader]
         self.world.send(
             self.node_id,
             leader,
             lambda: self.world.send(
-                leader, self.node_id, self._taking(leader, incarnation, question, number, peer.serve(request)), to=self
+                leader,
+                self.node_id,
+                self._response_handler(leader, incarnation, fetch_id, number, peer.serve(request)),
+                to=self,
             ),
             to=peer,
         )
-        self.world.after(RPC_TIMEOUT_S, lambda: self._give_up(leader, question), at=self)
+        self.world.after(RPC_TIMEOUT_S, lambda: self._on_fetch_timeout(leader, fetch_id), at=self)
 
-    def _taking(
-        self, leader: int, incarnation: int, question: int, number: int, response: FetchResponse
+    def _response_handler(
+        self, leader: int, incarnation: int, fetch_id: int, number: int, response: FetchResponse
     ) -> Callable[[], None]:
         def take() -> None:
             if self.incarnation != incarnation:
                 return
-            for partition in self.replication(leader).answered(number, response, self.clock.monotonic()):
-                self.replicas.settle(partition)
-            for lost in self.replication(leader).lost():
+            for partition in self.replication(leader).handle_response(number, response, self.clock.monotonic()):
+                self.replicas.notify_waiters(partition)
+            for lost in self.replication(leader).out_of_range_partitions():
                 self._locate(leader, lost)
-            if self._asking.get(leader) == question:
-                del self._asking[leader]
+            if self._in_flight.get(leader) == fetch_id:
+                del self._in_flight[leader]
                 busy = any(len(data.records or b"") for topic in response.responses for data in topic.partitions)
                 self.world.after(
                     self.world.random.uniform(0.0, 0.004 if busy else 0.05), lambda: self._poll(leader), at=self
@@ -441,10 +448,10 @@ class SimBroker:
 
         return take
 
-    def _give_up(self, leader: int, question: int) -> None:
-        if self._asking.get(leader) == question:
-            del self._asking[leader]
-            self.replication(leader).failed()
+    def _on_fetch_timeout(self, leader: int, fetch_id: int) -> None:
+        if self._in_flight.get(leader) == fetch_id:
+            del self._in_flight[leader]
+            self.replication(leader).handle_disconnect()
             self._poll(leader)
 
     def serve(self, request: FetchRequest) -> FetchResponse:
@@ -454,9 +461,9 @@ class SimBroker:
         header = RequestHeader(
             request_api_key=ApiKey.FETCH, request_api_version=FETCH_VERSION, correlation_id=1, client_id="replica"
         )
-        answer = fetch(self.broker, Context(header, Peer(1, "PLAINTEXT", "h", "h", 1)), request)
-        assert isinstance(answer, FetchResponse)
-        return answer
+        response = fetch(self.broker, Context(header, Peer(1, "PLAINTEXT", "h", "h", 1)), request)
+        assert isinstance(response, FetchResponse)
+        return response
 
     def _locate(self, leader: int, partition: Partition) -> None:
         """Look up the leader's log start and end offsets, as the replica fetcher does with ListOffsets."""
@@ -476,13 +483,13 @@ class SimBroker:
             if self.incarnation != incarnation:
                 return
             if end < 0:
-                replication.not_located(partition, now)
-            elif replication.located(partition, start, end, now):
-                self.replicas.settle(partition)
+                replication.handle_offset_lookup_failure(partition, now)
+            elif replication.handle_leader_offsets(partition, start, end, now):
+                self.replicas.notify_waiters(partition)
             self.poll_soon(leader)
 
         def lost() -> None:
-            replication.not_located(partition, self.clock.monotonic())
+            replication.handle_offset_lookup_failure(partition, self.clock.monotonic())
             self.poll_soon(leader)
 
         self.world.counts["out of range"] += 1

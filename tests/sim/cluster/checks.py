@@ -11,7 +11,7 @@ Invariants:
 - After healing, every partition has a leader and a full ISR, and its replicas are identical.
 
 A partition is exempt from these guarantees after an election under unclean.leader.election.enable, or after too many
-replicas lose their page cache. With eligible leader replicas, `Promise` defines that limit; otherwise it is half of the
+replicas lose their page cache. With eligible leader replicas, `DurabilityGuarantee` defines that limit; otherwise it is half of the
 ISR.
 """
 
@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.protocol.batch import iterate_batches
-from tests.sim.cluster.promises import Promise
+from tests.sim.cluster.promises import DurabilityGuarantee
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -51,14 +51,14 @@ def contents(log: Log, start: int, end: int) -> Iterator[Buffer]:
     """Yield the bytes of the log's batches from offset `start` up to `end`."""
     while start < end:
         result = log.read(start, 1 << 20, upper=end)
-        if result.cold is not None:
-            result = result.cold()
+        if result.blocking_read is not None:
+            result = result.blocking_read()
         require(len(result.records) > 0, f"{log} has nothing at {start}, but {end} is committed")
         yield result.records
         start = result.next_offset
 
 
-class Truth:
+class CommittedLog:
     """The reference copy of one partition's committed batches, by base offset."""
 
     def __init__(self) -> None:
@@ -82,12 +82,12 @@ class Checks:
 
     def __init__(self, world: World) -> None:
         self.world = world
-        self.truths: dict[Key, Truth] = {}
+        self.committed_logs: dict[Key, CommittedLog] = {}
         self.leaders: dict[tuple[Key, int], int] = {}
         self.lost: dict[int, set[Key]] = {}
         """For each broker, the partitions whose ISR still lists it although it lost its page cache."""
-        self.excused: set[Key] = set()
-        self.promises: dict[Key, Promise] = {}
+        self.exempt: set[Key] = set()
+        self.promises: dict[Key, DurabilityGuarantee] = {}
         """The durability guarantee of each partition, if eligible leader replicas are enabled."""
         self._registrations: dict[Key, PartitionRegistration] = {}
         self._crashes: dict[int, tuple[int, bool]] = {}
@@ -95,10 +95,10 @@ class Checks:
         self._verified: dict[Partition, int] = {}
         self._leader_epochs: dict[Key, int] = {}
 
-    def truth(self, key: Key) -> Truth:
-        found = self.truths.get(key)
+    def truth(self, key: Key) -> CommittedLog:
+        found = self.committed_logs.get(key)
         if found is None:
-            found = self.truths[key] = Truth()
+            found = self.committed_logs[key] = CommittedLog()
         return found
 
     # Events
@@ -120,14 +120,14 @@ class Checks:
                 had_all = broker.node_id in (*partition.isr, *partition.elr)
                 promise.died(broker.node_id, known.epoch, had_all=had_all, lost_cache=power_lost)
                 if promise.is_void:
-                    self.excused.add(key)
+                    self.exempt.add(key)
 
     def may_crash(self, broker: SimBroker, *, power_lost: bool) -> bool:
         """Return whether this crash keeps the durability guarantee of every partition with a minimum ISR above 1."""
         topics = self.world.controller.image.topics
         for key, promise in self.promises.items():
             partition = topics.partition(*key)
-            if key in self.excused or partition is None or promise.least == 1:
+            if key in self.exempt or partition is None or promise.least == 1:
                 continue
             counts = broker.node_id in (*partition.isr, *partition.elr)
             is_at_stake = power_lost or promise.lost_caches
@@ -141,7 +141,7 @@ class Checks:
             for index, partition in topic.partitions.items():
                 if broker.node_id in partition.isr:
                     lost.add((topic.id, index))
-        self._excuse(self.world.controller.image)
+        self._update_exemptions(self.world.controller.image)
 
     def metadata_appended(self, image: MetadataImage) -> None:
         """Update the exemptions and guarantees after the controller appends metadata."""
@@ -150,24 +150,24 @@ class Checks:
                 partition = image.topics.partition(*key)
                 if partition is None or broker_id not in partition.isr:
                     keys.discard(key)
-        self._excuse(image)
+        self._update_exemptions(image)
         for topic in image.topics.by_id.values():
             for index, partition in topic.partitions.items():
                 key = (topic.id, index)
                 if self.world.has_eligible_replicas:
-                    self._look_at_promise(key, topic.name, partition, image)
+                    self._update_guarantee(key, topic.name, partition, image)
                 elif partition.leader_recovery_state == RECOVERING:
-                    self.excused.add(key)
+                    self.exempt.add(key)
                 if self._leader_epochs.get(key, 0) != partition.leader_epoch:
                     self._leader_epochs[key] = partition.leader_epoch
                     self.world.counts["election" if partition.leader >= 0 else "leaderless"] += 1
 
-    def _look_at_promise(self, key: Key, topic: str, partition: PartitionRegistration, image: MetadataImage) -> None:
+    def _update_guarantee(self, key: Key, topic: str, partition: PartitionRegistration, image: MetadataImage) -> None:
         rules = self.world.controller.settings.configs.for_elections(image, topic)
         min_in_sync = min(rules.min_in_sync, len(partition.replicas))
         promise = self.promises.get(key)
         if promise is None:
-            promise = self.promises[key] = Promise(min(min_in_sync, len(partition.isr)))
+            promise = self.promises[key] = DurabilityGuarantee(min(min_in_sync, len(partition.isr)))
             for broker_id in partition.isr:  # The controller may not know of a crash yet.
                 epoch, power_lost = self._crashes.get(broker_id, (-1, False))
                 if epoch == image.cluster.brokers[broker_id].epoch:
@@ -181,23 +181,23 @@ class Checks:
         ):
             self.world.counts["unclean election"] += 1
             if rules.unclean:
-                self.excused.add(key)
+                self.exempt.add(key)
             require(
-                key in self.excused or promise.deaths() >= promise.least,
+                key in self.exempt or promise.deaths() >= promise.least,
                 f"{topic}-{key[1]} elected its last known leader after only {promise.deaths()} crashes: "
                 f"{before} → {partition}",
             )
         promise.changed(partition, image.cluster, min_in_sync)
         if promise.is_void:
-            self.excused.add(key)
+            self.exempt.add(key)
 
-    def _excuse(self, image: MetadataImage) -> None:
+    def _update_exemptions(self, image: MetadataImage) -> None:
         for key in {key for keys in self.lost.values() for key in keys}:
             partition = image.topics.partition(*key)
             if partition is not None:
                 lost = sum(key in self.lost.get(member, ()) for member in partition.isr)
                 if 2 * lost >= len(partition.isr):
-                    self.excused.add(key)
+                    self.exempt.add(key)
 
     # Checks after every step
 
@@ -218,7 +218,7 @@ class Checks:
         if not log.log_start_offset <= log.high_watermark <= log.log_end_offset:
             offsets = f"{log.log_start_offset} <= {log.high_watermark} <= {log.log_end_offset}"
             raise Violation(f"expected {offsets} in {partition!r}")
-        if key not in self.excused and (partition.is_leader or partition.confirmed_epoch == partition.leader_epoch):
+        if key not in self.exempt and (partition.is_leader or partition.confirmed_epoch == partition.leader_epoch):
             verified = self._verified.get(partition, 0)
             if log.high_watermark != verified:
                 self._verify(broker, partition, key, max(min(verified, log.high_watermark), log.log_start_offset))
@@ -250,8 +250,8 @@ class Checks:
         for topic in world.controller.image.topics.by_id.values():
             for index, registration in topic.partitions.items():
                 key = (topic.id, index)
-                truth = self.truths.get(key)
-                if truth is None or not truth.end or key in self.excused:
+                truth = self.committed_logs.get(key)
+                if truth is None or not truth.end or key in self.exempt:
                     continue
                 for member in (*registration.isr, *registration.elr):
                     broker = world.brokers[member]
@@ -269,7 +269,7 @@ class Checks:
     def _may_lack_anything(self, member: int, key: Key) -> bool:
         """Return whether the replica crashed and the controller does not know it yet."""
         promise = self.promises.get(key)
-        unheard = promise is not None and promise.is_unheard(member, self.world.controller.image.cluster)
+        unheard = promise is not None and promise.has_unreported_crash(member, self.world.controller.image.cluster)
         return unheard or key in self.lost.get(member, ())
 
     # Final checks

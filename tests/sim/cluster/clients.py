@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.replica.partition import ALL_IN_SYNC, Partition
+from blumfeld.cluster.replica.partition import ACKS_ALL, Partition
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, read_records
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tests.sim.cluster.broker import SimBroker
     from tests.sim.cluster.world import World
 
-GIVE_UP_S = 0.3
+REQUEST_TIMEOUT_S = 0.3
 DUPLICATE = ErrorCode.DUPLICATE_SEQUENCE_NUMBER
 
 
@@ -47,7 +47,7 @@ class Clients:
         for _ in range(random.randrange(1, 4)):
             self._next += 1
             values.append(f"v{self._next}")
-        acks = random.choice([1, ALL_IN_SYNC])
+        acks = random.choice([1, ACKS_ALL])
         self.append(broker, partition, values, acks, lambda error, base: self._acknowledge(partition, base, values))
 
     def append(
@@ -68,8 +68,8 @@ class Clients:
         epoch = 0 if producer_id >= 0 else -1
         data = build_batch(records, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
         result = partition.append_as_leader(bytearray(data), acks=acks, now=broker.clock.monotonic(), now_ms=now_ms)
-        broker.replicas.settle(partition)
-        if result.error is ErrorCode.NONE and acks == ALL_IN_SYNC:
+        broker.replicas.notify_waiters(partition)
+        if result.error is ErrorCode.NONE and acks == ACKS_ALL:
             end, base = result.last_offset + 1, result.base_offset
 
             def attempt() -> bool:
@@ -98,13 +98,13 @@ class Clients:
 
     @property
     def is_done(self) -> bool:
-        excused = self.world.checks.excused
-        return all(p.sent is None or p.is_homeless or p.key in excused for p in self._idempotent.values())
+        exempt = self.world.checks.exempt
+        return all(p.sent is None or p.is_topic_deleted or p.key in exempt for p in self._idempotent.values())
 
     def check(self) -> None:
         """Check that the committed logs have no duplicates and contain all idempotent writes in order."""
-        for key, truth in self.world.checks.truths.items():
-            if self.world.controller.image.topics.partition(*key) is None or key in self.world.checks.excused:
+        for key, truth in self.world.checks.committed_logs.items():
+            if self.world.controller.image.topics.partition(*key) is None or key in self.world.checks.exempt:
                 continue
             seen: list[str] = []
             for data in truth.batches:
@@ -136,16 +136,16 @@ class Idempotent:
         self._step()
 
     @property
-    def is_homeless(self) -> bool:
+    def is_topic_deleted(self) -> bool:
         """Whether the producer's topic was deleted."""
         return self.clients.world.controller.committed_image.topics.partition(*self.key) is None
 
     def _step(self) -> None:
         world = self.clients.world
-        if self.is_homeless:
+        if self.is_topic_deleted:
             return
         world.after(world.random.uniform(0.01, 0.06), self._step)
-        if self._attempt and world.now - self._since < GIVE_UP_S:
+        if self._attempt and world.now - self._since < REQUEST_TIMEOUT_S:
             return
         if self.sent is None:
             if self.finishing:
@@ -172,15 +172,15 @@ class Idempotent:
             if attempt == self._attempt:
                 self._attempt_over()
 
-        error = self.clients.append(*found, values, ALL_IN_SYNC, done, producer_id=1000 + self.id, sequence=sequence)
+        error = self.clients.append(*found, values, ACKS_ALL, done, producer_id=1000 + self.id, sequence=sequence)
         if error is not ErrorCode.NONE:
             known = world.controller.image.topics.partition(*self.key)
             is_deposed = known is None or known.leader_epoch != found[1].leader_epoch
             require(
-                error is not ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER or is_deposed or self.key in world.checks.excused,
+                error is not ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER or is_deposed or self.key in world.checks.exempt,
                 f"producer {self.id} lost sequences before {sequence}",
             )
             self._attempt_over()
 
     def _attempt_over(self) -> None:
-        self._since = -GIVE_UP_S
+        self._since = -REQUEST_TIMEOUT_S

@@ -15,13 +15,13 @@ from blumfeld.cluster.controller.activation import activation_records, feature_r
 from blumfeld.cluster.controller.api_table import decider
 from blumfeld.cluster.controller.config_rules import ConfigRules
 from blumfeld.cluster.controller.context import ControllerContext
-from blumfeld.cluster.controller.decision import Decision, Turn
-from blumfeld.cluster.controller.error_responses import refusal
+from blumfeld.cluster.controller.decision import ControllerState, Decision
+from blumfeld.cluster.controller.error_responses import error_response
 from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
-from blumfeld.cluster.controller.periodic import Periodic
+from blumfeld.cluster.controller.periodic import PeriodicTasks
 from blumfeld.cluster.controller.settings import ControllerSettings
 from blumfeld.cluster.metadata.delta import MetadataDelta
-from blumfeld.cluster.metadata.features import first_levels
+from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
 from blumfeld.config.sources import Config
 from blumfeld.env.entropy import SeededEntropy
@@ -69,9 +69,9 @@ class Controller:
             balance_interval_s=1.5,
             unclean_interval_s=1.0,
             no_op_interval_s=0.25,
-            max_changes_per_turn=2 if self._splits else 200,
+            max_changes_per_step=2 if self._splits else 200,
         )
-        levels = first_levels() if world.has_eligible_replicas else first_levels(AT_KAFKA_4_0)
+        levels = default_levels() if world.has_eligible_replicas else default_levels(AT_KAFKA_4_0)
         self.features = feature_records(levels)
         self.log: list[Change] = []
         self.committed = 0
@@ -96,9 +96,9 @@ class Controller:
         now = self.world.now
         self.sessions = BrokerSessions(SESSION_TIMEOUT_S, own_id=CONTROLLER)
         self.sessions.start(self.image.cluster, now)
-        self.periodic = Periodic(self.settings, self.sessions, now)
+        self.periodic = PeriodicTasks(self.settings, self.sessions, now)
         self._append(activation_records(self.image, in_transaction=False, first=self.features))
-        self._look_after(self.epoch)
+        self._run_periodic_tasks(self.epoch)
 
     def fail_over(self) -> None:
         """Crash the active controller. Uncommitted records may be lost, and pending requests get no response."""
@@ -112,29 +112,29 @@ class Controller:
         self.world.after(self.world.random.uniform(0.05, 0.5), self._take_over)
         self.world.metadata_committed()
 
-    def _look_after(self, epoch: int) -> None:
+    def _run_periodic_tasks(self, epoch: int) -> None:
         """Run the periodic tasks: fencing, elections and no-op records."""
         if not self.is_up or epoch != self.epoch:
             return
         now = self.world.now
-        for decide in self.periodic.on_time(self.image, now, now):
+        for decide in self.periodic.due_tasks(self.image, now, now):
             decision = decide(self._turn(ControllerContext(0)))
             self._append_in_parts(decision)
             if decision.response:
-                self.periodic.again(decide, now)
-        self.world.after(0.03, lambda: self._look_after(epoch))
+                self.periodic.reschedule(decide, now)
+        self.world.after(0.03, lambda: self._run_periodic_tasks(epoch))
 
     def broker_refuses(self, broker_id: int) -> None:
         """Report that connections to a broker are refused, which shows that its process has exited."""
         if self.is_up:
-            self.sessions.shorten(broker_id, self.world.now)
+            self.sessions.mark_unreachable(broker_id, self.world.now)
 
     # Requests
 
-    def handle(self, request: Any, answer: Callable[[Any], None]) -> None:
+    def handle(self, request: Any, reply: Callable[[Any], None]) -> None:
         """Handle a request, and respond once all records appended so far are committed."""
         if not self.is_up:
-            answer(refusal(request, ErrorCode.NOT_CONTROLLER))
+            reply(error_response(request, ErrorCode.NOT_CONTROLLER))
             return
         decide = decider(ApiKey(type(request).KEY))
         assert decide is not None
@@ -142,12 +142,14 @@ class Controller:
         decision = decide(self._turn(context), request)
         self._append_in_parts(decision)
         if self.committed == len(self.log):
-            answer(decision.response)
+            reply(decision.response)
         else:
-            self._waiting.append((len(self.log), answer, decision.response))
+            self._waiting.append((len(self.log), reply, decision.response))
 
-    def _turn(self, context: ControllerContext) -> Turn:
-        return Turn(self.image, self.sessions, self.settings, self.entropy, context, self.world.now, self.next_offset)
+    def _turn(self, context: ControllerContext) -> ControllerState:
+        return ControllerState(
+            self.image, self.sessions, self.settings, self.entropy, context, self.world.now, self.next_offset
+        )
 
     def _append_in_parts(self, decision: Decision[Any]) -> None:
         """Append a decision's records. Some seeds split non-atomic decisions, so a failover can keep any prefix."""
@@ -166,7 +168,7 @@ class Controller:
         self.next_offset += len(records)
         self.image = MetadataDelta(self.image).replay_all(records).apply(self.next_offset - 1, self.epoch)
         self.log.append(Change(records, self.image))
-        self.periodic.appended(self.world.now)
+        self.periodic.on_append(self.world.now)
         self.world.checks.metadata_appended(self.image)
         length, epoch = len(self.log), self.epoch
         self.world.after(self.world.random.uniform(0.001, COMMIT_S), lambda: self._commit(length, epoch))
@@ -177,6 +179,6 @@ class Controller:
         self.committed = length
         due = [entry for entry in self._waiting if entry[0] <= length]
         self._waiting = [entry for entry in self._waiting if entry[0] > length]
-        for _, answer, response in due:
-            answer(response)
+        for _, reply, response in due:
+            reply(response)
         self.world.metadata_committed()

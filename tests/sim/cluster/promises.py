@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.topics import PartitionRegistration
 
 
-class _Death(NamedTuple):
+class _Crash(NamedTuple):
     """An unclean shutdown of a broker that has not rejoined the ISR since."""
 
     epoch: int
@@ -23,32 +23,32 @@ class _Death(NamedTuple):
     lost_cache: bool
 
 
-class Promise:
+class DurabilityGuarantee:
     """The durability guarantee of one partition."""
 
     __slots__ = ("_deaths", "least")
 
     def __init__(self, min_in_sync: int) -> None:
-        self._deaths: dict[int, _Death] = {}
+        self._deaths: dict[int, _Crash] = {}
         self.least = min_in_sync
         """The minimum number of replicas that have each committed record."""
 
     def died(self, broker_id: int, epoch: int, *, had_all: bool, lost_cache: bool) -> None:
-        before = self._deaths.get(broker_id, _Death(-1, False, False))
-        self._deaths[broker_id] = _Death(epoch, had_all or before.had_all, lost_cache or before.lost_cache)
+        before = self._deaths.get(broker_id, _Crash(-1, False, False))
+        self._deaths[broker_id] = _Crash(epoch, had_all or before.had_all, lost_cache or before.lost_cache)
 
     def changed(self, partition: PartitionRegistration, cluster: ClusterImage, min_in_sync: int) -> None:
         """Update the guarantee after a metadata change."""
         in_sync, counted_on = partition.isr, (*partition.isr, *partition.elr)
         self.least = min_in_sync if len(in_sync) >= min_in_sync else min(self.least, min_in_sync)
         for broker_id, death in list(self._deaths.items()):
-            if self.is_unheard(broker_id, cluster):
+            if self.has_unreported_crash(broker_id, cluster):
                 if broker_id in counted_on:
                     self._deaths[broker_id] = death._replace(had_all=True)
             elif broker_id in in_sync:
                 del self._deaths[broker_id]
 
-    def is_unheard(self, broker_id: int, cluster: ClusterImage) -> bool:
+    def has_unreported_crash(self, broker_id: int, cluster: ClusterImage) -> bool:
         """Return whether the broker crashed and has not registered again, so that it may lack any record."""
         death, broker = self._deaths.get(broker_id), cluster.brokers.get(broker_id)
         return death is not None and broker is not None and broker.epoch == death.epoch

@@ -50,7 +50,7 @@ FAULTS = (
     "topic deleted",
     "min.insync.replicas changed",
 )
-HAPPENINGS = (
+EVENTS = (
     "election",
     "leaderless",
     "unclean election",
@@ -87,7 +87,7 @@ class World:
         self._last_arrival: dict[tuple[int, int], float] = {}
         self.is_healing = False
         self._loss = self.random.choice([0.0, 0.005, 0.02])
-        self._doubling = self.random.choice([0.0, 0.01])
+        self._duplication = self.random.choice([0.0, 0.01])
         self._lateness = self.random.choice([0.0, 0.01, 0.03])
         self.metadata_delay_s = self.random.choice([0.0, 0.0, 0.05, 0.3])
         """The maximum delay before brokers fetch committed metadata, in addition to network delays."""
@@ -121,15 +121,15 @@ class World:
         act: Callable[[], None],
         *,
         to: SimBroker | None = None,
-        patience: bool = False,
+        retry_until_delivered: bool = False,
     ) -> None:
-        """Deliver a message, subject to loss, delay and duplication. With `patience`, resend it until it arrives."""
+        """Deliver a message, subject to loss, delay and duplication. With `retry_until_delivered`, resend it until it arrives."""
         random = self.random
         if self.cuts.get((source, target), 0.0) > self.now or (not self.is_healing and random.random() < self._loss):
             self.counts["message lost"] += 1
-            if patience:
+            if retry_until_delivered:
                 retry = random.uniform(0.02, 0.1)
-                self.after(retry, lambda: self.send(source, target, act, to=to, patience=True), at=to)
+                self.after(retry, lambda: self.send(source, target, act, to=to, retry_until_delivered=True), at=to)
             return
         delay = random.uniform(0.0005, 0.01)
         if not self.is_healing and random.random() < self._lateness:
@@ -140,7 +140,7 @@ class World:
             self.counts["message reordered"] += 1
         self._last_arrival[source, target] = arrival
         self.after(delay, act, at=to)
-        if not self.is_healing and random.random() < self._doubling:
+        if not self.is_healing and random.random() < self._duplication:
             self.counts["message duplicated"] += 1
             self.after(delay + random.uniform(0.0, 0.1), act, at=to)
 
@@ -148,7 +148,7 @@ class World:
         """Schedule a metadata fetch on each broker that is behind."""
         for broker in self.brokers.values():
             if broker.is_up and broker.applied < self.controller.committed:
-                broker.learn_soon()
+                broker.schedule_metadata_fetch()
 
     # Main loop
 
@@ -235,10 +235,14 @@ class World:
         """Run the unclean election that the controller asks for when every candidate has lost its whole log."""
         for topic in self.controller.image.topics.by_id.values():
             for index, partition in topic.partitions.items():
-                if partition.has_leader or partition.elr or (topic.id, index) not in self.checks.excused:
+                if partition.has_leader or partition.elr or (topic.id, index) not in self.checks.exempt:
                     continue
-                candidates = [self.brokers[each].replicas.find(topic.id, index) for each in partition.last_known_elr]
-                if candidates and all(each is not None and each.log_end_offset == 0 for each in candidates):
+                candidates = [
+                    self.brokers[candidate].replicas.find(topic.id, index) for candidate in partition.last_known_elr
+                ]
+                if candidates and all(
+                    candidate is not None and candidate.log_end_offset == 0 for candidate in candidates
+                ):
                     wanted = [ElectLeadersRequest.TopicPartitions(topic=topic.name, partitions=[index])]
                     request = ElectLeadersRequest(election_type=1, topic_partitions=wanted, timeout_ms=1000)
                     self.controller.handle(request, lambda response: None)
@@ -255,7 +259,7 @@ class World:
         self.after(OPERATOR_S, self._accept_losses)
         self._run_until(lambda: self.checks.converged() is None and self.clients.is_done)
         self._run_until(lambda: self.checks.converged() is None)
-        if self.checks.excused:
+        if self.checks.exempt:
             self.counts["excused"] += 1
         self.checks.replicas_are_equal()
         self.clients.check()
@@ -303,7 +307,7 @@ class World:
                 self._elect_preferred,
                 self._delete_records,
                 self._delete_topic,
-                self._deafen,
+                self._cut_from_controller,
                 self._change_min_in_sync,
             ],
             self._weights,
@@ -323,7 +327,7 @@ class World:
 
     def _kill(self) -> None:
         broker = self._some_broker()
-        if broker is not None and self._is_sound() and self.checks.may_crash(broker, power_lost=False):
+        if broker is not None and self._no_data_loss_in_isr() and self.checks.may_crash(broker, power_lost=False):
             self.counts["process killed"] += 1
             self.checks.crashed(broker, power_lost=False)
             broker.crash(power_lost=False)
@@ -331,7 +335,7 @@ class World:
 
     def _lose_power(self) -> None:
         broker = self._some_broker()
-        if broker is None or not self._is_sound():
+        if broker is None or not self._no_data_loss_in_isr():
             return
         if (
             self.checks.may_crash(broker, power_lost=True)
@@ -353,7 +357,7 @@ class World:
                         return False
         return not self.cuts or max(self.cuts.values()) <= self.now
 
-    def _is_sound(self) -> bool:
+    def _no_data_loss_in_isr(self) -> bool:
         """Return whether every broker that lost its page cache has left the ISRs."""
         return not any(self.checks.lost.values())
 
@@ -371,12 +375,12 @@ class World:
 
     def _pause(self) -> None:
         broker = self._some_broker()
-        if broker is not None and self._is_sound():
+        if broker is not None and self._no_data_loss_in_isr():
             self.counts["paused"] += 1
             broker.paused_until = self.now + self.random.choice([0.1, 0.5, 1.5])
 
     def _cut(self) -> None:
-        if not self._is_sound():
+        if not self._no_data_loss_in_isr():
             return
         nodes = [CONTROLLER, *self.brokers]
         first, second = self.random.sample(nodes, 2)
@@ -388,16 +392,16 @@ class World:
         else:
             self.counts["one way cut"] += 1
 
-    def _deafen(self) -> None:
+    def _cut_from_controller(self) -> None:
         """Drop messages from the controller to one broker, but not the reverse."""
         broker = self._some_broker()
-        if broker is not None and self._is_sound():
+        if broker is not None and self._no_data_loss_in_isr():
             self.counts["one way cut"] += 1
             self.cuts[CONTROLLER, broker.node_id] = self.now + self.random.choice([0.5, 1.5])
 
     def _leave(self) -> None:
         broker = self._some_broker()
-        if broker is not None and not broker.is_fenced and self._is_sound():
+        if broker is not None and not broker.is_fenced and self._no_data_loss_in_isr():
             self.counts["controlled shutdown"] += 1
             broker.leaving = True
 
@@ -417,9 +421,9 @@ class World:
         if not topics or not self.controller.is_up:
             return
         self.counts["min.insync.replicas changed"] += 1
-        asked = IncrementalAlterConfigsRequest.Resource
-        config = asked.Config(name="min.insync.replicas", config_operation=0, value=self.random.choice("122"))
-        resource = asked(resource_type=2, resource_name=self.random.choice(topics).name, configs=[config])
+        item = IncrementalAlterConfigsRequest.Resource
+        config = item.Config(name="min.insync.replicas", config_operation=0, value=self.random.choice("122"))
+        resource = item(resource_type=2, resource_name=self.random.choice(topics).name, configs=[config])
         self.controller.handle(IncrementalAlterConfigsRequest(resources=[resource]), lambda response: None)
 
     def _delete_records(self) -> None:
@@ -429,7 +433,7 @@ class World:
             broker, partition = found
             self.counts["records deleted"] += 1
             partition.delete_records(self.random.randrange(partition.log_start_offset, partition.high_watermark + 1))
-            broker.replicas.settle(partition)
+            broker.replicas.notify_waiters(partition)
 
     def _delete_topic(self) -> None:
         """Delete a topic and recreate it immediately with a new topic ID."""
@@ -437,8 +441,8 @@ class World:
         if topics and self.controller.is_up:
             topic = self.random.choice(topics)
             self.counts["topic deleted"] += 1
-            asked = DeleteTopicsRequest.Topic(name=None, topic_id=topic.id)
-            self.controller.handle(DeleteTopicsRequest(topics=[asked], timeout_ms=1000), lambda response: None)
+            item = DeleteTopicsRequest.Topic(name=None, topic_id=topic.id)
+            self.controller.handle(DeleteTopicsRequest(topics=[item], timeout_ms=1000), lambda response: None)
             self._create_topic(topic.name)
 
     def _reassign(self) -> None:
@@ -449,12 +453,12 @@ class World:
         index = self.random.choice(list(topic.partitions))
         replicas = self.random.sample(list(self.brokers), len(topic.partitions[index].replicas))
         self.counts["reassignment"] += 1
-        asked = AlterPartitionReassignmentsRequest.Topic.Partition(partition_index=index, replicas=replicas)
+        item = AlterPartitionReassignmentsRequest.Topic.Partition(partition_index=index, replicas=replicas)
         request = AlterPartitionReassignmentsRequest(
             timeout_ms=1000,
-            topics=[AlterPartitionReassignmentsRequest.Topic(name=topic.name, partitions=[asked])],
+            topics=[AlterPartitionReassignmentsRequest.Topic(name=topic.name, partitions=[item])],
         )
         self.controller.handle(request, lambda response: None)
 
 
-__all__ = ["FAULTS", "HAPPENINGS", "SimulationFailure", "Violation", "World"]
+__all__ = ["EVENTS", "FAULTS", "SimulationFailure", "Violation", "World"]

@@ -14,22 +14,22 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.sim.fuzz.doors import fuzz_logins, fuzz_tls
-from tests.sim.fuzz.run import Defect, Tally, fuzz, fuzz_controller
+from tests.sim.fuzz.doors import fuzz_sasl, fuzz_tls
+from tests.sim.fuzz.run import Defect, FuzzStats, fuzz, fuzz_controller
 
 BROKER, CONTROLLER, LOGINS, TLS = "broker", "controller", "logins", "tls"
 SHARES = {BROKER: 1, CONTROLLER: 10, LOGINS: 10, TLS: 50}
 """The divisor of --frames for each target. The targets other than the broker have fewer message types."""
 
 
-def run(listener: str, frames: int, seed: int) -> Tally:
+def run(listener: str, frames: int, seed: int) -> FuzzStats:
     """Fuzz one target. Raise Defect on a failure."""
     if listener == CONTROLLER:
         return fuzz_controller(frames, seed)
     with tempfile.TemporaryDirectory(prefix="blumfeld-fuzz-") as scratch:
         if listener == BROKER:
             return fuzz(frames, seed, Path(scratch) / "data")
-        return (fuzz_logins if listener == LOGINS else fuzz_tls)(frames, seed, Path(scratch))
+        return (fuzz_sasl if listener == LOGINS else fuzz_tls)(frames, seed, Path(scratch))
 
 
 def main() -> int:

@@ -23,15 +23,15 @@ HEADER_BYTES = 61
 BOMB_BYTES = 300 << 20
 BOMB_RECORDS = 3_000_000
 BOMBS = 6
-ABSURD = (-(2**31), -1, 0, 1, 2, 1000, 2**31 - 1)
+EXTREME_VALUES = (-(2**31), -1, 0, 1, 2, 1000, 2**31 - 1)
 
 
 class Batches:
     """A generator of random record batches."""
 
-    def __init__(self, chance: random.Random) -> None:
-        self._chance = chance
-        self._ways: tuple[Callable[[], bytes], ...] = (
+    def __init__(self, rng: random.Random) -> None:
+        self._rng = rng
+        self._mutations: tuple[Callable[[], bytes], ...] = (
             self._wrong_crc,
             self._wrong_length,
             self._wrong_count,
@@ -46,70 +46,70 @@ class Batches:
 
     def records(self) -> bytes:
         """Return the records of one partition in a Produce request, valid or not."""
-        draw = self._chance.random()
+        draw = self._rng.random()
         if draw < 0.35:
-            return self.sound()
+            return self.valid()
         if draw < 0.37:
-            return bomb(self._chance.randrange(BOMBS))
-        return self._chance.choice(self._ways)()
+            return bomb(self._rng.randrange(BOMBS))
+        return self._rng.choice(self._mutations)()
 
-    def sound(self) -> bytes:
+    def valid(self) -> bytes:
         """Return a valid batch."""
-        chance = self._chance
+        rng = self._rng
         now = int(time.time() * 1000)
         records = [
-            Record(i, now, chance.choice((b"k", b"l")), chance.choice((b"v", b"w" * 100, None)))
-            for i in range(chance.choice((1, 1, 2, 5)))
+            Record(i, now, rng.choice((b"k", b"l")), rng.choice((b"v", b"w" * 100, None)))
+            for i in range(rng.choice((1, 1, 2, 5)))
         ]
-        return build_batch(records, codec=chance.choice(tuple(Codec)))
+        return build_batch(records, codec=rng.choice(tuple(Codec)))
 
     def _wrong_crc(self) -> bytes:
-        return _patched(self.sound(), CRC_AT, ">I", self._chance.randrange(2**32), seal=False)
+        return _patched(self.valid(), CRC_AT, ">I", self._rng.randrange(2**32), seal=False)
 
     def _wrong_length(self) -> bytes:
-        return _patched(self.sound(), LENGTH_AT, ">i", self._chance.choice((*ABSURD, 49, 48, 50)), seal=False)
+        return _patched(self.valid(), LENGTH_AT, ">i", self._rng.choice((*EXTREME_VALUES, 49, 48, 50)), seal=False)
 
     def _wrong_count(self) -> bytes:
-        at = self._chance.choice((COUNT_AT, LAST_DELTA_AT))
-        count = self._chance.choice(ABSURD)
-        batch = _patched(self.sound(), at, ">i", count)
-        if self._chance.random() < 0.3 and count < 2**31 - 1:  # Make both fields agree on the wrong count.
+        at = self._rng.choice((COUNT_AT, LAST_DELTA_AT))
+        count = self._rng.choice(EXTREME_VALUES)
+        batch = _patched(self.valid(), at, ">i", count)
+        if self._rng.random() < 0.3 and count < 2**31 - 1:  # Make both fields agree on the wrong count.
             batch = _patched(_patched(batch, COUNT_AT, ">i", count), LAST_DELTA_AT, ">i", max(count - 1, -(2**31)))
         return batch
 
     def _wrong_times(self) -> bytes:
-        at = self._chance.choice((BASE_TIME_AT, MAX_TIME_AT))
-        return _patched(self.sound(), at, ">q", self._chance.choice((-(2**63), -2, -1, 0, 2**62, 2**63 - 1)))
+        at = self._rng.choice((BASE_TIME_AT, MAX_TIME_AT))
+        return _patched(self.valid(), at, ">q", self._rng.choice((-(2**63), -2, -1, 0, 2**62, 2**63 - 1)))
 
     def _wrong_flags(self) -> bytes:
-        flags = self._chance.choice((5, 6, 7, 0x08, 0x10, 0x20, 0x30, 0x40, 0x80, 0x7FFF, -1, -(2**15)))
-        return _patched(self.sound(), ATTRIBUTES_AT, ">h", flags)
+        flags = self._rng.choice((5, 6, 7, 0x08, 0x10, 0x20, 0x30, 0x40, 0x80, 0x7FFF, -1, -(2**15)))
+        return _patched(self.valid(), ATTRIBUTES_AT, ">h", flags)
 
     def _wrong_payload(self) -> bytes:
         """Return a batch with a valid header and a payload that does not match its codec."""
-        batch = bytearray(self.sound())
-        for _ in range(self._chance.choice((1, 1, 3, 10))):
+        batch = bytearray(self.valid())
+        for _ in range(self._rng.choice((1, 1, 3, 10))):
             if len(batch) > HEADER_BYTES:
-                batch[self._chance.randrange(HEADER_BYTES, len(batch))] = self._chance.randrange(256)
-        codec = self._chance.choice((0, 1, 2, 3, 4))
+                batch[self._rng.randrange(HEADER_BYTES, len(batch))] = self._rng.randrange(256)
+        codec = self._rng.choice((0, 1, 2, 3, 4))
         return _patched(bytes(batch), ATTRIBUTES_AT, ">h", codec)
 
     def _wrong_magic(self) -> bytes:
-        return _patched(self.sound(), MAGIC_AT, ">b", self._chance.choice((0, 1, 3, -1, 127)), seal=False)
+        return _patched(self.valid(), MAGIC_AT, ">b", self._rng.choice((0, 1, 3, -1, 127)), seal=False)
 
     def _producer(self) -> bytes:
-        chance = self._chance
-        batch = _patched(self.sound(), PRODUCER_AT, ">q", chance.choice((0, 1, 1000, -2, 2**63 - 1)))
-        batch = _patched(batch, PRODUCER_AT + 8, ">h", chance.choice((0, 1, -1, 2**15 - 1)))
-        batch = _patched(batch, PRODUCER_AT + 10, ">i", chance.choice((0, 1, 2, -1, 2**31 - 1)))
-        return _patched(batch, ATTRIBUTES_AT, ">h", chance.choice((0, 0x10, 0x30)))
+        rng = self._rng
+        batch = _patched(self.valid(), PRODUCER_AT, ">q", rng.choice((0, 1, 1000, -2, 2**63 - 1)))
+        batch = _patched(batch, PRODUCER_AT + 8, ">h", rng.choice((0, 1, -1, 2**15 - 1)))
+        batch = _patched(batch, PRODUCER_AT + 10, ">i", rng.choice((0, 1, 2, -1, 2**31 - 1)))
+        return _patched(batch, ATTRIBUTES_AT, ">h", rng.choice((0, 0x10, 0x30)))
 
     def _several(self) -> bytes:
-        return self.sound() + self._chance.choice((self.sound, self._wrong_count, self._wrong_length))()
+        return self.valid() + self._rng.choice((self.valid, self._wrong_count, self._wrong_length))()
 
     def _cut(self) -> bytes:
-        batch = self.sound()
-        return batch[: self._chance.randrange(len(batch))]
+        batch = self.valid()
+        return batch[: self._rng.randrange(len(batch))]
 
 
 @cache

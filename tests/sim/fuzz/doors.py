@@ -26,20 +26,20 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.protocol.schema import Request
-from blumfeld.security.access import client_access
-from blumfeld.security.sasl.exchange import ClientLogin, LoginRefused
+from blumfeld.security.access import client_security_from_properties
+from blumfeld.security.sasl.exchange import AuthenticationError, ClientLogin
 from blumfeld.security.sasl.oauthbearer import OAuthBearerClient
-from tests.guarded import PASSWORD, PASSWORDS, USER, Guarded, jaas
+from tests.guarded import PASSWORD, PASSWORD_MECHANISMS, USER, SecuredBroker, jaas
 from tests.sim.fuzz.mutate import Mutant
 from tests.sim.fuzz.run import (
-    ANSWER_S,
-    PATIENCE_S,
+    PIPELINED_TIMEOUT_S,
+    RESPONSE_TIMEOUT_S,
     Channel,
     ControllerFuzzer,
     Defect,
-    Tally,
-    check_good,
+    FuzzStats,
     check_reply,
+    check_valid_response,
     drive,
     framed,
 )
@@ -53,65 +53,65 @@ LARGEST_RECORD = (16 << 10) + 2048
 SOFTWARE = ApiVersionsRequest(client_software_name="fuzz", client_software_version="1")
 
 
-class DoorFuzzer(ControllerFuzzer):
+class SecuredListenerFuzzer(ControllerFuzzer):
     """The base class of the fuzzers of one secured listener."""
 
-    def __init__(self, seed: int, guarded: Guarded, listener: str) -> None:
+    def __init__(self, seed: int, guarded: SecuredBroker, listener: str) -> None:
         super().__init__(seed, _split(guarded.addresses[listener]), guarded.cluster.broker.pid)
         self._context = ssl.create_default_context(cafile=guarded.certificates.ca)
 
-    async def _enter(self) -> Channel:
+    async def _connect(self) -> Channel:
         """Open a valid, authenticated connection."""
         raise NotImplementedError
 
-    async def _visit(self) -> None:
+    async def _attempt(self) -> None:
         """Make one connection attempt with a mutated message. Raise Defect on a failure."""
         raise NotImplementedError
 
     async def _work(self) -> None:
-        standing = await self._enter()
+        established = await self._connect()
         while self._left > 0:
             self._left -= 1
             self.tally.sent += 1
             try:
-                async with asyncio.timeout(ANSWER_S):
-                    await self._visit()
-                    await self._is_answered(standing)
+                async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+                    await self._attempt()
+                    await self._is_answered(established)
             except (Defect, ProtocolError, OSError) as error:
                 raise Defect(f"{error!r} after\n{self.history()}") from error
-        standing.abort()
+        established.abort()
 
     async def _is_answered(self, channel: Channel) -> None:
-        good = self._good()
+        good = self._valid_request()
         channel.write(framed(good[1], good[2], good[0]))
         reply = await channel.read()
         if reply is None:
             raise Defect("the broker closed an established connection")
-        check_good(reply, good)
+        check_valid_response(reply, good)
 
     def _damage(self, frame: bytes, body_at: int, *, is_looked_at: bool = True) -> Mutant:
         mutant = self._mutator.mutate(frame, body_at)
         self._recent.append(mutant)
-        self.tally.ways[mutant.way] += 1
+        self.tally.mutations[mutant.mutation] += 1
         self.tally.reached += mutant.framed and is_looked_at
         return mutant
 
 
-class LoginFuzzer(DoorFuzzer):
+class SaslFuzzer(SecuredListenerFuzzer):
     """A fuzzer of SASL handshakes and tokens, both in SaslAuthenticate and raw. One connection in 16 uses TLS."""
 
-    def __init__(self, seed: int, guarded: Guarded) -> None:
+    def __init__(self, seed: int, guarded: SecuredBroker) -> None:
         super().__init__(seed, guarded, "SASL_PLAINTEXT")
         self._encrypted = _split(guarded.addresses["SASL_SSL"])
-        right = [_by_password(mechanism, username=USER, password=PASSWORD) for mechanism in PASSWORDS]
-        wrong = [_by_password(mechanism, username=USER, password="guess") for mechanism in PASSWORDS]
-        wrong += [_by_password(mechanism, username="mallory", password=PASSWORD) for mechanism in PASSWORDS]
-        wrong.append(_by_password(PASSWORDS[-1], username="an-id", password="aG1hYw==", tokenauth="true"))
+        right = [_by_password(mechanism, username=USER, password=PASSWORD) for mechanism in PASSWORD_MECHANISMS]
+        wrong = [_by_password(mechanism, username=USER, password="guess") for mechanism in PASSWORD_MECHANISMS]
+        wrong += [_by_password(mechanism, username="mallory", password=PASSWORD) for mechanism in PASSWORD_MECHANISMS]
+        wrong.append(_by_password(PASSWORD_MECHANISMS[-1], username="an-id", password="aG1hYw==", tokenauth="true"))
         right.append(_by_token(guarded.token))
         wrong.append(_by_token(guarded.token[:-8] + "AAAAAAAA"))
         self._right, self._wrong = right, wrong
 
-    async def _enter(self) -> Channel:
+    async def _connect(self) -> Channel:
         channel = await Channel.open(self._address)
         token = f"\0{USER}\0{PASSWORD}".encode()
         for request in (SaslHandshakeRequest(mechanism="PLAIN"), SaslAuthenticateRequest(auth_bytes=token)):
@@ -121,29 +121,29 @@ class LoginFuzzer(DoorFuzzer):
                 raise Defect(f"authentication with valid credentials failed: {reply!r}")
         return channel
 
-    async def _visit(self) -> None:
-        is_right = self._chance.random() < 0.5
-        login: ClientLogin = self._chance.choice(self._right if is_right else self._wrong)
-        if self._chance.random() < 1 / 16:
+    async def _attempt(self) -> None:
+        is_right = self._rng.random() < 0.5
+        login: ClientLogin = self._rng.choice(self._right if is_right else self._wrong)
+        if self._rng.random() < 1 / 16:
             channel = await Channel.open(self._encrypted, self._context)
         else:
             channel = await Channel.open(self._address)
-        way = await self._converse(channel, login)
-        if way == "broken off":
+        mutation = await self._authenticate(channel, login)
+        if mutation == "broken off":
             channel.abort()
             return
-        is_in = await self._gets_in(channel)
+        is_in = await self._is_authenticated(channel)
         channel.abort()
         if is_in and not is_right:
             raise Defect(f"{login.mechanism} accepted invalid credentials")
-        if not is_in and is_right and way == "unchanged":
+        if not is_in and is_right and mutation == "unchanged":
             raise Defect(f"{login.mechanism} rejected valid credentials")
         self._count("authenticated" if is_in else "rejected")
 
-    async def _converse(self, channel: Channel, login: ClientLogin) -> str:
+    async def _authenticate(self, channel: Channel, login: ClientLogin) -> str:
         """Authenticate with one mutated message, and return the name of the mutation."""
-        way, damaged = "unchanged", self._chance.randrange(3 if login.mechanism == "PLAIN" else 4)
-        exchange, version = login.begin(), self._chance.randrange(2)
+        mutation, damaged = "unchanged", self._rng.randrange(3 if login.mechanism == "PLAIN" else 4)
+        exchange, version = login.begin(), self._rng.randrange(2)
         token: bytes | None = b""
         step = 0
         while True:
@@ -151,16 +151,16 @@ class LoginFuzzer(DoorFuzzer):
             try:
                 if step > 1:
                     token = await _waited_for(exchange.first() if step == 2 else exchange.step(token or b""))
-            except LoginRefused:
-                return way
+            except AuthenticationError:
+                return mutation
             if token is None:
-                return way
+                return mutation
             frame = token if is_bare else self._request(step, login.mechanism, version, token)
             data = SIZE.pack(len(frame)) + frame
             if step == damaged:
                 body_at = 0 if is_bare else len(frame) - len(decode_request_header(frame)[1])
                 mutant = self._damage(frame, body_at)
-                way, data = mutant.way, mutant.data
+                mutation, data = mutant.mutation, mutant.data
                 if not mutant.framed:
                     channel.write(data)
                     await asyncio.sleep(0)
@@ -168,26 +168,26 @@ class LoginFuzzer(DoorFuzzer):
             channel.write(data)
             reply = await channel.read()
             if reply is None:
-                return way
+                return mutation
             if is_bare:
                 token = reply
             else:
                 response = check_reply(reply, data[4:])
                 if getattr(response, "error_code", 0):
-                    return way
+                    return mutation
                 token = bytes(getattr(response, "auth_bytes", b""))
             step += 1
 
     def _request(self, step: int, mechanism: str, version: int, token: bytes) -> bytes:
         requests: tuple[tuple[Request, int], ...] = (
-            (SOFTWARE, self._chance.randrange(5)),
+            (SOFTWARE, self._rng.randrange(5)),
             (SaslHandshakeRequest(mechanism=mechanism), version),
-            (SaslAuthenticateRequest(auth_bytes=token), self._chance.randrange(3)),
+            (SaslAuthenticateRequest(auth_bytes=token), self._rng.randrange(3)),
         )
         request, version = requests[min(step, 2)]
-        return framed(request, version, self._chance.randrange(LAST_ID))[4:]
+        return framed(request, version, self._rng.randrange(LAST_ID))[4:]
 
-    async def _gets_in(self, channel: Channel) -> bool:
+    async def _is_authenticated(self, channel: Channel) -> bool:
         """Return whether the broker serves a Metadata request on this connection."""
         channel.write(framed(MetadataRequest(topics=None), 9, LAST_ID))
         reply = await channel.read()
@@ -197,42 +197,42 @@ class LoginFuzzer(DoorFuzzer):
         return bool(response.brokers)
 
 
-class TlsFuzzer(DoorFuzzer):
+class TlsFuzzer(SecuredListenerFuzzer):
     """A fuzzer that sends corrupted TLS records and plaintext requests to a TLS listener."""
 
-    def __init__(self, seed: int, guarded: Guarded) -> None:
+    def __init__(self, seed: int, guarded: SecuredBroker) -> None:
         super().__init__(seed, guarded, "SSL")
         older = ssl.create_default_context(cafile=guarded.certificates.ca)
         older.maximum_version = ssl.TLSVersion.TLSv1_2
         self._contexts = (self._context, older)
 
-    async def _enter(self) -> Channel:
+    async def _connect(self) -> Channel:
         return await Channel.open(self._address, self._context)
 
-    async def _visit(self) -> None:
+    async def _attempt(self) -> None:
         reader, writer = await asyncio.open_connection(*self._address)
         try:
-            if self._chance.random() < 0.15:
+            if self._rng.random() < 0.15:
                 frame = framed(SOFTWARE, 3, 1)
                 writer.write(self._damage(frame, 8, is_looked_at=False).frame)
                 self._count("plain")
-                check_records(await _to_the_end(reader, writer))
+                check_records(await _read_to_eof(reader, writer))
             else:
-                await self._shake_hands(reader, writer)
+                await self._handshake(reader, writer)
         finally:
             writer.transport.abort()
 
-    async def _shake_hands(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handshake(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Perform a TLS handshake and send a request, with one of the client's three flights mutated."""
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        tls = self._chance.choice(self._contexts).wrap_bio(incoming, outgoing, server_hostname="localhost")
-        damaged, way, flight = self._chance.randrange(3), "unchanged", 0
-        good, said, answer = self._good(), b"", b""
+        tls = self._rng.choice(self._contexts).wrap_bio(incoming, outgoing, server_hostname="localhost")
+        damaged, mutation, flight = self._rng.randrange(3), "unchanged", 0
+        good, received_bytes, response = self._valid_request(), b"", b""
         is_done = is_asked = False
         while True:
             try:
                 if is_done:
-                    answer = tls.read(1 << 16)
+                    response = tls.read(1 << 16)
                     break
                 tls.do_handshake()
                 is_done = True
@@ -247,51 +247,51 @@ class TlsFuzzer(DoorFuzzer):
             if data:
                 if flight == damaged:
                     mutant = self._damage(data, RECORD_HEADER.size)
-                    way, data = mutant.way, mutant.frame
+                    mutation, data = mutant.mutation, mutant.frame
                 flight += 1
                 writer.write(data)
                 if is_done and not is_asked:
                     continue
-            if way != "unchanged":
-                said += await _to_the_end(reader, writer)
+            if mutation != "unchanged":
+                received_bytes += await _read_to_eof(reader, writer)
                 break
             received = await reader.read(1 << 16)
             if not received:
                 break
-            said += received
+            received_bytes += received
             incoming.write(received)
-        check_records(said)
-        if way == "unchanged":
-            check_good(answer[SIZE.size :], good)
-        self._count("answered" if answer else "refused")
+        check_records(received_bytes)
+        if mutation == "unchanged":
+            check_valid_response(response[SIZE.size :], good)
+        self._count("answered" if response else "refused")
 
 
-def check_records(said: bytes) -> None:
+def check_records(received_bytes: bytes) -> None:
     """Raise Defect unless the received bytes are TLS records."""
     at = 0
-    while at + RECORD_HEADER.size <= len(said):
-        kind, version, size = RECORD_HEADER.unpack_from(said, at)
+    while at + RECORD_HEADER.size <= len(received_bytes):
+        kind, version, size = RECORD_HEADER.unpack_from(received_bytes, at)
         is_version = version >> 8 == 3 or kind == ALERT  # An alert echoes the client's version, even an invalid one.
         if kind not in RECORD_KINDS or not is_version or size > LARGEST_RECORD:
-            raise Defect(f"the TLS listener sent non-TLS bytes: {said[at : at + 100].hex()}")
+            raise Defect(f"the TLS listener sent non-TLS bytes: {received_bytes[at : at + 100].hex()}")
         at += RECORD_HEADER.size + size
 
 
-async def _to_the_end(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
+async def _read_to_eof(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
     """Read until the broker closes the connection. Send EOF if the broker is waiting for the rest of a record."""
-    said = b""
+    received_bytes = b""
     with suppress(OSError):
         while True:
             try:
-                async with asyncio.timeout(PATIENCE_S / 10):
+                async with asyncio.timeout(PIPELINED_TIMEOUT_S / 10):
                     received = await reader.read(1 << 16)
             except TimeoutError:
                 writer.write_eof()
                 continue
             if not received:
                 break
-            said += received
-    return said
+            received_bytes += received
+    return received_bytes
 
 
 async def _waited_for(what: Any) -> Any:
@@ -309,7 +309,7 @@ def _by_password(mechanism: str, **options: str) -> ClientLogin:
         "sasl.mechanism": mechanism,
         "sasl.jaas.config": jaas(mechanism, **options),
     }
-    login = client_access(properties, "the fuzzer", Env.real()).login
+    login = client_security_from_properties(properties, "the fuzzer", Env.real()).login
     assert login is not None
     return login
 
@@ -321,18 +321,20 @@ def _by_token(token: str) -> ClientLogin:
     return ClientLogin("OAUTHBEARER", lambda: OAuthBearerClient(get))
 
 
-def fuzz_logins(frames: int, seed: int, directory: Path) -> Tally:
+def fuzz_sasl(frames: int, seed: int, directory: Path) -> FuzzStats:
     """Fuzz the SASL listeners of a new broker. Raise Defect on a failure."""
-    return _fuzz(LoginFuzzer, frames, seed, directory)
+    return _fuzz(SaslFuzzer, frames, seed, directory)
 
 
-def fuzz_tls(frames: int, seed: int, directory: Path) -> Tally:
+def fuzz_tls(frames: int, seed: int, directory: Path) -> FuzzStats:
     """Fuzz the TLS listener of a new broker. Raise Defect on a failure."""
     return _fuzz(TlsFuzzer, frames, seed, directory)
 
 
-def _fuzz(kind: Callable[[int, Guarded], DoorFuzzer], frames: int, seed: int, directory: Path) -> Tally:
-    guarded = Guarded(directory)
+def _fuzz(
+    kind: Callable[[int, SecuredBroker], SecuredListenerFuzzer], frames: int, seed: int, directory: Path
+) -> FuzzStats:
+    guarded = SecuredBroker(directory)
     with guarded.cluster as cluster:
         fuzzer = kind(seed, guarded)
         drive(fuzzer, frames, seed, cluster.broker)

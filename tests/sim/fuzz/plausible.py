@@ -48,13 +48,13 @@ CONFIGS = (
 FEATURES = ("metadata.version", "kraft.version", "group.version", "transaction.version", "nothing", "")
 
 
-class Plausible:
+class RequestGenerator:
     """A generator of random requests. `members` holds member IDs collected from responses."""
 
-    def __init__(self, chance: random.Random, topic_ids: list[bytes]) -> None:
-        self._chance = chance
+    def __init__(self, rng: random.Random, topic_ids: list[bytes]) -> None:
+        self._rng = rng
         self._topic_ids = topic_ids
-        self._batches = Batches(chance)
+        self._batches = Batches(rng)
         self.members: list[str] = []
 
     def request(self, kind: type[Request], version: int) -> Request:
@@ -67,19 +67,19 @@ class Plausible:
         values = {one.name: self._content(message, one, version) for one in struct.fields if version in one.versions}
         made: Struct = struct(**values)
         flexible = message.FLEXIBLE is not None and version >= message.FLEXIBLE
-        if flexible and self._chance.random() < 0.02:
-            made.unknown_tagged_fields = {self._chance.randrange(50, 20_000): self._chance.randbytes(5)}
+        if flexible and self._rng.random() < 0.02:
+            made.unknown_tagged_fields = {self._rng.randrange(50, 20_000): self._rng.randbytes(5)}
         return made
 
     def _content(self, message: type[Request], one: Field, version: int) -> Any:
-        chance = self._chance
-        if one.nullable != NO_VERSIONS and version in one.nullable and chance.random() < 0.2:
+        rng = self._rng
+        if one.nullable != NO_VERSIONS and version in one.nullable and rng.random() < 0.2:
             return None
         if not one.is_array:
             return self._item(message, one, version)
-        count = chance.choice((0, 1, 1, 1, 2, 2, 3)) if chance.random() < 0.99 else 200
+        count = rng.choice((0, 1, 1, 1, 2, 2, 3)) if rng.random() < 0.99 else 200
         items = [self._item(message, one, version) for _ in range(count)]
-        if items and chance.random() < 0.1:
+        if items and rng.random() < 0.1:
             items.append(items[0])
         return items
 
@@ -87,139 +87,139 @@ class Plausible:
         if isinstance(one.type, StructMeta):
             return self._struct(message, one.type, version)
         special = getattr(self, f"_of_{one.name}", None)
-        if special is not None and self._chance.random() < 0.9:
+        if special is not None and self._rng.random() < 0.9:
             found = special(message)
             if found is not None or (one.nullable != NO_VERSIONS and version in one.nullable):
                 return found
         return self._primitive(one.type)
 
     def _primitive(self, kind: str) -> Any:
-        chance = self._chance
+        rng = self._rng
         match kind:
             case "Bool":
-                return chance.random() < 0.5
+                return rng.random() < 0.5
             case "String":
-                return chance.choice(WORDS)
+                return rng.choice(WORDS)
             case "Bytes":
-                return chance.randbytes(chance.choice((0, 1, 30, 300)))
+                return rng.randbytes(rng.choice((0, 1, 30, 300)))
             case "Uuid":
-                return chance.choice((ZERO_UUID, chance.randbytes(16), bytes(15) + b"\1"))
+                return rng.choice((ZERO_UUID, rng.randbytes(16), bytes(15) + b"\1"))
             case "Records":
                 return self._batches.records()
             case "Float64":
-                return chance.random()
+                return rng.random()
             case _:
-                return chance.choice(INT_EDGES[kind])
+                return rng.choice(INT_EDGES[kind])
 
     # Each `_of_NAME` method generates values for the fields called NAME in any request.
 
     def _of_name(self, message: type[Request]) -> str:
         name = message.__name__
         if name in ("AlterConfigsRequest", "IncrementalAlterConfigsRequest"):
-            return self._chance.choice(CONFIGS)[0]
+            return self._rng.choice(CONFIGS)[0]
         return "range" if name == "JoinGroupRequest" else self._of_topic(message)
 
     def _of_topic(self, message: type[Request]) -> str:
-        if message.__name__ == "CreateTopicsRequest" and self._chance.random() < 0.3:
-            return f"made-{self._chance.randrange(20)}"
-        return self._chance.choice(TOPICS)
+        if message.__name__ == "CreateTopicsRequest" and self._rng.random() < 0.3:
+            return f"made-{self._rng.randrange(20)}"
+        return self._rng.choice(TOPICS)
 
     _of_topic_name = _of_topic_names = _of_topic
 
     def _of_resource_name(self, message: type[Request]) -> str:
-        return self._chance.choice((*TOPICS, "", "1", "2", "g", "one"))
+        return self._rng.choice((*TOPICS, "", "1", "2", "g", "one"))
 
     def _of_value(self, message: type[Request]) -> str | None:
         if message.__name__ == "AlterClientQuotasRequest":  # Quota values are numbers.
             return None
-        return self._chance.choice(CONFIGS)[1]
+        return self._rng.choice(CONFIGS)[1]
 
     def _of_configuration_keys(self, message: type[Request]) -> str:
-        return self._chance.choice(CONFIGS)[0]
+        return self._rng.choice(CONFIGS)[0]
 
     def _of_resource_type(self, message: type[Request]) -> int:
-        return self._chance.choice((2, 2, 4, 8, 16, 32, 0, 99))
+        return self._rng.choice((2, 2, 4, 8, 16, 32, 0, 99))
 
     def _of_topic_id(self, message: type[Request]) -> bytes:
-        return self._chance.choice((*self._topic_ids, ZERO_UUID, self._chance.randbytes(16)))
+        return self._rng.choice((*self._topic_ids, ZERO_UUID, self._rng.randbytes(16)))
 
     def _of_group_id(self, message: type[Request]) -> str:
-        return self._chance.choice(GROUPS)
+        return self._rng.choice(GROUPS)
 
     _of_groups = _of_groups_names = _of_key = _of_coordinator_keys = _of_group_id
 
     def _of_member_id(self, message: type[Request]) -> str:
-        return self._chance.choice((*self.members[-5:], "", "nobody"))
+        return self._rng.choice((*self.members[-5:], "", "nobody"))
 
     def _of_group_instance_id(self, message: type[Request]) -> str:
-        return self._chance.choice(("", "one", "two"))
+        return self._rng.choice(("", "one", "two"))
 
     def _of_protocol_type(self, message: type[Request]) -> str:
-        return self._chance.choice(PROTOCOLS)
+        return self._rng.choice(PROTOCOLS)
 
     def _of_protocol_name(self, message: type[Request]) -> str:
-        return self._chance.choice(("range", "", "none"))
+        return self._rng.choice(("range", "", "none"))
 
     def _of_metadata(self, message: type[Request]) -> bytes:
-        return b"\0\1" + ConsumerProtocolSubscription(topics=list(TOPICS[: self._chance.randrange(4)])).encode(1)
+        return b"\0\1" + ConsumerProtocolSubscription(topics=list(TOPICS[: self._rng.randrange(4)])).encode(1)
 
     def _of_timeout_ms(self, message: type[Request]) -> int:
-        return self._chance.choice((-1, 0, 1, 5, 20))
+        return self._rng.choice((-1, 0, 1, 5, 20))
 
     _of_max_wait_ms = _of_rebalance_timeout_ms = _of_timeout_ms
 
     def _of_session_timeout_ms(self, message: type[Request]) -> int:
-        return self._chance.choice((0, 100, 100, 200, 6000))
+        return self._rng.choice((0, 100, 100, 200, 6000))
 
     def _of_partition_index(self, message: type[Request]) -> int:
-        return self._chance.choice((0, 0, 0, 1, 2, 3, -1, 2**31 - 1))
+        return self._rng.choice((0, 0, 0, 1, 2, 3, -1, 2**31 - 1))
 
     _of_partition = _of_index = _of_partitions = _of_partition_indexes = _of_partition_index
 
     def _of_num_partitions(self, message: type[Request]) -> int:
-        return self._chance.choice((1, 1, 2, 3, -1, 0, -2, 10))
+        return self._rng.choice((1, 1, 2, 3, -1, 0, -2, 10))
 
     _of_count = _of_num_partitions
 
     def _of_replication_factor(self, message: type[Request]) -> int:
-        return self._chance.choice((1, 1, -1, 0, 2, -2))
+        return self._rng.choice((1, 1, -1, 0, 2, -2))
 
     def _of_broker_ids(self, message: type[Request]) -> int:
-        return self._chance.choice((1, 1, 1, 2, -1))
+        return self._rng.choice((1, 1, 1, 2, -1))
 
     _of_replicas = _of_broker_ids
 
     def _of_broker_id(self, message: type[Request]) -> int:
-        return self._chance.choice((-1, 77, 2**31 - 1))
+        return self._rng.choice((-1, 77, 2**31 - 1))
 
     def _of_replica_id(self, message: type[Request]) -> int:
-        return self._chance.choice((-1, -1, -1, -2, 1, 7))
+        return self._rng.choice((-1, -1, -1, -2, 1, 7))
 
     def _of_acks(self, message: type[Request]) -> int:
-        return self._chance.choice((-1, -1, 1, 1, 0, 2))
+        return self._rng.choice((-1, -1, 1, 1, 0, 2))
 
     def _of_transactional_id(self, message: type[Request]) -> str | None:
-        return self._chance.choice((None, None, None, "t", ""))
+        return self._rng.choice((None, None, None, "t", ""))
 
     def _of_feature(self, message: type[Request]) -> str:
-        return self._chance.choice(FEATURES)
+        return self._rng.choice(FEATURES)
 
     def _of_max_version_level(self, message: type[Request]) -> int:
-        return self._chance.choice((-1, 99, 1000))
+        return self._rng.choice((-1, 99, 1000))
 
     def _of_fetch_offset(self, message: type[Request]) -> int:
-        return self._chance.choice((0, 0, 1, 2, -1, 10**9))
+        return self._rng.choice((0, 0, 1, 2, -1, 10**9))
 
     def _of_session_id(self, message: type[Request]) -> int:
-        return self._chance.choice((0, 0, 0, 1, -1, self._chance.randrange(2**31)))
+        return self._rng.choice((0, 0, 0, 1, -1, self._rng.randrange(2**31)))
 
     def _of_session_epoch(self, message: type[Request]) -> int:
-        return self._chance.choice((-1, 0, 0, 1, 2))
+        return self._rng.choice((-1, 0, 0, 1, 2))
 
     def _of_max_bytes(self, message: type[Request]) -> int:
-        return self._chance.choice((0, 1, 1 << 20, 1 << 20, 2**31 - 1, -1))
+        return self._rng.choice((0, 1, 1 << 20, 1 << 20, 2**31 - 1, -1))
 
     _of_partition_max_bytes = _of_max_bytes
 
     def _of_min_bytes(self, message: type[Request]) -> int:
-        return self._chance.choice((0, 1, 1, 100, 2**31 - 1))
+        return self._rng.choice((0, 1, 1, 100, 2**31 - 1))

@@ -37,11 +37,11 @@ from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.schema import Request
 from blumfeld.testing import Cluster
 from blumfeld.testing.cluster import BrokerHandle
-from tests.company import heavy_neighbours
+from tests.company import noisy_clients
 from tests.protocol.golden.exchanges import clients, golden
 from tests.sim.fuzz.batches import Batches, make_bombs
 from tests.sim.fuzz.mutate import Mutant, Mutator
-from tests.sim.fuzz.plausible import Plausible
+from tests.sim.fuzz.plausible import RequestGenerator
 
 CONNECTIONS = 12
 MAX_GROWTH_BYTES = 64 << 20
@@ -49,9 +49,9 @@ MAX_LOG_BYTES = 1 << 20
 MAX_FILES_LEFT = 60
 """Enough for open segment files, but far below the thousands of connections that a run opens."""
 WARM_UP = 500
-PATIENCE_S = 0.15
+PIPELINED_TIMEOUT_S = 0.15
 """How long the valid request may wait behind a mutated frame before it is sent on a new connection."""
-ANSWER_S = 20.0
+RESPONSE_TIMEOUT_S = 20.0
 """The timeout of a valid request on its own connection."""
 SWEEP_EVERY = 2_000
 STEADY = "steady"
@@ -84,10 +84,10 @@ class Defect(AssertionError):
 
 
 @dataclass
-class Tally:
+class FuzzStats:
     """The statistics of a fuzz run."""
 
-    ways: Counter[str] = field(default_factory=Counter)
+    mutations: Counter[str] = field(default_factory=Counter)
     outcomes: Counter[str] = field(default_factory=Counter)
     sent: int = 0
     reached: int = 0
@@ -97,11 +97,11 @@ class Tally:
     files_left: int = 0
 
     def __str__(self) -> str:
-        ways = ", ".join(f"{way} {count}" for way, count in self.ways.most_common())
+        mutations = ", ".join(f"{mutation} {count}" for mutation, count in self.mutations.most_common())
         outcomes = ", ".join(f"{what} {count}" for what, count in self.outcomes.most_common())
         return (
             f"{self.sent} frames, {100 * self.reached // max(self.sent, 1)} % to a body decoder\n"
-            f"  {ways}\n  {outcomes}\n"
+            f"  {mutations}\n  {outcomes}\n"
             f"  RSS {self.rss_before >> 20} → {self.rss_after >> 20} MiB, log {self.log_bytes} bytes, "
             f"{self.files_left:+} files open"
         )
@@ -139,15 +139,15 @@ class Fuzzer:
     NODE_ID = 1
 
     def __init__(self, seed: int, address: tuple[str, int], pid: int, table: Mapping[int, Api] = SERVED) -> None:
-        self.tally = Tally()
+        self.tally = FuzzStats()
         self._table = table
         self._cases = cases(table)
         self._address = address
         self._pid = pid
-        self._chance = random.Random(seed)
+        self._rng = random.Random(seed)
         self._topic_ids: list[bytes] = []
-        self._plausible = Plausible(self._chance, self._topic_ids)
-        self._mutator = Mutator(self._chance)
+        self._plausible = RequestGenerator(self._rng, self._topic_ids)
+        self._mutator = Mutator(self._rng)
         self._golden = [exchange.request for client in clients() for exchange in golden(client)]
         self._good_id = FIRST_GOOD_ID
         self._left = 0
@@ -177,40 +177,40 @@ class Fuzzer:
             mutant = self._mutant()
             self._recent.append(mutant)
             self.tally.sent += 1
-            self.tally.ways[mutant.way] += 1
+            self.tally.mutations[mutant.mutation] += 1
             self.tally.reached += mutant.reaches_decoder(self._table)
             try:
                 channel = await self._try(channel or await Channel.open(self._address), mutant)
             except (Defect, ProtocolError, OSError) as error:
-                raise Defect(f"{error!r} after {mutant.way} {describe(mutant)}\n{self.history()}") from error
+                raise Defect(f"{error!r} after {mutant.mutation} {describe(mutant)}\n{self.history()}") from error
         if channel is not None:
             channel.abort()
 
     def history(self) -> str:
         """Describe the most recent mutated frames, oldest first."""
-        return "\n".join(f"  {mutant.way}: {describe(mutant)}" for mutant in self._recent)
+        return "\n".join(f"  {mutant.mutation}: {describe(mutant)}" for mutant in self._recent)
 
     # Frames
 
     def _mutant(self) -> Mutant:
-        if self._chance.random() < 0.05:
-            frame = self._chance.choice(self._golden)
+        if self._rng.random() < 0.05:
+            frame = self._rng.choice(self._golden)
         else:
-            key, version = self._chance.choice(self._cases)
+            key, version = self._rng.choice(self._cases)
             request = self._plausible.request(request_class(key), version)
-            client_id = self._chance.choice(("fuzz", "fuzz", None, "", "__admin_client"))
-            frame = framed(request, version, self._chance.randrange(FIRST_GOOD_ID), client_id)[4:]
+            client_id = self._rng.choice(("fuzz", "fuzz", None, "", "__admin_client"))
+            frame = framed(request, version, self._rng.randrange(FIRST_GOOD_ID), client_id)[4:]
         while True:
             mutant = self._mutator.mutate(frame, len(frame) - len(decode_request_header(frame)[1]))
             if not unregisters(mutant.frame, self.NODE_ID):
                 return mutant
 
-    def _good(self) -> tuple[int, Request, int]:
+    def _valid_request(self) -> tuple[int, Request, int]:
         """Return a correlation ID, a valid request and its version."""
         self._good_id += 1
         choice = self._good_id % 8
         if choice == 0:
-            partition = ProduceRequest.Topic.Partition(index=0, records=self._batches.sound())
+            partition = ProduceRequest.Topic.Partition(index=0, records=self._batches.valid())
             topic = ProduceRequest.Topic(name=STEADY, partition_data=[partition])
             return self._good_id, ProduceRequest(acks=-1, timeout_ms=5000, topic_data=[topic]), 9
         if choice == 1:
@@ -226,23 +226,23 @@ class Fuzzer:
             await asyncio.sleep(0)
             channel.abort()
             self._count("broken off")
-            await self._ask_elsewhere()
+            await self._check_new_connection()
             return None
-        good = self._good()
+        good = self._valid_request()
         channel.write(mutant.data + framed(good[1], good[2], good[0]))
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(PIPELINED_TIMEOUT_S):
                 kept = await self._read_until(channel, good, mutant)
         except TimeoutError:
             channel.abort()
             self._count("kept waiting")
-            await self._ask_elsewhere()
+            await self._check_new_connection()
             return None
         if kept:
             return channel
         channel.abort()
         self._count("closed")
-        await self._ask_elsewhere()
+        await self._check_new_connection()
         return None
 
     async def _read_until(self, channel: Channel, good: tuple[int, Request, int], mutant: Mutant) -> bool:
@@ -253,7 +253,7 @@ class Fuzzer:
             if reply is None:
                 return False
             if struct.unpack_from(">i", reply)[0] == good[0]:
-                check_good(reply, good)
+                check_valid_response(reply, good)
                 if not answered:
                     self._count("no reply")
                 return True
@@ -263,18 +263,18 @@ class Fuzzer:
             self._count("answered")
             self._learn(check_reply(reply, mutant.frame))
 
-    async def _ask_elsewhere(self) -> None:
-        good = self._good()
+    async def _check_new_connection(self) -> None:
+        good = self._valid_request()
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 channel = await Channel.open(self._address)
                 channel.write(framed(good[1], good[2], good[0]))
                 reply = await channel.read()
         except (TimeoutError, OSError) as error:
-            raise Defect(f"no response to a valid request within {ANSWER_S:.0f} s: {error!r}") from error
+            raise Defect(f"no response to a valid request within {RESPONSE_TIMEOUT_S:.0f} s: {error!r}") from error
         if reply is None:
             raise Defect("the broker closed the connection of a valid request")
-        check_good(reply, good)
+        check_valid_response(reply, good)
         channel.abort()
 
     def _count(self, outcome: str) -> None:
@@ -328,7 +328,7 @@ class Fuzzer:
         self._good_id += 1
         channel.write(framed(request, version, self._good_id))
         asking: Awaitable[bytes | None] = channel.read()
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             reply = await asking
         channel.abort()
         if reply is None:
@@ -341,7 +341,7 @@ def framed(request: Request, version: int, correlation_id: int, client_id: str |
     return b"".join(map(bytes, encode_request(type(request).KEY, version, correlation_id, client_id, request)))
 
 
-def check_good(reply: bytes, good: tuple[int, Request, int]) -> None:
+def check_valid_response(reply: bytes, good: tuple[int, Request, int]) -> None:
     """Raise Defect unless `reply` is a successful response to the valid request."""
     correlation_id, request, version = good
     answered_id, response = decode_response(reply, type(request).KEY, version)
@@ -411,7 +411,7 @@ def open_files(pid: int) -> int:
 class ControllerFuzzer(Fuzzer):
     """A fuzzer for a controller listener, which needs no topics."""
 
-    def _good(self) -> tuple[int, Request, int]:
+    def _valid_request(self) -> tuple[int, Request, int]:
         self._good_id += 1
         return self._good_id, ApiVersionsRequest(), 0
 
@@ -422,7 +422,7 @@ class ControllerFuzzer(Fuzzer):
         """Delete no topics."""
 
 
-def fuzz_controller(frames: int, seed: int) -> Tally:
+def fuzz_controller(frames: int, seed: int) -> FuzzStats:
     """Fuzz the controller listener of one of three nodes, then check that the cluster still works."""
     with Cluster(brokers=3, config={"group.initial.rebalance.delay.ms": "0"}) as cluster:
         broker = cluster.broker
@@ -434,13 +434,13 @@ def fuzz_controller(frames: int, seed: int) -> Tally:
     return fuzzer.tally
 
 
-def fuzz(frames: int, seed: int, data: Path) -> Tally:
+def fuzz(frames: int, seed: int, data: Path) -> FuzzStats:
     """Fuzz a new broker with the data directory `data`. Raise Defect on a failure."""
     config = {"group.initial.rebalance.delay.ms": "0", "log.retention.check.interval.ms": "2000"}
     with Cluster(data=data, config=config) as cluster:
         broker = cluster.broker
         fuzzer = Fuzzer(seed, (broker.host, broker.port), broker.pid)
-        with heavy_neighbours([f"{broker.host}:{broker.port}"], STEADY, seed):
+        with noisy_clients([f"{broker.host}:{broker.port}"], STEADY, seed):
             drive(fuzzer, frames, seed, broker)
     return fuzzer.tally
 
@@ -456,7 +456,7 @@ def drive(fuzzer: Fuzzer, frames: int, seed: int, broker: BrokerHandle) -> None:
     if not broker.is_running:
         raise Defect(f"seed {seed}: the broker exited:\n{log.read_text()[-6000:]}")
     fuzzer.tally.files_left = _settled(broker.pid, files) - files
-    _judge(fuzzer.tally, log.read_text(), seed)
+    _check_resources(fuzzer.tally, log.read_text(), seed)
 
 
 def _settled(pid: int, at_most: int) -> int:
@@ -467,7 +467,7 @@ def _settled(pid: int, at_most: int) -> int:
     return open_files(pid)
 
 
-def _judge(tally: Tally, log: str, seed: int) -> None:
+def _check_resources(tally: FuzzStats, log: str, seed: int) -> None:
     tally.log_bytes = len(log)
     if "Traceback" in log:
         raise Defect(f"seed {seed}: a traceback in the log\n{tally}\n{log[log.index('Traceback') - 2000 :][:6000]}")

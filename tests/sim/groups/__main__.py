@@ -10,10 +10,10 @@ from __future__ import annotations
 import sys
 
 from tests.sim.groups.plants import PLANTS
-from tests.sim.groups.world import FAULTS, HAPPENINGS, World
+from tests.sim.groups.world import EVENTS, FAULTS, World
 from tests.sim.seeds import Simulation
 
-SIMULATION = Simulation("groups", World, (*FAULTS, *HAPPENINGS), PLANTS)
+SIMULATION = Simulation("groups", World, (*FAULTS, *EVENTS), PLANTS)
 run_seeds, find_plant = SIMULATION.run_seeds, SIMULATION.find_plant
 
 if __name__ == "__main__":

@@ -32,7 +32,7 @@ SESSION_MS = 3_000
 COMMIT_MS = 800
 VERSION = 1
 
-Place = tuple[bytes, int]
+TopicPartition = tuple[bytes, int]
 """A topic ID and partition index."""
 
 
@@ -46,7 +46,7 @@ class Subscription(NamedTuple):
 class Reader:
     """The base class of the simulated group members."""
 
-    WORD = ""
+    NAME_PREFIX = ""
     """The prefix of the member's name."""
 
     def __init__(self, world: World, name: str, group_id: str, subscription: Subscription, instance_id: str | None):
@@ -55,10 +55,10 @@ class Reader:
         self.group_id = group_id
         self.subscription = subscription
         self.instance_id = instance_id
-        self.positions: dict[Place, int] = {}
+        self.positions: dict[TopicPartition, int] = {}
         """The position in each owned partition, or -1 until the committed offset is fetched."""
         self.is_alive = False
-        self.life = 0
+        self.incarnation = 0
         """The incarnation number. Responses to an earlier incarnation are ignored."""
         self.last_arrival = 0
 
@@ -67,22 +67,24 @@ class Reader:
 
     def ask(self, decide: Callable[..., Any], resume: Callable[[Any], None], timeout_ms: int = 1_500) -> None:
         """Send a request. `resume` receives the response, an error code, or None after a timeout."""
-        life = self.life
-        self.world.send(self, decide, lambda answer: resume(answer) if life == self.life else None, timeout_ms)
+        incarnation = self.incarnation
+        self.world.send(
+            self, decide, lambda response: resume(response) if incarnation == self.incarnation else None, timeout_ms
+        )
 
     def later(self, delay_ms: int, call: Callable[[], None]) -> None:
-        life = self.life
-        self.world.after(delay_ms, lambda: call() if life == self.life else None)
+        incarnation = self.incarnation
+        self.world.after(delay_ms, lambda: call() if incarnation == self.incarnation else None)
 
     def begin(self) -> None:
-        self.life += 1
+        self.incarnation += 1
         self.is_alive = True
         self.positions = {}
-        self.later(COMMIT_MS, self._read_on)
+        self.later(COMMIT_MS, self._consume)
 
     def die(self) -> None:
         """Crash without leaving the group."""
-        self.life += 1
+        self.incarnation += 1
         self.is_alive = False
         self.positions = {}
 
@@ -92,17 +94,19 @@ class Reader:
         """Return the member ID and the member epoch or generation."""
         raise NotImplementedError
 
-    def own(self, places: Collection[Place]) -> None:
+    def own(self, topic_partitions: Collection[TopicPartition]) -> None:
         """Take ownership of new partitions and fetch their committed offsets."""
-        for place in places:
-            self.positions[place] = -1
-        if places:
+        for topic_partition in topic_partitions:
+            self.positions[topic_partition] = -1
+        if topic_partitions:
             self._find_positions()
 
     def _find_positions(self) -> None:
         names = self.world.topics
         wanted: dict[bytes, list[int]] = {}
-        for topic_id, partition in (place for place, position in self.positions.items() if position < 0):
+        for topic_id, partition in (
+            topic_partition for topic_partition, position in self.positions.items() if position < 0
+        ):
             wanted.setdefault(topic_id, []).append(partition)
         topics = [
             OffsetFetchRequest.Group.Topic(name=topic.name, topic_id=topic_id, partition_indexes=partitions)
@@ -116,24 +120,24 @@ class Reader:
             group_id=self.group_id, member_id=member_id, member_epoch=epoch, topics=topics
         )
 
-        def found(answer: Any) -> None:
-            if answer is None or isinstance(answer, ErrorCode) or answer.groups[0].error_code:
+        def found(response: Any) -> None:
+            if response is None or isinstance(response, ErrorCode) or response.groups[0].error_code:
                 self.later(100, self._find_positions)
                 return
-            for topic in answer.groups[0].topics:
+            for topic in response.groups[0].topics:
                 for partition in topic.partitions:
-                    place = (topic.topic_id, partition.partition_index)
-                    if self.positions.get(place) == -1:
-                        self.positions[place] = max(partition.committed_offset, 0)
+                    topic_partition = (topic.topic_id, partition.partition_index)
+                    if self.positions.get(topic_partition) == -1:
+                        self.positions[topic_partition] = max(partition.committed_offset, 0)
 
         self.ask(lambda machine, ticket, _: machine.fetch(request, ticket, require_stable=False), found)
 
-    def _read_on(self) -> None:
-        for place, position in self.positions.items():
+    def _consume(self) -> None:
+        for topic_partition, position in self.positions.items():
             if position >= 0:
-                self.positions[place] = position + self.world.random.randrange(3)
+                self.positions[topic_partition] = position + self.world.random.randrange(3)
         self.commit(lambda: None)
-        self.later(COMMIT_MS, self._read_on)
+        self.later(COMMIT_MS, self._consume)
 
     def commit(self, then: Callable[[], None]) -> None:
         """Commit the current positions, and call `then` whether or not the commit succeeds."""
@@ -169,34 +173,34 @@ class Reader:
 class Consumer(Reader):
     """A member that uses the consumer protocol (KIP-848), with one heartbeat in flight at a time."""
 
-    WORD = "new"
+    NAME_PREFIX = "new"
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self.member_id = ""
         self.epoch = 0
-        self._says_all = True
-        self._said: frozenset[Place] | None = None
-        self._is_giving_up = False
-        self._wanted: set[Place] = set()
+        self._sends_all_fields = True
+        self._reported: frozenset[TopicPartition] | None = None
+        self._is_revoking = False
+        self._wanted: set[TopicPartition] = set()
 
     def identity(self) -> tuple[str, int]:
         return self.member_id, self.epoch
 
     def begin(self) -> None:
         super().begin()
-        self.member_id = f"{self.name}-{self.life}"
+        self.member_id = f"{self.name}-{self.incarnation}"
         self._abandon()
-        self._beat()
+        self._send_heartbeat()
 
     def _abandon(self) -> None:
         self.positions = {}
-        self.epoch, self._says_all, self._said = 0, True, None
-        self._is_giving_up, self._wanted = False, set()
+        self.epoch, self._sends_all_fields, self._reported = 0, True, None
+        self._is_revoking, self._wanted = False, set()
 
     def leave(self) -> None:
         """Commit and leave the group. A static member may leave only temporarily."""
-        self.life += 1
+        self.incarnation += 1
         member_id, epoch = self.identity()
         is_coming_back = self.instance_id is not None and self.world.random.random() < 0.7
         request = ConsumerGroupHeartbeatRequest(
@@ -217,13 +221,13 @@ class Consumer(Reader):
 
     def subscribe(self, subscription: Subscription) -> None:
         self.subscription = subscription
-        self._says_all = True
+        self._sends_all_fields = True
 
     def _heartbeat(self, request: ConsumerGroupHeartbeatRequest) -> Callable[..., Any]:
         client = Client(self.name, "/127.0.0.1")
         return lambda machine, ticket, now: machine.consumer.heartbeat(request, client, ticket, now)
 
-    def _beat(self) -> None:
+    def _send_heartbeat(self) -> None:
         owned = frozenset(self.positions)
         by_topic: dict[bytes, list[int]] = {}
         for topic_id, partition in sorted(owned):
@@ -231,64 +235,68 @@ class Consumer(Reader):
         request = ConsumerGroupHeartbeatRequest(
             group_id=self.group_id, member_id=self.member_id, member_epoch=self.epoch, instance_id=self.instance_id
         )
-        if self._says_all:
+        if self._sends_all_fields:
             request.rebalance_timeout_ms = REBALANCE_MS
             request.subscribed_topic_names = list(self.subscription.names)
             request.subscribed_topic_regex = self.subscription.regex
-        if self._says_all or owned != self._said:
+        if self._sends_all_fields or owned != self._reported:
             request.topic_partitions = [
                 ConsumerGroupHeartbeatRequest.TopicPartitions(topic_id=topic_id, partitions=partitions)
                 for topic_id, partitions in by_topic.items()
             ]
-        says_all, self._says_all, self._said = self._says_all, False, owned
+        says_all, self._sends_all_fields, self._reported = self._sends_all_fields, False, owned
 
-        def heard(answer: Any) -> None:
-            self._says_all |= says_all and (answer is None or isinstance(answer, ErrorCode))
-            self._hear(answer)
-            self.later(0 if self.epoch == 0 and self._said is None else HEARTBEAT_MS, self._beat)
+        def on_response(response: Any) -> None:
+            self._sends_all_fields |= says_all and (response is None or isinstance(response, ErrorCode))
+            self._handle_heartbeat_response(response)
+            self.later(0 if self.epoch == 0 and self._reported is None else HEARTBEAT_MS, self._send_heartbeat)
 
-        self.ask(self._heartbeat(request), heard)
+        self.ask(self._heartbeat(request), on_response)
 
-    def _hear(self, answer: Any) -> None:
-        if answer is None or isinstance(answer, ErrorCode):
-            self._says_all = True
+    def _handle_heartbeat_response(self, response: Any) -> None:
+        if response is None or isinstance(response, ErrorCode):
+            self._sends_all_fields = True
             return
-        error = ErrorCode(answer.error_code)
+        error = ErrorCode(response.error_code)
         if error is ErrorCode.NONE:
-            self.epoch = answer.member_epoch
-            if answer.assignment is not None:
-                places = {(t.topic_id, p) for t in answer.assignment.topic_partitions for p in t.partitions}
-                self._move_to(places)
+            self.epoch = response.member_epoch
+            if response.assignment is not None:
+                topic_partitions = {(t.topic_id, p) for t in response.assignment.topic_partitions for p in t.partitions}
+                self._move_to(topic_partitions)
         elif error is ErrorCode.UNRELEASED_INSTANCE_ID:
-            self._says_all = True
+            self._sends_all_fields = True
         else:
             self.world.count("fenced")
             self.world.note(self, "is fenced:", error.name)
             self._abandon()
 
-    def _move_to(self, places: set[Place]) -> None:
+    def _move_to(self, topic_partitions: set[TopicPartition]) -> None:
         """Revoke partitions after a delay, then take the partitions of the latest assignment."""
-        self._wanted = places
-        if self._is_giving_up:
+        self._wanted = topic_partitions
+        if self._is_revoking:
             return
-        if self.positions.keys() <= places:
-            self.own(sorted(places - self.positions.keys()))
+        if self.positions.keys() <= topic_partitions:
+            self.own(sorted(topic_partitions - self.positions.keys()))
             return
-        self._is_giving_up = True
+        self._is_revoking = True
 
-        def given_up() -> None:
-            self._is_giving_up = False
-            self.positions = {place: position for place, position in self.positions.items() if place in self._wanted}
+        def revoked() -> None:
+            self._is_revoking = False
+            self.positions = {
+                topic_partition: position
+                for topic_partition, position in self.positions.items()
+                if topic_partition in self._wanted
+            }
             self.own(sorted(self._wanted - self.positions.keys()))
 
-        slow = self.world.strikes("slow revocation")
-        self.later(2 * REBALANCE_MS if slow else self.world.random.randrange(200), lambda: self.commit(given_up))
+        slow = self.world.should_inject("slow revocation")
+        self.later(2 * REBALANCE_MS if slow else self.world.random.randrange(200), lambda: self.commit(revoked))
 
 
 class ClassicConsumer(Reader):
     """A member that uses the classic protocol with eager rebalancing."""
 
-    WORD = "old"
+    NAME_PREFIX = "old"
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
@@ -309,7 +317,7 @@ class ClassicConsumer(Reader):
         self._join()
 
     def leave(self) -> None:
-        self.life += 1
+        self.incarnation += 1
         request = LeaveGroupRequest(
             group_id=self.group_id,
             members=[LeaveGroupRequest.Member(member_id=self.member_id, group_instance_id=self.instance_id)],
@@ -328,18 +336,18 @@ class ClassicConsumer(Reader):
 
     def _rejoin(self, error: ErrorCode) -> None:
         """Commit, revoke all partitions and rejoin the group."""
-        life = self.life = self.life + 1
-        self.later(COMMIT_MS, self._read_on)
+        incarnation = self.incarnation = self.incarnation + 1
+        self.later(COMMIT_MS, self._consume)
         if error in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION, ErrorCode.FENCED_INSTANCE_ID):
             self.positions = {}
             self.member_id, self.generation = "", -1
 
-        def given_up() -> None:
-            if life == self.life:
+        def revoked() -> None:
+            if incarnation == self.incarnation:
                 self.positions = {}
                 self._join()
 
-        self.commit(given_up)
+        self.commit(revoked)
 
     def _join(self) -> None:
         subscription = ConsumerProtocolSubscription(topics=list(self.subscription.names))
@@ -354,22 +362,22 @@ class ClassicConsumer(Reader):
         )
         client = Client(self.name, "/127.0.0.1")
 
-        def joined(answer: Any) -> None:
-            if answer is None or isinstance(answer, ErrorCode):
+        def joined(response: Any) -> None:
+            if response is None or isinstance(response, ErrorCode):
                 self.later(100, self._join)
-            elif answer.error_code == ErrorCode.MEMBER_ID_REQUIRED:
-                self.member_id = answer.member_id
+            elif response.error_code == ErrorCode.MEMBER_ID_REQUIRED:
+                self.member_id = response.member_id
                 self._join()
-            elif answer.error_code:
-                if answer.error_code in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_INSTANCE_ID):
+            elif response.error_code:
+                if response.error_code in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_INSTANCE_ID):
                     self.member_id = ""
                 self.later(100, self._join)
             else:
-                self.member_id, self.generation = answer.member_id, answer.generation_id
-                leads = answer.leader == self.member_id
+                self.member_id, self.generation = response.member_id, response.generation_id
+                leads = response.leader == self.member_id
                 self._assigned = dict(self.world.topics.topics) if leads else None
-                self._has_skipped = answer.skip_assignment
-                self._sync(self._assign(answer.members) if leads else {})
+                self._has_skipped = response.skip_assignment
+                self._sync(self._assign(response.members) if leads else {})
 
         self.ask(lambda machine, ticket, now: machine.join(request, 9, client, ticket, now), joined, 10_000)
 
@@ -397,25 +405,25 @@ class ClassicConsumer(Reader):
             assignments=[SyncGroupRequest.Assignment(member_id=m, assignment=a) for m, a in assignments.items()],
         )
 
-        def synced(answer: Any) -> None:
-            if answer is None or isinstance(answer, ErrorCode):
+        def synced(response: Any) -> None:
+            if response is None or isinstance(response, ErrorCode):
                 self._rejoin(ErrorCode.REBALANCE_IN_PROGRESS)
-            elif answer.error_code:
-                self._rejoin(ErrorCode(answer.error_code))
+            elif response.error_code:
+                self._rejoin(ErrorCode(response.error_code))
             else:
-                places = []
-                if answer.assignment:
-                    assignment = decode_versioned(ConsumerProtocolAssignment, answer.assignment)
+                topic_partitions = []
+                if response.assignment:
+                    assignment = decode_versioned(ConsumerProtocolAssignment, response.assignment)
                     for part in assignment.assigned_partitions:
                         topic = self.world.topics.topic(part.topic)
                         if topic is not None:
-                            places += [(topic.id, partition) for partition in part.partitions]
-                self.own(places)
-                self.later(HEARTBEAT_MS, self._beat)
+                            topic_partitions += [(topic.id, partition) for partition in part.partitions]
+                self.own(topic_partitions)
+                self.later(HEARTBEAT_MS, self._send_heartbeat)
 
         self.ask(lambda machine, ticket, now: machine.sync(request, ticket, now), synced, 10_000)
 
-    def _beat(self) -> None:
+    def _send_heartbeat(self) -> None:
         request = HeartbeatRequest(
             group_id=self.group_id,
             generation_id=self.generation,
@@ -423,15 +431,15 @@ class ClassicConsumer(Reader):
             group_instance_id=self.instance_id,
         )
 
-        def heard(answer: Any) -> None:
-            if answer is None or isinstance(answer, ErrorCode) or not answer.error_code:
+        def on_response(response: Any) -> None:
+            if response is None or isinstance(response, ErrorCode) or not response.error_code:
                 # Stands in for an operator who triggers the rebalance.
                 is_renewed = self._has_skipped and self.world.is_healed
                 if is_renewed or self._assigned not in (None, self.world.topics.topics):
                     self._rejoin(ErrorCode.REBALANCE_IN_PROGRESS)
                 else:
-                    self.later(HEARTBEAT_MS, self._beat)
+                    self.later(HEARTBEAT_MS, self._send_heartbeat)
             else:
-                self._rejoin(ErrorCode(answer.error_code))
+                self._rejoin(ErrorCode(response.error_code))
 
-        self.ask(self.world.classic_heartbeat(request), heard)
+        self.ask(self.world.classic_heartbeat(request), on_response)

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from blumfeld.coordinator.group.machine import GroupMachine
 from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
 from blumfeld.coordinator.runtime.shard import Shard, ShardTimers, State
-from blumfeld.coordinator.runtime.shard_log import Appended
+from blumfeld.coordinator.runtime.shard_log import AppendResult
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offsets_log import OffsetCommitKey
 from blumfeld.protocol.records import read_records
-from tests.sim.transactions.checks import demand
+from tests.sim.transactions.checks import require
 from tests.sim.transactions.coordinator import Asked
 
 if TYPE_CHECKING:
@@ -62,9 +62,9 @@ class Log:
         """Whether a new leader has taken over, so that this log can no longer commit."""
         self._on_commit: Callable[[], None] | None = None
 
-    def append(self, batch: bytes, now_ms: int, **_: Any) -> Appended:
-        if self.world.strikes("append failed"):
-            return Appended(ErrorCode.NOT_ENOUGH_REPLICAS)
+    def append(self, batch: bytes, now_ms: int, **_: Any) -> AppendResult:
+        if self.world.should_inject("append failed"):
+            return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS)
         base, written = self.log_end_offset, []
         for record in read_records(RecordBatch(batch)):
             assert record.key is not None
@@ -76,7 +76,7 @@ class Log:
             self.follower.replay(decoded, base + record.offset)
         self.log_end_offset = base + len(written)
         self.batches.append(Written(self.log_end_offset, written))
-        return Appended(ErrorCode.NONE, base)
+        return AppendResult(ErrorCode.NONE, base)
 
     def _check_offset(self, record: LogRecord) -> None:
         """Check that a committed offset never decreases, which would mean that two members read the partition."""
@@ -88,12 +88,12 @@ class Log:
                     f"the offset of {key.group} for {key.topic}-{key.partition} decreased from {before.offset} "
                     f"to {value.offset}"
                 )
-                demand(False, what)
+                require(False, what)
 
     def delete_before(self, offset: int) -> None:
         """Do nothing; only compaction removes records in this simulation."""
 
-    def settle(self) -> None:
+    def notify_waiters(self) -> None:
         """Commit the appended records after the replication delay."""
         end, delay = self.log_end_offset, self.world.replication_ms()
         if delay:
@@ -169,7 +169,7 @@ class Leader:
                 self.machine.replay(record, offset)
                 self.log.follower.replay(record, offset)
         self.shard.activate()
-        self.log.settle()
+        self.log.notify_waiters()
         self.check()
 
     def ask(self, decide: Callable[[GroupMachine, Asked, int], Decision], reply: Reply) -> None:
@@ -180,7 +180,7 @@ class Leader:
             reply(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         else:
             ticket = Asked(reply)
-            self.shard.carry_out(decide(self.machine, ticket, self.world.now), ticket)
+            self.shard.execute(decide(self.machine, ticket, self.world.now), ticket)
             self.check()
 
     def close(self) -> None:
@@ -194,8 +194,8 @@ class Leader:
         if self._checked == self.log.log_end_offset:
             return
         self._checked = self.log.log_end_offset
-        demand(_state(self.machine) == _state(self.log.follower), "the replayed state differs from the live state")
-        demand(
+        require(_state(self.machine) == _state(self.log.follower), "the replayed state differs from the live state")
+        require(
             self.machine.modern.keys() == self.log.follower.modern.keys(),
             "the replayed groups differ from the live groups",
         )

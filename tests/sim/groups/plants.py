@@ -9,7 +9,7 @@ from blumfeld.coordinator.group.consumer import reconciling
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.groups import ConsumerGroups
 from blumfeld.coordinator.group.consumer.membership import Membership
-from blumfeld.coordinator.group.modern.assigning import Assigner
+from blumfeld.coordinator.group.modern.assigning import TargetAssignmentBuilder
 from blumfeld.coordinator.group.modern.group import ModernGroup
 from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
@@ -19,17 +19,17 @@ from tests.sim.transactions.plants import Patcher
 
 def give_partitions_before_they_are_free(patch: Patcher) -> None:
     """Assign a partition while another member still owns it."""
-    patch.setattr(ConsumerGroup, "is_held", lambda self, topic_id, partition: False)
+    patch.setattr(ConsumerGroup, "has_owner", lambda self, topic_id, partition: False)
 
 
-def take_revocation_for_granted(patch: Patcher) -> None:
+def skip_revocation_ack(patch: Patcher) -> None:
     """Treat partitions as revoked without the member's confirmation."""
-    patch.setattr(reconciling, "_has_any", lambda held, revoking: False)
+    patch.setattr(reconciling, "_owns_any", lambda held, revoking: False)
 
 
-def let_anybody_commit(patch: Patcher) -> None:
+def accept_stale_commits(patch: Patcher) -> None:
     """Accept offset commits from any member epoch and from removed members."""
-    patch.setattr(ConsumerGroup, "commit_refusal", lambda *_, **__: ErrorCode.NONE)
+    patch.setattr(ConsumerGroup, "validate_offset_commit", lambda *_, **__: ErrorCode.NONE)
 
 
 def forget_sessions_when_the_coordinator_moves(patch: Patcher) -> None:
@@ -37,28 +37,28 @@ def forget_sessions_when_the_coordinator_moves(patch: Patcher) -> None:
     patch.setattr(ConsumerGroups, "on_loaded", lambda self, now_ms: None)
 
 
-def keep_the_target_when_somebody_leaves(patch: Patcher) -> None:
+def keep_target_after_member_leaves(patch: Patcher) -> None:
     """Do not reassign the partitions of a removed member."""
 
     def removal(self: Membership, group: ConsumerGroup, members: Any) -> Any:
         return original(self, group, members)[:-1]
 
-    original = Membership.removal
-    patch.setattr(Membership, "removal", removal)
+    original = Membership.removal_records
+    patch.setattr(Membership, "removal_records", removal)
 
 
-def never_look_at_topics_again(patch: Patcher) -> None:
+def ignore_topic_changes(patch: Patcher) -> None:
     """Ignore partitions that are added to subscribed topics."""
-    patch.setattr(ModernGroup, "look_at_metadata", lambda self: None)
+    patch.setattr(ModernGroup, "request_metadata_refresh", lambda self: None)
 
 
 def never_assign_without_a_heartbeat(patch: Patcher) -> None:
     """Compute no target assignment for a consumer group that has only classic members left."""
 
-    def go_on(self: Assigner[Any], *_: Any) -> Decision:
+    def go_on(self: TargetAssignmentBuilder[Any], *_: Any) -> Decision:
         return NOTHING
 
-    patch.setattr(Assigner, "go_on", go_on)
+    patch.setattr(TargetAssignmentBuilder, "resume", go_on)
 
 
 def give_tasks_before_they_are_free(patch: Patcher) -> None:
@@ -73,11 +73,11 @@ def let_threads_share_a_task(patch: Patcher) -> None:
 
 PLANTS: dict[Callable[[Patcher], None], int] = {
     give_partitions_before_they_are_free: 0,
-    take_revocation_for_granted: 3,
-    let_anybody_commit: 3,
+    skip_revocation_ack: 3,
+    accept_stale_commits: 3,
     forget_sessions_when_the_coordinator_moves: 3,
-    keep_the_target_when_somebody_leaves: 13,
-    never_look_at_topics_again: 2,
+    keep_target_after_member_leaves: 13,
+    ignore_topic_changes: 2,
     never_assign_without_a_heartbeat: 8,
     give_tasks_before_they_are_free: 10,
     let_threads_share_a_task: 10,

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.coordinator.group.member import Client
 from blumfeld.coordinator.group.streams.group import StreamsGroup
-from blumfeld.coordinator.group.streams.topics import Configured, configure
+from blumfeld.coordinator.group.streams.topics import ConfiguredTopology, configure
 from blumfeld.coordinator.group.streams.topology import Topology
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, TaskIds
 from tests.coordinator.group.streams.members import subtopology, topology
 from tests.sim.groups.clients import HEARTBEAT_MS, REBALANCE_MS, Reader, Subscription
-from tests.sim.transactions.checks import demand
+from tests.sim.transactions.checks import require
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -40,28 +40,28 @@ Task = tuple[str, int]
 class Thread(Reader):
     """A member of a streams group, with one heartbeat in flight at a time."""
 
-    WORD = "thread"
+    NAME_PREFIX = "thread"
 
     def __init__(self, world: World, index: int, runs: Any) -> None:
-        super().__init__(world, f"{self.WORD}{index}", GROUP, Subscription(()), None)
+        super().__init__(world, f"{self.NAME_PREFIX}{index}", GROUP, Subscription(()), None)
         self.process = f"process{index // 2}"
         self.runs = runs
-        self.topology = Topology.of_request(runs)
+        self.topology = Topology.from_request(runs)
         self.member_id = ""
         self.epoch = 0
         self.active: frozenset[Task] = frozenset()
         self.standby: frozenset[Task] = frozenset()
         self._wanted = (self.active, self.standby)
-        self._said: object = None
+        self._reported: object = None
 
     def identity(self) -> tuple[str, int]:
         return self.member_id, self.epoch
 
     def begin(self) -> None:
         super().begin()
-        self.member_id = f"{self.name}-{self.life}"
+        self.member_id = f"{self.name}-{self.incarnation}"
         self._abandon()
-        self._beat()
+        self._send_heartbeat()
 
     def die(self) -> None:
         super().die()
@@ -69,10 +69,10 @@ class Thread(Reader):
 
     def _abandon(self) -> None:
         self.positions = {}
-        self.epoch, self.active, self.standby, self._said = 0, frozenset(), frozenset(), None
+        self.epoch, self.active, self.standby, self._reported = 0, frozenset(), frozenset(), None
 
     def leave(self) -> None:
-        self.life += 1
+        self.incarnation += 1
         request = StreamsGroupHeartbeatRequest(
             group_id=self.group_id, member_id=self.member_id, member_epoch=-1, endpoint_information_epoch=0
         )
@@ -90,43 +90,43 @@ class Thread(Reader):
         client = Client(self.name, "/127.0.0.1")
         return lambda machine, ticket, now: machine.streams.heartbeat(request, client, ticket, now)
 
-    def _beat(self) -> None:
+    def _send_heartbeat(self) -> None:
         request = StreamsGroupHeartbeatRequest(
             group_id=self.group_id, member_id=self.member_id, member_epoch=self.epoch, endpoint_information_epoch=0
         )
         if self.epoch == 0:
             request.rebalance_timeout_ms, request.process_id, request.topology = REBALANCE_MS, self.process, self.runs
         has = (self.active, self.standby)
-        if self.epoch == 0 or has != self._said:
+        if self.epoch == 0 or has != self._reported:
             request.active_tasks, request.standby_tasks, request.warmup_tasks = (
                 _ids(self.active),
                 _ids(self.standby),
                 [],
             )
-        self._said = has
+        self._reported = has
 
-        def heard(answer: Any) -> None:
-            self._hear(answer)
-            self.later(0 if self.epoch == 0 and self._said is None else HEARTBEAT_MS, self._beat)
+        def on_response(response: Any) -> None:
+            self._handle_heartbeat_response(response)
+            self.later(0 if self.epoch == 0 and self._reported is None else HEARTBEAT_MS, self._send_heartbeat)
 
-        self.ask(self._heartbeat(request), heard)
+        self.ask(self._heartbeat(request), on_response)
 
-    def _hear(self, beat: Any) -> None:
+    def _handle_heartbeat_response(self, beat: Any) -> None:
         if beat is None or isinstance(beat, ErrorCode):
-            self._said = None
+            self._reported = None
             return
-        answer = beat.response
-        error = ErrorCode(answer.error_code)
+        response = beat.response
+        error = ErrorCode(response.error_code)
         if error is not ErrorCode.NONE:
             self.world.count("fenced")
-            self.world.note(self, "is fenced:", error.name, answer.error_message)
+            self.world.note(self, "is fenced:", error.name, response.error_message)
             self._abandon()
             return
         for topic in beat.missing:
             self.world.after(self.world.random.randrange(100), partial(self._make, topic.name, topic.num_partitions))
-        self.epoch = answer.member_epoch
-        if answer.active_tasks is not None:
-            self._move_to(_tasks(answer.active_tasks), _tasks(answer.standby_tasks))
+        self.epoch = response.member_epoch
+        if response.active_tasks is not None:
+            self._move_to(_tasks(response.active_tasks), _tasks(response.standby_tasks))
 
     def _make(self, name: str, partitions: int) -> None:
         """Create a missing internal topic, as the broker does."""
@@ -139,21 +139,21 @@ class Thread(Reader):
         self._wanted = (active, standby)
         too_much = (self.active - active) | (self.standby - standby)
 
-        def given_up() -> None:
+        def revoked() -> None:
             self.active, self.standby = self._wanted
-            places = self._places(self.active)
-            for place in self.positions.keys() - places:
-                del self.positions[place]
-            self.own(sorted(places - self.positions.keys()))
+            topic_partitions = self._places(self.active)
+            for topic_partition in self.positions.keys() - topic_partitions:
+                del self.positions[topic_partition]
+            self.own(sorted(topic_partitions - self.positions.keys()))
 
         if not too_much:
-            given_up()
+            revoked()
             return
         epoch = self.epoch
-        slow = self.world.strikes("slow revocation")
+        slow = self.world.should_inject("slow revocation")
         self.later(
             2 * REBALANCE_MS if slow else self.world.random.randrange(200),
-            lambda: self.commit(given_up) if self.epoch == epoch else None,
+            lambda: self.commit(revoked) if self.epoch == epoch else None,
         )
 
     def _places(self, tasks: frozenset[Task]) -> set[tuple[bytes, int]]:
@@ -186,31 +186,31 @@ def check_group(group: StreamsGroup) -> None:
                 for task in ((name, partition) for name, partitions in tasks.items() for partition in partitions):
                     if role == "active":
                         other = active.setdefault(task, member.member_id)
-                        demand(
+                        require(
                             other == member.member_id, f"task {task} is owned by both {other} and {member.member_id}"
                         )
                     other = in_process.setdefault((member.process_id, task), member.member_id)
-                    demand(other == member.member_id, f"task {task} is twice in {member.process_id}")
-    demand(active == group.active, "the index of active tasks differs from the members' assignments")
+                    require(other == member.member_id, f"task {task} is twice in {member.process_id}")
+    require(active == group.active, "the index of active tasks differs from the members' assignments")
 
 
-def check_rest(world: World, threads: list[Thread], standbys: int) -> None:
+def check_converged(world: World, threads: list[Thread], standbys: int) -> None:
     """Check that each task runs on exactly one thread and has the expected number of standbys."""
     if not threads:
         return
     state = {thread.name: (sorted(thread.active), sorted(thread.standby)) for thread in threads}
     found = configure(threads[0].topology, world.topics)
-    counts = found.task_counts if found.is_ready else Configured().task_counts
+    counts = found.task_counts if found.is_ready else ConfiguredTopology().task_counts
     wanted = Counter({(name, partition): 1 for name, count in counts.items() for partition in range(count)})
-    demand(
+    require(
         Counter(task for thread in threads for task in thread.active) == wanted,
         f"the active tasks did not converge: {state}",
     )
     copies = min(standbys, len({thread.process for thread in threads}) - 1)
     expected = Counter({task: copies for task in wanted if copies and task[0] in found.stateful})
-    demand(
+    require(
         Counter(task for thread in threads for task in thread.standby) == expected,
         f"the standby tasks are wrong: {state}",
     )
     loads = [len(thread.active) for thread in threads]
-    demand(max(loads) - min(loads) <= len(threads), f"the assignment is unbalanced: {state}")
+    require(max(loads) - min(loads) <= len(threads), f"the assignment is unbalanced: {state}")

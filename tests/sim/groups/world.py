@@ -20,38 +20,45 @@ from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.config import GroupConfig
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.streams.group import StreamsGroup
-from blumfeld.coordinator.runtime.decision import Answer, Decision
+from blumfeld.coordinator.runtime.decision import Completion, Decision
 from blumfeld.protocol.messages.heartbeat import HeartbeatResponse
-from tests.coordinator.group.world import Topics
+from tests.coordinator.group.world import FakeTopics
 from tests.sim.groups import streams
 from tests.sim.groups.clients import (
     HEARTBEAT_MS,
     SESSION_MS,
     ClassicConsumer,
     Consumer,
-    Place,
     Reader,
     Subscription,
+    TopicPartition,
 )
 from tests.sim.groups.coordinator import Leader
 from tests.sim.groups.streams import INTERNAL, TOPOLOGIES, Thread
-from tests.sim.transactions.checks import demand
+from tests.sim.transactions.checks import require
 
 if TYPE_CHECKING:
     from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 
 BUSY_MS = 20_000
 SETTLING_MS = 15_000
-STORY = 100
+TRACE_LENGTH = 100
 
-STRIKES = {
+FAULT_PROBABILITIES = {
     "request lost": 0.02,
     "response lost": 0.02,
     "append failed": 0.03,
     "slow revocation": 0.05,
 }
-FAULTS = (*STRIKES, "coordinator moved", "coordinator crashed", "records lost", "consumer died", "consumer stalled")
-HAPPENINGS = (
+FAULTS = (
+    *FAULT_PROBABILITIES,
+    "coordinator moved",
+    "coordinator crashed",
+    "records lost",
+    "consumer died",
+    "consumer stalled",
+)
+EVENTS = (
     "fenced",
     "subscription changed",
     "topic created",
@@ -83,9 +90,9 @@ class World:
         self.now = 1_000_000
         self.steps = 0
         self.counts: Counter[str] = Counter()
-        self._story: deque[tuple[Any, ...]] = deque(maxlen=STORY)
+        self._story: deque[tuple[Any, ...]] = deque(maxlen=TRACE_LENGTH)
         self.is_healed = False
-        self.topics = Topics(orders=random.randint(1, 8), users=random.randint(1, 4))
+        self.topics = FakeTopics(orders=random.randint(1, 8), users=random.randint(1, 4))
         self.config = GroupConfig(
             min_session_timeout_ms=100,
             initial_rebalance_delay_ms=random.choice((0, 300)),
@@ -110,7 +117,7 @@ class World:
         self._replication_ms = random.choice((0, 10, 200))
         self.leader = Leader(self, 1, [], 0)
         self.leader.load()
-        self.topics.on_change = [self._tell_of_topics]
+        self.topics.on_change = [self._on_topics_changed]
         has_classic = random.random() < 0.5
         self.consumers: list[Reader] = []
         for index in range(random.randint(1, 6)):
@@ -118,13 +125,13 @@ class World:
             instance_id = f"i{index}" if random.random() < 0.2 else None
             group_id = "h" if random.random() < 0.1 else "g"
             subscription = random.choice(SUBSCRIPTIONS[: 3 if has_classic else None])
-            self.consumers.append(kind(self, f"{kind.WORD}{index}", group_id, subscription, instance_id))
+            self.consumers.append(kind(self, f"{kind.NAME_PREFIX}{index}", group_id, subscription, instance_id))
         runs = others.choice(TOPOLOGIES)
         for index in range(others.choice((0, 0, 1, 2, 4, 5))):
             self.consumers.append(Thread(self, index, runs))
         for consumer in self.consumers:
             self.after(random.randrange(2_000), partial(self._begin, consumer))
-        self.after(random.randrange(2_000), self._mishap)
+        self.after(random.randrange(2_000), self._inject_fault)
 
     def run(self) -> World:
         with pytest.MonkeyPatch.context() as patch:
@@ -140,7 +147,7 @@ class World:
             if self.topics.topic(name) is not None:
                 self.topics.delete(name)
         self._run_until(self.now + SETTLING_MS)
-        self._check_rest()
+        self._check_converged()
         return self
 
     def _run_until(self, end: int) -> None:
@@ -169,9 +176,9 @@ class World:
     def story(self) -> str:
         return "\n".join(" ".join(map(str, event)) for event in self._story)
 
-    def strikes(self, what: str) -> bool:
+    def should_inject(self, what: str) -> bool:
         """Decide randomly whether to inject the named fault now."""
-        if self.is_healed or self.random.random() >= STRIKES[what]:
+        if self.is_healed or self.random.random() >= FAULT_PROBABILITIES[what]:
             return False
         self.count(what)
         return True
@@ -183,27 +190,27 @@ class World:
         self, client: Reader, decide: Callable[..., Decision], resume: Callable[[Any], None], timeout_ms: int
     ) -> None:
         """Send a request on the client's connection. Requests arrive in order or are lost."""
-        heard = False
+        is_done = False
 
-        def hear(answer: Any) -> None:
-            nonlocal heard
-            if not heard:
-                heard = True
-                resume(answer)
+        def deliver(response: Any) -> None:
+            nonlocal is_done
+            if not is_done:
+                is_done = True
+                resume(response)
 
-        def reply(answer: Any) -> None:
-            if not self.strikes("response lost"):
-                self.after(self._delay_ms(), partial(hear, answer))
+        def reply(response: Any) -> None:
+            if not self.should_inject("response lost"):
+                self.after(self._delay_ms(), partial(deliver, response))
 
-        self.after(timeout_ms, partial(hear, None))
-        if not self.strikes("request lost"):
+        self.after(timeout_ms, partial(deliver, None))
+        if not self.should_inject("request lost"):
             client.last_arrival = max(client.last_arrival, self.now + self._delay_ms())
             self.after(client.last_arrival - self.now, lambda: self.leader.ask(decide, reply))
 
     def classic_heartbeat(self, request: HeartbeatRequest) -> Callable[..., Decision]:
         """Return a handler for a classic heartbeat, which writes no records, as in `GroupCoordinator`."""
         return lambda machine, ticket, _: Decision(
-            answers=[Answer(ticket, HeartbeatResponse(error_code=machine.heartbeat(request)))]
+            responses=[Completion(ticket, HeartbeatResponse(error_code=machine.heartbeat(request)))]
         )
 
     def _delay_ms(self) -> int:
@@ -217,7 +224,7 @@ class World:
             streams.check_group(group)
             return
         assert isinstance(group, ConsumerGroup)
-        owners: dict[Place, str] = {}
+        owners: dict[TopicPartition, str] = {}
         for member in group.members.values():
             for owned in (member.owned, member.revoking):
                 for topic_id, partitions in owned.items():
@@ -225,13 +232,15 @@ class World:
                         other = owners.setdefault((topic_id, partition), member.member_id)
                         if other != member.member_id:
                             both = f"{other} and {member.member_id}"
-                            demand(False, f"{group.group_id}: partition {partition} is owned by both {both}")
-        held = {(topic_id, p): member_id for topic_id, ps in group.holders.items() for p, member_id in ps.items()}
-        demand(held == owners, "the index of partition owners differs from the members' assignments")
+                            require(False, f"{group.group_id}: partition {partition} is owned by both {both}")
+        held = {
+            (topic_id, p): member_id for topic_id, ps in group.partition_owners.items() for p, member_id in ps.items()
+        }
+        require(held == owners, "the index of partition owners differs from the members' assignments")
 
-    def _check_rest(self) -> None:
+    def _check_converged(self) -> None:
         alive = [consumer for consumer in self.consumers if consumer.is_alive]
-        streams.check_rest(self, [thread for thread in alive if isinstance(thread, Thread)], self._standbys)
+        streams.check_converged(self, [thread for thread in alive if isinstance(thread, Thread)], self._standbys)
         for group_id in ("g", "h"):
             readers = [consumer for consumer in alive if consumer.group_id == group_id]
             wanted = {
@@ -240,28 +249,28 @@ class World:
                 if any(_subscribes(reader, topic.name) for reader in readers)
                 for partition in range(topic.partition_count)
             }
-            owned = Counter(place for reader in readers for place in reader.positions)
+            owned = Counter(topic_partition for reader in readers for topic_partition in reader.positions)
             names = {topic.id: name for name, topic in self.topics.topics.items()}
             state = {r.name: sorted((names.get(t, "gone"), p) for t, p in r.positions) for r in readers}
-            demand(set(owned) == wanted, f"group {group_id} did not converge: {state}")
-            demand(max(owned.values(), default=1) == 1, f"group {group_id} reads a partition twice: {state}")
+            require(set(owned) == wanted, f"group {group_id} did not converge: {state}")
+            require(max(owned.values(), default=1) == 1, f"group {group_id} reads a partition twice: {state}")
             group = self.leader.machine.modern.get(group_id)
             if group is not None and readers:
-                demand(group.state == "Stable", f"group {group_id} is {group.state}")
+                require(group.state == "Stable", f"group {group_id} is {group.state}")
             for reader in readers:
-                demand(
+                require(
                     all(_subscribes(reader, names[t]) for t, _ in reader.positions),
                     f"{reader} reads an unsubscribed topic",
                 )
 
     # Faults
 
-    def _mishap(self) -> None:
+    def _inject_fault(self) -> None:
         if self.is_healed:
             return
         rare = (self._subscribe, self._change_topics, self._change_protocol, self._kill, self._leave, self._sleep)
         self.random.choice((self._move, self._move, self._restart, self._restart, *rare))()
-        self.after(self.random.randrange(100, self._quiet_ms), self._mishap)
+        self.after(self.random.randrange(100, self._quiet_ms), self._inject_fault)
 
     def _move(self) -> None:
         """Move the coordinator to another broker. The old coordinator crashes or learns of the move later."""
@@ -346,9 +355,9 @@ class World:
     def _forget(self, deleted: list[tuple[str, bytes]]) -> None:
         shard = self.leader.shard
         if not self.leader.is_closed and shard.state == 1:
-            shard.carry_out(self.leader.machine.forget_topics(deleted))
+            shard.execute(self.leader.machine.on_topics_deleted(deleted))
 
-    def _tell_of_topics(self, names: set[str]) -> None:
+    def _on_topics_changed(self, names: set[str]) -> None:
         self.leader.machine.topics_changed(names)
 
     def _change_protocol(self) -> None:
@@ -361,7 +370,7 @@ class World:
         consumer.leave()
         kind = ClassicConsumer if isinstance(consumer, Consumer) else Consumer
         self.count("upgraded" if kind is Consumer else "downgraded")
-        name = f"{kind.WORD}{consumer.name[3:]}"
+        name = f"{kind.NAME_PREFIX}{consumer.name[3:]}"
         other = kind(self, name, consumer.group_id, consumer.subscription, consumer.instance_id)
         other.last_arrival = consumer.last_arrival
         self.consumers[self.consumers.index(consumer)] = other

@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 
 from tests.sim.raft.plants import PLANTS
-from tests.sim.raft.world import FAULTS, HAPPENINGS, STEPS, World
+from tests.sim.raft.world import EVENTS, FAULTS, STEPS, World
 from tests.sim.seeds import Simulation
 
 
@@ -18,7 +18,7 @@ def committed(world: World) -> int:
     return world.invariants.committed_records
 
 
-SIMULATION = Simulation("raft", World, (*FAULTS, *HAPPENINGS), PLANTS, "offsets committed", committed, STEPS)
+SIMULATION = Simulation("raft", World, (*FAULTS, *EVENTS), PLANTS, "offsets committed", committed, STEPS)
 run_seeds, find_plant = SIMULATION.run_seeds, SIMULATION.find_plant
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from bisect import bisect_right
 from typing import NamedTuple
 
 from blumfeld.cluster.raft.core.messages import BatchInfo
-from blumfeld.cluster.raft.io.recovery import FoundSnapshot
+from blumfeld.cluster.raft.io.recovery import SnapshotInfo
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.quorum_state import ElectionState
 
@@ -26,7 +26,7 @@ class SnapshotFile(NamedTuple):
     """A snapshot with the state machine's digest, the voters and a nominal size in bytes."""
 
     digest: int
-    found: FoundSnapshot
+    found: SnapshotInfo
     size: int
 
 

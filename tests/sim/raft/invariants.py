@@ -78,18 +78,18 @@ class Invariants:
         earlier = [entry.batch for entry in log.entries if entry.batch.voters is not None]
         before = earlier[-1].voters if earlier else replica.core.log.voters_at(batch.base_offset - 1)[0]
         assert before is not None
-        here, there = {voter.key for voter in batch.voters}, {voter.key for voter in before}
-        if batch.kraft_version is not None and {key.id for key in here} == {key.id for key in there}:
+        new_voters, there = {voter.key for voter in batch.voters}, {voter.key for voter in before}
+        if batch.kraft_version is not None and {key.id for key in new_voters} == {key.id for key in there}:
             return "quorum upgraded"
-        if here == there:
+        if new_voters == there:
             return "voter endpoint changed"
-        if len(here ^ there) > 1:
-            self.fail(replica, f"changes the voters from {sorted(there)} to {sorted(here)} in one step")
+        if len(new_voters ^ there) > 1:
+            self.fail(replica, f"changes the voters from {sorted(there)} to {sorted(new_voters)} in one step")
         if earlier and earlier[-1].base_offset >= len(self.ledger):
             self.fail(replica, f"changes the voters before {earlier[-1]} is committed")
-        if here > there:
+        if new_voters > there:
             return "voter added"
-        return "leader removed" if replica.key not in here else "voter removed"
+        return "leader removed" if replica.key not in new_voters else "voter removed"
 
     # Log
 

@@ -14,9 +14,9 @@ from blumfeld.cluster.raft.core.events import (
     HighWatermark,
     PersistElection,
 )
-from blumfeld.cluster.raft.core.log_outline import LogOutline, Position
+from blumfeld.cluster.raft.core.log_outline import FetchPosition, LogOutline
 from blumfeld.cluster.raft.core.messages import BatchInfo, VoteRequest
-from blumfeld.cluster.raft.core.roles import Ballots, Leader, Prospective, Unattached
+from blumfeld.cluster.raft.core.roles import Leader, Prospective, Unattached, VoteTally
 from blumfeld.cluster.raft.core.state_machine import RaftCore
 from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
@@ -131,10 +131,10 @@ def lead_the_same_epoch_again(patch: Patcher) -> None:
 def overlook_diverging_logs(patch: Patcher) -> None:
     """Serve a fetch without checking the follower's last epoch."""
 
-    def locate(log: LogOutline, offset: int, epoch: int) -> tuple[Position, OffsetAndEpoch]:
+    def locate(log: LogOutline, offset: int, epoch: int) -> tuple[FetchPosition, OffsetAndEpoch]:
         position, where = original(log, offset, epoch)
-        if position is Position.DIVERGING and offset <= log.end_offset:
-            return Position.VALID, OffsetAndEpoch(offset, epoch)
+        if position is FetchPosition.DIVERGING and offset <= log.end_offset:
+            return FetchPosition.VALID, OffsetAndEpoch(offset, epoch)
         return position, where
 
     original = LogOutline.locate
@@ -143,7 +143,7 @@ def overlook_diverging_logs(patch: Patcher) -> None:
 
 def win_with_half_the_votes(patch: Patcher) -> None:
     """Win an election with one vote less than a majority."""
-    patch.setattr(Ballots, "is_won", property(lambda ballots: len(ballots.granted) >= len(ballots.voters) // 2))
+    patch.setattr(VoteTally, "is_won", property(lambda ballots: len(ballots.granted) >= len(ballots.voters) // 2))
 
 
 def commit_one_short_of_a_majority(patch: Patcher) -> None:
@@ -182,28 +182,28 @@ def forget_epochs_when_cleaning(patch: Patcher) -> None:
 
 def change_voters_again_at_once(patch: Patcher) -> None:
     """Allow a voter change before the previous one is committed."""
-    patch.setattr(voter_changes, "_if_early", lambda core: None)
+    patch.setattr(voter_changes, "_check_change_allowed", lambda core: None)
 
 
-def take_votes_of_those_who_are_gone(patch: Patcher) -> None:
+def count_votes_of_removed_voters(patch: Patcher) -> None:
     """Count the votes of removed voters."""
 
-    class Crowd(VoterSet):
+    class ExtendedVoterSet(VoterSet):
         needed = 0
 
         @property
         def majority(self) -> int:
             return self.needed
 
-    def ballots(core: RaftCore) -> Ballots:
+    def ballots(core: RaftCore) -> VoteTally:
         found = original(core)
-        crowd = Crowd([*core.log.earlier_voters, *core.log.voters])
+        crowd = ExtendedVoterSet([*core.log.previous_voters, *core.log.voters])
         crowd.needed = core.log.voters.majority
         found.voters = crowd
         return found
 
-    original = RaftCore._ballots
-    patch.setattr(RaftCore, "_ballots", ballots)
+    original = RaftCore._new_tally
+    patch.setattr(RaftCore, "_new_tally", ballots)
 
 
 def use_new_voters_only_when_committed(patch: Patcher) -> None:
@@ -228,17 +228,17 @@ def use_new_voters_only_when_committed(patch: Patcher) -> None:
     patch.setattr(LogOutline, "voters", property(voters))
 
 
-def take_a_new_disk_for_the_old_one(patch: Patcher) -> None:
+def ignore_directory_ids(patch: Patcher) -> None:
     """Identify voters by node ID only, ignoring the directory ID."""
     patch.setattr(VoterSet, "__contains__", lambda voters, key: key.id in voters.ids)
-    patch.setattr(RaftCore, "is_me", lambda core, voter: voter.id == core.key.id)
+    patch.setattr(RaftCore, "is_local", lambda core, voter: voter.id == core.key.id)
 
 
-def stop_leading_before_ones_going_is_committed(patch: Patcher) -> None:
+def resign_before_own_removal_commits(patch: Patcher) -> None:
     """Make a leader that removes itself resign at once and never become a candidate again."""
     original = voter_changes.poll_leader
     patch.setattr(voter_changes, "poll_leader", lambda core, role: original(core, role) and core.is_voter)
-    patch.setattr(RaftCore, "may_stand", RaftCore.is_voter)
+    patch.setattr(RaftCore, "can_be_candidate", RaftCore.is_voter)
 
 
 PLANTS: dict[Callable[[Patcher], None], int] = {
@@ -256,9 +256,9 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     trust_the_leaders_high_watermark: 0,
     forget_epochs_when_cleaning: 0,
     change_voters_again_at_once: 0,
-    take_votes_of_those_who_are_gone: 455,
+    count_votes_of_removed_voters: 455,
     use_new_voters_only_when_committed: 0,
-    take_a_new_disk_for_the_old_one: 0,
-    stop_leading_before_ones_going_is_committed: 0,
+    ignore_directory_ids: 0,
+    resign_before_own_removal_commits: 0,
 }
 """Each planted bug and the first seed to try. A change in event order may change which seeds detect it."""

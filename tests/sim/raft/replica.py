@@ -12,13 +12,12 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.cluster.raft.core.events import (
     AdvanceLogStart,
-    Answered,
     Append,
     AppendEpochStart,
     AppendFetched,
     AppendRecords,
     AppendVoters,
-    Clean,
+    CleanLog,
     Effect,
     Event,
     Flush,
@@ -26,27 +25,28 @@ from blumfeld.cluster.raft.core.events import (
     HighWatermark,
     InstallSnapshot,
     PersistElection,
-    Received,
     Reply,
     ReplyWithRecords,
     ReplyWithSnapshot,
+    RequestReceived,
     ResetLog,
+    ResponseReceived,
     Send,
     ShutdownComplete,
     SnapshotInstalled,
     SnapshotTaken,
     Tick,
     Truncate,
-    Upgrade,
+    UpgradeKRaftVersion,
     WriteSnapshotPart,
 )
 from blumfeld.cluster.raft.core.messages import VoteRequest, VoteResponse
 from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.roles import Leader
 from blumfeld.cluster.raft.core.state_machine import RaftCore
-from blumfeld.cluster.raft.core.voter_changes import voters_told
+from blumfeld.cluster.raft.core.voter_changes import voters_for_upgrade
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, VoterSet
-from blumfeld.cluster.raft.io.recovery import FoundSnapshot, recover
+from blumfeld.cluster.raft.io.recovery import SnapshotInfo, recover
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
 from tests.sim.raft.disk import Disk, Entry, Operation, SnapshotFile
@@ -82,7 +82,7 @@ class Replica:
         self.paused_since: float | None = None
         self.stopping = False
         if voters is not None and not len(world.static_voters):
-            self.disk.snapshots[BOOTSTRAP] = SnapshotFile(0, FoundSnapshot(voters, 1), 1)
+            self.disk.snapshots[BOOTSTRAP] = SnapshotFile(0, SnapshotInfo(voters, 1), 1)
 
     # Lifecycle
 
@@ -235,12 +235,12 @@ class Replica:
         if effect.batch.voters is not None:
             self.world.invariants.check_voters(self, effect.batch)
         self.world.count("election")
-        self.world.tempt_fate(self)
+        self.world.maybe_crash_soon(self)
         self._append(Entry(effect.batch, ("leader", effect.leader_id)))
 
     def _append_voters(self, effect: AppendVoters) -> None:
         self.world.count(self.world.invariants.check_voters(self, effect.batch))
-        self.world.tempt_fate(self)
+        self.world.maybe_crash_soon(self)
         self._append(Entry(effect.batch, ("voters", effect.batch.voters)))
 
     def _append_fetched(self, effect: AppendFetched) -> None:
@@ -254,12 +254,12 @@ class Replica:
     def _truncate(self, effect: Truncate) -> None:
         self.world.invariants.check_truncation(self, effect)
         self.world.count("truncation")
-        self.world.tempt_fate(self)
+        self.world.maybe_crash_soon(self)
         self.disk.write(Operation("truncate", effect.offset))
 
     def _reset(self, effect: ResetLog) -> None:
         self.world.count("snapshot installed")
-        self.world.tempt_fate(self)
+        self.world.maybe_crash_soon(self)
         self.disk.write(Operation("reset", effect.id.offset))
         for other in list(self.disk.snapshots):
             if other < effect.id:
@@ -356,8 +356,8 @@ class Replica:
         core, role = self.core, self.core.role
         if not self.up or self.waits or not isinstance(role, Leader) or core.log.kraft_version > 0:
             return
-        if not isinstance(voters_told(core, role), str):
-            self.step(Upgrade(role.epoch))
+        if not isinstance(voters_for_upgrade(core, role), str):
+            self.step(UpgradeKRaftVersion(role.epoch))
 
     def take_snapshot(self) -> None:
         """Start writing a snapshot, which becomes durable after a disk delay."""
@@ -368,7 +368,7 @@ class Replica:
         latest = self.core.log.latest_snapshot
         if latest is None or latest < id_:
             voters, version = self.core.log.voters_at(self.applied - 1)
-            self.world.snapshot_contents[id_] = (self.digest, FoundSnapshot(voters if version else None, version))
+            self.world.snapshot_contents[id_] = (self.digest, SnapshotInfo(voters if version else None, version))
             self._later(self._snapshot_taken, id_)
 
     def _snapshot_taken(self, id_: OffsetAndEpoch) -> None:
@@ -382,13 +382,13 @@ class Replica:
         """Apply retention: delete the older snapshots and the log below the latest one."""
         latest = self.core.log.latest_snapshot
         if latest is not None and latest.offset > self.core.log.start_offset:
-            self.step(Clean(latest))
+            self.step(CleanLog(latest))
 
     def receive(self, request: Any, token: Any) -> None:
-        self.step(Received(request, token))
+        self.step(RequestReceived(request, token))
 
     def answered(self, correlation_id: int, response: Any) -> None:
-        self.step(Answered(correlation_id, response))
+        self.step(ResponseReceived(correlation_id, response))
 
 
 _ACTIONS: dict[type, Callable[[Replica, Any], None]] = {

@@ -13,7 +13,15 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, NamedTuple
 
-from blumfeld.cluster.raft.core.events import Failed, Failure, PeerUnreachable, Resign, Send, Shutdown, Stalled
+from blumfeld.cluster.raft.core.events import (
+    Failure,
+    LoopStalled,
+    PeerUnreachable,
+    RequestFailed,
+    Resign,
+    Send,
+    Shutdown,
+)
 from blumfeld.cluster.raft.core.messages import (
     AddVoterRequest,
     FetchRequest,
@@ -25,7 +33,7 @@ from blumfeld.cluster.raft.core.messages import (
 from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.roles import Leader
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
-from blumfeld.cluster.raft.io.recovery import FoundSnapshot
+from blumfeld.cluster.raft.io.recovery import SnapshotInfo
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
 from tests.sim.raft.invariants import Invariants, ViolationError
@@ -66,7 +74,7 @@ FAULTS = (
     "peer falsely unreachable",
     "peer unreachable",
 )
-HAPPENINGS = (
+EVENTS = (
     "election",
     "leader removed",
     "log cleaned",
@@ -83,7 +91,7 @@ HAPPENINGS = (
 class Token(NamedTuple):
     """The routing information of a request: its sender and the sender's incarnation."""
 
-    asker: Replica
+    sender: Replica
     incarnation: int
     correlation_id: int
     request: Request
@@ -100,7 +108,7 @@ class World:
         self.now = 0.0
         self.counts: Counter[str] = Counter()
         self.invariants = Invariants()
-        self.snapshot_contents: dict[OffsetAndEpoch, tuple[int, FoundSnapshot]] = {}
+        self.snapshot_contents: dict[OffsetAndEpoch, tuple[int, SnapshotInfo]] = {}
         self.healed = False
         self.committed_when_healed = 0
         self._heap: list[tuple[float, int, Callable[..., None], tuple[Any, ...]]] = []
@@ -120,9 +128,9 @@ class World:
         )
         """The statically configured voters. Empty if the log has the voter set from the start."""
         self.voters_change = random.random() < 0.6
-        self.all_join = self.voters_change and random.random() < 0.5
+        self.auto_join = self.voters_change and random.random() < 0.5
         """Whether controllers join the quorum automatically."""
-        options = OPTIONS._replace(fetch_max_bytes=random.choice((1, 1, 2, 6)), auto_join=self.all_join)
+        options = OPTIONS._replace(fetch_max_bytes=random.choice((1, 1, 2, 6)), auto_join=self.auto_join)
         self.replicas = [
             Replica(self, i, voters=self.voters, options=options)
             if i <= voters
@@ -131,7 +139,7 @@ class World:
         ]
         self._by_endpoint = {replica.endpoint: replica for replica in self.replicas}
         self.disk_ms = random.choice((0.2, 1.0, 5.0, 25.0))
-        self._set_weather()
+        self._randomize_network()
         for replica in self.replicas:
             replica.offset = random.random() * 1_000
             if random.random() < 0.5:
@@ -139,7 +147,7 @@ class World:
                 self.count("skew")
             self.at(random.random() * 20, replica.start)
         self.at(random.random() * 50, self._client)
-        self.at(random.random() * 100, self._mishap)
+        self.at(random.random() * 100, self._inject_fault)
 
     # Scheduling
 
@@ -168,7 +176,7 @@ class World:
             self._next()
         self._heal()
         deadline = self.now + HEALING_MS
-        while not self._agreed():
+        while not self._has_converged():
             if self.now > deadline:
                 raise ViolationError(f"no agreement within {HEALING_MS} ms after healing: {self._describe()}")
             self._next()
@@ -181,13 +189,13 @@ class World:
 
     # Network
 
-    def _set_weather(self) -> None:
+    def _randomize_network(self) -> None:
         random = self.random
         self.loss = random.choice((0.0, 0.0, 0.02, 0.1, 0.25))
         self.duplication = random.choice((0.0, 0.05, 0.2))
         self.long_delay = random.choice((0.0, 0.03, 0.15))
 
-    def _carry(self, source: int, target: int, call: Callable[..., None], *arguments: Any) -> None:
+    def _transmit(self, source: int, target: int, call: Callable[..., None], *arguments: Any) -> None:
         """Deliver a message, subject to partitions, loss, duplication and delay."""
         random = self.random
         if (source, target) in self._blocked:
@@ -215,16 +223,16 @@ class World:
             self._last_delivered[source, target] = sent
         call(*arguments)
 
-    def send(self, asker: Replica, effect: Send) -> None:
+    def send(self, sender: Replica, effect: Send) -> None:
         target = self._by_endpoint[effect.endpoint]
         assert effect.node_id in (None, target.id)
-        token = Token(asker, asker.incarnation, effect.correlation_id, effect.request)
+        token = Token(sender, sender.incarnation, effect.correlation_id, effect.request)
         has_moved = effect.endpoint != target.endpoint
-        self._carry(asker.id, target.id, self._find_nobody if has_moved else self._arrive, target, token)
+        self._transmit(sender.id, target.id, self._refuse_old_address if has_moved else self._arrive, target, token)
 
-    def _find_nobody(self, target: Replica, token: Token) -> None:
+    def _refuse_old_address(self, target: Replica, token: Token) -> None:
         """Refuse a connection to a replica's former address."""
-        self._carry(target.id, token.asker.id, self._refused, target, token)
+        self._transmit(target.id, token.sender.id, self._refused, target, token)
 
     def _arrive(self, target: Replica, token: Token) -> None:
         if target.up and isinstance(token.request, VersionsRequest):
@@ -232,23 +240,23 @@ class World:
         elif target.up:
             target.receive(token.request, token)
         elif self.random.random() < 0.6:
-            self._carry(target.id, token.asker.id, self._refused, target, token)
+            self._transmit(target.id, token.sender.id, self._refused, target, token)
 
     def _refused(self, target: Replica, token: Token) -> None:
-        asker = token.asker
-        if asker.incarnation == token.incarnation:
+        sender = token.sender
+        if sender.incarnation == token.incarnation:
             if isinstance(token.request, FetchRequest):
                 self.count("peer unreachable")
-                asker.step(PeerUnreachable(target.id, "refused"))
-            if asker.incarnation == token.incarnation:
-                asker.step(Failed(token.correlation_id, Failure.REFUSED))
+                sender.step(PeerUnreachable(target.id, "refused"))
+            if sender.incarnation == token.incarnation:
+                sender.step(RequestFailed(token.correlation_id, Failure.REFUSED))
 
-    def reply(self, answerer: Replica, token: Token, response: Any) -> None:
-        self._carry(answerer.id, token.asker.id, self._return, token, response)
+    def reply(self, responder: Replica, token: Token, response: Any) -> None:
+        self._transmit(responder.id, token.sender.id, self._return, token, response)
 
     def _return(self, token: Token, response: Any) -> None:
-        if token.asker.incarnation == token.incarnation:
-            token.asker.answered(token.correlation_id, response)
+        if token.sender.incarnation == token.incarnation:
+            token.sender.answered(token.correlation_id, response)
 
     # Clients and faults
 
@@ -269,7 +277,7 @@ class World:
                 random.choice(running).clean()
         self.at(self.now + random.random() * 25, self._client)
 
-    def _mishap(self) -> None:
+    def _inject_fault(self) -> None:
         if self.healed:
             return
         replica = self.random.choice(self.replicas)
@@ -279,14 +287,14 @@ class World:
                 self._pause,
                 self._partition,
                 self._ask_to_stop,
-                self._accuse,
-                self._change_weather,
+                self._report_unreachable,
+                self._change_network,
                 self._change_voters,
                 self._replace_disk,
             ),
-            (8, 4, 7, 3, 3, 2, 12 * self.voters_change, 6 * self.all_join),
+            (8, 4, 7, 3, 3, 2, 12 * self.voters_change, 6 * self.auto_join),
         )[0](replica)
-        self.at(self.now + self.random.random() * 160, self._mishap)
+        self.at(self.now + self.random.random() * 160, self._inject_fault)
 
     def _crash(self, replica: Replica) -> None:
         if replica.up:
@@ -295,7 +303,7 @@ class World:
                 self.count("crash losing writes")
             self.at(self.now + self.random.random() * self.random.choice((5, 50, 400)), self._restart, replica)
 
-    def tempt_fate(self, replica: Replica) -> None:
+    def maybe_crash_soon(self, replica: Replica) -> None:
         """Possibly crash a replica shortly after it starts a critical operation."""
         if not self.healed and self.random.random() < 0.4:
             soon = self.now + self.random.random() * (4 + 2 * self.disk_ms)
@@ -307,7 +315,7 @@ class World:
 
     def _restart(self, replica: Replica) -> None:
         if not replica.up:
-            if self.random.random() < 0.3 and self._may_spare(replica):
+            if self.random.random() < 0.3 and self._has_majority_without(replica):
                 moved = replica.endpoint._replace(port=replica.endpoint.port + 1)
                 replica.endpoint = moved
                 self._by_endpoint[moved] = replica
@@ -323,21 +331,21 @@ class World:
         """The voters in the logs of all started replicas."""
         return [voter for replica in self.replicas if replica.incarnation for voter in replica.core.log.voters]
 
-    def _all_are_found(self) -> bool:
+    def _voters_are_current(self) -> bool:
         """Return whether every known voter still has its recorded directory ID and endpoint."""
         there = {
             (key, (replica.endpoint,)) for replica in self.replicas for key in (replica.key, ReplicaKey(replica.id))
         }
         return all((voter.key, voter.endpoints) in there for voter in self._known_voters)
 
-    def _all_know_where_all_are(self) -> bool:
-        return self._all_are_found() and all(
+    def _voters_are_committed(self) -> bool:
+        return self._voters_are_current() and all(
             replica.core.log.voters_offset < replica.core.high_watermark
             for replica in self.replicas
             if replica.incarnation
         )
 
-    def _may_spare(self, replica: Replica) -> bool:
+    def _has_majority_without(self, replica: Replica) -> bool:
         """Return whether the quorum keeps a majority without this replica and no voter change is in progress."""
         is_quiet = not any(
             isinstance(other.core.role, Leader) and other.core.role.change
@@ -345,7 +353,7 @@ class World:
             if other.incarnation
         )
         is_static = any(other.core.log.kraft_version == 0 for other in self.replicas if other.incarnation)
-        return is_quiet and not is_static and len(replica.core.log.voters) > 2 and self._all_know_where_all_are()
+        return is_quiet and not is_static and len(replica.core.log.voters) > 2 and self._voters_are_committed()
 
     def _change_voters(self, replica: Replica) -> None:
         """Ask every current or stale leader to add or remove this replica, which may be the leader itself."""
@@ -353,7 +361,7 @@ class World:
             if not leader.up or leader.waits or not isinstance(leader.core.role, Leader):
                 continue
             voters, request = leader.core.log.voters, None
-            if replica.key in voters and self._all_are_found():
+            if replica.key in voters and self._voters_are_current():
                 request = RemoveVoterRequest(replica.key)
             elif replica.can_vote and replica.id not in voters.ids:
                 voter = Voter(replica.key, (replica.endpoint,))
@@ -362,7 +370,7 @@ class World:
                 leader.receive(request, Token(leader, -1, 0, request))
 
     def _replace_disk(self, replica: Replica) -> None:
-        if replica.up and replica.can_vote and self._may_spare(replica):
+        if replica.up and replica.can_vote and self._has_majority_without(replica):
             self.count("disk replaced")
             replica.crash()
             replica.replace_disk()
@@ -380,7 +388,7 @@ class World:
             stalled = None
             if self.random.random() < 0.7:
                 self.count("stall noticed")
-                stalled = Stalled((self.now - replica.paused_since) * replica.rate)
+                stalled = LoopStalled((self.now - replica.paused_since) * replica.rate)
             replica.resume(stalled)
 
     def _partition(self, replica: Replica) -> None:
@@ -416,14 +424,14 @@ class World:
             replica.crash()
             self.at(self.now + self.random.random() * 100, self._restart, replica)
 
-    def _accuse(self, replica: Replica) -> None:
+    def _report_unreachable(self, replica: Replica) -> None:
         """Falsely report a peer as unreachable, which may affect only liveness."""
         if replica.up:
             self.count("peer falsely unreachable")
             replica.step(PeerUnreachable(self.random.choice(self.replicas).id, "hearsay"))
 
-    def _change_weather(self, replica: Replica) -> None:
-        self._set_weather()
+    def _change_network(self, replica: Replica) -> None:
+        self._randomize_network()
 
     # Healing
 
@@ -440,7 +448,7 @@ class World:
             if not replica.up:
                 replica.start()
 
-    def _agreed(self) -> bool:
+    def _has_converged(self) -> bool:
         """Return whether there is one leader and all replicas have applied entries committed after healing."""
         ledger = len(self.invariants.ledger)
         leaders = [replica for replica in self.replicas if isinstance(replica.core.role, Leader)]
@@ -449,15 +457,15 @@ class World:
             and ledger > self.committed_when_healed + 20
             and all(replica.up and replica.applied > self.committed_when_healed + 10 for replica in self.replicas)
             and len({replica.core.epoch for replica in self.replicas}) == 1
-            and self._all_know_where_all_are()
-            and all(replica.core.is_voter for replica in self.replicas if replica.can_vote and self.all_join)
+            and self._voters_are_committed()
+            and all(replica.core.is_voter for replica in self.replicas if replica.can_vote and self.auto_join)
         )
 
     @property
     def story(self) -> str:
         """The event counts and the state of each replica, as text."""
-        happened = ", ".join(f"{what}: {times}" for what, times in self.counts.items())
-        return f"{self.now:.1f} ms, {self.steps} steps; {happened}\n{self._describe()}"
+        occurrences = ", ".join(f"{what}: {times}" for what, times in self.counts.items())
+        return f"{self.now:.1f} ms, {self.steps} steps; {occurrences}\n{self._describe()}"
 
     def _describe(self) -> str:
         lines = [f"ledger {len(self.invariants.ledger)} ({self.committed_when_healed} when healed)"]

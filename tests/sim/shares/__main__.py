@@ -11,14 +11,14 @@ import sys
 
 from tests.sim.seeds import Simulation
 from tests.sim.shares.plants import PLANTS
-from tests.sim.shares.world import FAULTS, HAPPENINGS, World
+from tests.sim.shares.world import EVENTS, FAULTS, World
 
 
 def delivered(world: World) -> int:
     return len(world.checks.delivered)
 
 
-SIMULATION = Simulation("shares", World, (*FAULTS, *HAPPENINGS), PLANTS, "records", delivered)
+SIMULATION = Simulation("shares", World, (*FAULTS, *EVENTS), PLANTS, "records", delivered)
 run_seeds, find_plant = SIMULATION.run_seeds, SIMULATION.find_plant
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ class ViolationError(AssertionError):
     """A violated invariant."""
 
 
-def demand(holds: object, why: str) -> None:
+def require(holds: object, why: str) -> None:
     if not holds:
         raise ViolationError(why)
 
@@ -22,20 +22,20 @@ class Checks:
         self.delivered: Counter[int] = Counter()
         self.confirmed: set[int] = set()
         """The offsets whose accept or reject the broker confirmed."""
-        self.spoken_of: set[int] = set()
+        self.acknowledged: set[int] = set()
         """The offsets for which a member sent an accept or reject, which may have been lost."""
 
     def deliver(self, offsets: Iterable[int], *, by_leader: bool) -> None:
         """Record a delivery. Only a deposed leader may redeliver a record whose acknowledgement was confirmed."""
         for offset in offsets:
             self.delivered[offset] += 1
-            demand(
+            require(
                 not by_leader or offset not in self.confirmed,
                 f"offset {offset} was redelivered after its acknowledgement was confirmed",
             )
 
-    def speak(self, offsets: Iterable[int]) -> None:
-        self.spoken_of.update(offsets)
+    def record_acknowledgements(self, offsets: Iterable[int]) -> None:
+        self.acknowledged.update(offsets)
 
     def confirm(self, offsets: Iterable[int]) -> None:
         """Record that the broker confirmed these acknowledgements."""
@@ -45,7 +45,7 @@ class Checks:
         """Check that each record was accepted, rejected or delivered the maximum number of times."""
         for offset in offsets:
             times = self.delivered[offset]
-            is_done_with = offset in self.spoken_of or times >= max_deliveries
-            demand(
-                is_done_with, f"offset {offset} was archived without an acknowledgement after only {times} deliveries"
+            is_complete = offset in self.acknowledged or times >= max_deliveries
+            require(
+                is_complete, f"offset {offset} was archived without an acknowledgement after only {times} deliveries"
             )

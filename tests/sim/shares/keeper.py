@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
 from blumfeld.coordinator.runtime.shard import Shard, ShardTimers, State
-from blumfeld.coordinator.runtime.shard_log import Appended
+from blumfeld.coordinator.runtime.shard_log import AppendResult
 from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.machine import ShareMachine
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import read_records
-from tests.sim.shares.checks import demand
+from tests.sim.shares.checks import require
 from tests.sim.transactions.coordinator import Asked
 
 if TYPE_CHECKING:
@@ -50,9 +50,9 @@ class Log:
         """Whether a new leader has taken over, so that this log can no longer commit."""
         self._on_commit: Callable[[], None] | None = None
 
-    def append(self, batch: bytes, now_ms: int, **_: Any) -> Appended:
-        if self.world.strikes("append failed"):
-            return Appended(ErrorCode.NOT_ENOUGH_REPLICAS)
+    def append(self, batch: bytes, now_ms: int, **_: Any) -> AppendResult:
+        if self.world.should_inject("append failed"):
+            return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS)
         base = self.log_end_offset
         decoded = []
         for record in read_records(RecordBatch(batch)):
@@ -64,9 +64,9 @@ class Log:
         self.batches.append(Batch(base, self.log_end_offset, decoded))
         for known, offset in decoded:
             self.follower.replay(known, offset)
-        return Appended(ErrorCode.NONE, base)
+        return AppendResult(ErrorCode.NONE, base)
 
-    def settle(self) -> None:
+    def notify_waiters(self) -> None:
         self.world.after(self.world.replication_ms(), partial(self._commit, self.log_end_offset))
 
     def _commit(self, end: int) -> None:
@@ -93,7 +93,7 @@ class Log:
         return [b for b in self.batches if b.next_offset > self.log_start_offset and b.base_offset < cut]
 
 
-class Keeper:
+class ShareCoordinator:
     """The share coordinator of one leader epoch. It also provides its state machine's clock and environment."""
 
     def __init__(self, world: World, batches: list[Batch], high_watermark: int) -> None:
@@ -122,7 +122,7 @@ class Keeper:
                 self.machine.replay(record, offset)
                 self.log.follower.replay(record, offset)
         self.shard.activate()
-        self.log.settle()
+        self.log.notify_waiters()
 
     def ask(self, decide: Decide, reply: Reply) -> None:
         """Handle a request, or reply with NOT_COORDINATOR if the shard is not active."""
@@ -130,8 +130,8 @@ class Keeper:
             reply(ErrorCode.NOT_COORDINATOR)
             return
         ticket = Asked(reply)
-        self.shard.carry_out(decide(self.machine, ticket, self.world.now), ticket)
-        demand(self.machine.states == self.log.follower.states, "the replayed state differs from the live state")
+        self.shard.execute(decide(self.machine, ticket, self.world.now), ticket)
+        require(self.machine.states == self.log.follower.states, "the replayed state differs from the live state")
 
     def close(self) -> None:
         if not self.is_closed:

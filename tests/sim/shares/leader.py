@@ -8,18 +8,18 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.broker.share.acquisition import Acquired, Wanted, acquire
-from blumfeld.broker.share.delivery_state import Change, Deliveries, Saved, Word
-from blumfeld.broker.share.share_partition import OUTDATED
+from blumfeld.broker.share.acquisition import Acquired, AcquireRequest, acquire
+from blumfeld.broker.share.delivery_state import Acknowledgement, DeliveryState, StateBatch, StateUpdate
+from blumfeld.broker.share.share_partition import STALE_STATE_ERRORS
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
-from tests.sim.shares.checks import demand
+from tests.sim.shares.checks import require
 
 if TYPE_CHECKING:
     from tests.sim.shares.world import World
 
 _Asked = WriteShareGroupStateRequest.Topic.Partition
-_SOON_MS = 100
+_RETRY_BACKOFF_MS = 100
 
 
 class Leader:
@@ -28,7 +28,7 @@ class Leader:
     def __init__(self, world: World, epoch: int) -> None:
         self.world = world
         self.epoch = epoch
-        self.deliveries: Deliveries | None = None
+        self.deliveries: DeliveryState | None = None
         self.is_closed = False
         self._state_epoch = 0
         self._asking: list[Callable[[ErrorCode], None]] = []
@@ -40,25 +40,28 @@ class Leader:
     def _read(self) -> None:
         if not self.is_closed:
             key, epoch = self.world.key, self.epoch
-            self.world.ask_keeper(lambda machine, ticket, now: machine.read(key, epoch, ticket, now), self._heard)
+            self.world.send_to_coordinator(
+                lambda machine, ticket, now: machine.read(key, epoch, ticket, now), self._on_state_read
+            )
 
-    def _heard(self, answer: Any) -> None:
+    def _on_state_read(self, response: Any) -> None:
         if self.is_closed or self.deliveries is not None:
             return
-        if answer is None or isinstance(answer, ErrorCode):
-            self.world.after(_SOON_MS, self._read)
-        elif answer.error_code:
-            self._outdated(ErrorCode(answer.error_code), self._read)
+        if response is None or isinstance(response, ErrorCode):
+            self.world.after(_RETRY_BACKOFF_MS, self._read)
+        elif response.error_code:
+            self._outdated(ErrorCode(response.error_code), self._read)
         else:
-            self._state_epoch = answer.state_epoch
-            if answer.start_offset == -1:
+            self._state_epoch = response.state_epoch
+            if response.start_offset == -1:
                 start = self.world.topic.start
-                self._send(Change(start, 0, []), lambda error: self._begun(error, start))
+                self._send(StateUpdate(start, 0, []), lambda error: self._begun(error, start))
                 return
             saved = [
-                Saved(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in answer.state_batches
+                StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count)
+                for b in response.state_batches
             ]
-            self._begin(answer.start_offset, saved)
+            self._begin(response.start_offset, saved)
 
     def _begun(self, error: ErrorCode, start: int) -> None:
         if error:
@@ -66,35 +69,37 @@ class Leader:
         else:
             self._begin(start, [])
 
-    def _begin(self, start: int, saved: Sequence[Saved]) -> None:
-        self.deliveries = Deliveries(start, saved)
-        self.deliveries.begin_at(self.world.topic.start)
+    def _begin(self, start: int, saved: Sequence[StateBatch]) -> None:
+        self.deliveries = DeliveryState(start, saved)
+        self.deliveries.advance_to_log_start(self.world.topic.start)
 
     # Member requests
 
-    def fetch(self, wanted: Wanted) -> list[Acquired]:
+    def fetch(self, wanted: AcquireRequest) -> list[Acquired]:
         """Acquire records for a member."""
         deliveries, limits, topic = self.deliveries, self.world.limits, self.world.topic
         if deliveries is None:
             return []
-        deliveries.begin_at(topic.start)
+        deliveries.advance_to_log_start(topic.start)
         offset = deliveries.next_offset(limits)
         found = None if offset is None else topic.read(offset)
         if found is None:
             return []
         acquired = acquire(deliveries, found, wanted, limits, self.world.now)
-        self._look_at_locks()
+        self._schedule_lock_expiry()
         count = sum(part.last - part.first + 1 for part in acquired)
-        demand(not wanted.is_strict or count <= wanted.max_records, f"{count} records for {wanted}")
-        demand(all(part.deliveries <= limits.max_deliveries for part in acquired), f"too many deliveries: {acquired}")
+        require(not wanted.is_strict or count <= wanted.max_records, f"{count} records for {wanted}")
+        require(all(part.deliveries <= limits.max_deliveries for part in acquired), f"too many deliveries: {acquired}")
         return acquired
 
-    def acknowledge(self, member: str, words: list[Word], reply: Callable[[ErrorCode], None]) -> None:
+    def acknowledge(
+        self, member: str, acknowledgements: list[Acknowledgement], reply: Callable[[ErrorCode], None]
+    ) -> None:
         """Apply a member's acknowledgements, and reply once they are written."""
         if self.deliveries is None:
             reply(ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
-        error = self.deliveries.acknowledge(member, words, self.world.limits, self.world.now)
+        error = self.deliveries.acknowledge(member, acknowledgements, self.world.limits, self.world.now)
         if error or not self.deliveries.has_changes:
             reply(error)
             return
@@ -114,7 +119,7 @@ class Leader:
             for reply in (*self._waiting, *self._asking):
                 reply(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
-    def _look_at_locks(self) -> None:
+    def _schedule_lock_expiry(self) -> None:
         due = None if self.deliveries is None else self.deliveries.next_lock_ms
         if due is not None:
             self.world.after(max(due - self.world.now, 0), self._expire)
@@ -125,7 +130,7 @@ class Leader:
         if self.deliveries.expire(self.world.limits, self.world.now):
             self.world.count("lock expired")
             self._write()
-        self._look_at_locks()
+        self._schedule_lock_expiry()
 
     # State writes
 
@@ -139,14 +144,14 @@ class Leader:
         if self.deliveries is None:
             return
         waiting, self._waiting = self._waiting, []
-        self.deliveries.written(self.world.limits, self.world.now, succeeded=not error)
-        self._look_at_locks()
+        self.deliveries.complete_write(self.world.limits, self.world.now, succeeded=not error)
+        self._schedule_lock_expiry()
         for reply in waiting:
             reply(error)
-        if not error or self._asking or self.deliveries.has_words:
+        if not error or self._asking or self.deliveries.has_acknowledgements:
             self._write()
 
-    def _send(self, change: Change, then: Callable[[ErrorCode], None], attempts: int = 3) -> None:
+    def _send(self, change: StateUpdate, then: Callable[[ErrorCode], None], attempts: int = 3) -> None:
         """Write a state change to the share coordinator, trying at most `attempts` times."""
         world = self.world
         asked = _Asked(
@@ -161,28 +166,28 @@ class Leader:
             ],
         )
 
-        def heard(answer: Any) -> None:
+        def heard(response: Any) -> None:
             if self.is_closed:
                 return
-            error = ErrorCode.REQUEST_TIMED_OUT if answer is None else answer
+            error = ErrorCode.REQUEST_TIMED_OUT if response is None else response
             if not isinstance(error, ErrorCode):
                 error = ErrorCode(error.error_code)
-            if error in OUTDATED:
+            if error in STALE_STATE_ERRORS:
                 self._outdated(error, lambda: None)
             elif error and attempts > 1:
-                world.after(_SOON_MS, lambda: self._send(change, then, attempts - 1))
+                world.after(_RETRY_BACKOFF_MS, lambda: self._send(change, then, attempts - 1))
             else:
                 if error:
                     world.count("state write failed")
                 then(error)
 
-        world.ask_keeper(lambda machine, ticket, now: machine.write(world.key, asked, ticket, now), heard)
+        world.send_to_coordinator(lambda machine, ticket, now: machine.write(world.key, asked, ticket, now), heard)
 
     def _outdated(self, error: ErrorCode, again: Callable[[], None]) -> None:
         """Close after a fencing error, and reinitialize if this is still the current leader."""
         self.world.note("leader", self.epoch, "receives", error.name)
         if self.world.leader is self and error is ErrorCode.FENCED_LEADER_EPOCH:
-            demand(False, "the newest leader is fenced")
+            require(False, "the newest leader is fenced")
         self.close()
         self.world.replace(self)
         again()

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.share.acquisition import Acquired, Wanted
-from blumfeld.broker.share.delivery_state import ACCEPT, GAP, REJECT, RELEASE, RENEW, Word
+from blumfeld.broker.share.acquisition import Acquired, AcquireRequest
+from blumfeld.broker.share.delivery_state import ACCEPT, GAP, REJECT, RELEASE, RENEW, Acknowledgement
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ class Member:
         """Fetch from a current or stale leader."""
         world, random = self.world, self.world.random
         leader = world.known_leader()
-        wanted = Wanted(self.id, random.choice((1, 3, 500)), random.choice((1, 10, 500)), random.random() < 0.3)
+        wanted = AcquireRequest(self.id, random.choice((1, 3, 500)), random.choice((1, 10, 500)), random.random() < 0.3)
         acquired = leader.fetch(wanted)
         if not acquired:
             world.after(_IDLE_MS, self.begin)
@@ -39,15 +39,15 @@ class Member:
         offsets = [o for part in acquired for o in range(part.first, part.last + 1) if o not in world.topic.holes]
         world.note(self.id, "gets", acquired, "of leader", leader.epoch)
         world.checks.deliver(offsets, by_leader=leader is world.leader)
-        if world.strikes("member died"):
+        if world.should_inject("member died"):
             if random.random() < 0.5:
                 world.after(random.randrange(500), lambda member=self.id: leader.release(member))
             self._lives += 1
             world.after(random.randrange(2_000), self.begin)
-        elif world.strikes("response lost"):
+        elif world.should_inject("response lost"):
             world.after(random.randrange(2_000), self.begin)
         else:
-            slow = world.strikes("member slow")
+            slow = world.should_inject("member slow")
             world.after(
                 random.randrange(3 * world.limits.lock_duration_ms if slow else 200),
                 lambda: self._end(leader, acquired),
@@ -56,7 +56,7 @@ class Member:
     def _end(self, leader: Leader, acquired: list[Acquired]) -> None:
         """Acknowledge all acquired records in one request, per offset if their types differ."""
         world = self.world
-        words, said, to_renew = [], {}, []
+        acknowledgements, types_by_offset, to_renew = [], {}, []
         usual = world.random.choices((ACCEPT, RELEASE, REJECT, RENEW), (12, 2, 1, 1))[0]
         if world.is_healed:
             usual = ACCEPT
@@ -64,26 +64,26 @@ class Member:
             offsets = range(part.first, part.last + 1)
             is_one_kind = usual != RENEW and world.random.random() < 0.5 and world.topic.holes.isdisjoint(offsets)
             kinds = [usual] if is_one_kind else [self._kind(offset, usual) for offset in offsets]
-            words.append(Word(part.first, part.last, kinds))
-            said.update(zip(offsets, kinds * len(offsets) if is_one_kind else kinds, strict=True))
+            acknowledgements.append(Acknowledgement(part.first, part.last, kinds))
+            types_by_offset.update(zip(offsets, kinds * len(offsets) if is_one_kind else kinds, strict=True))
             if RENEW in kinds:
                 to_renew.append(part)
-        ended = [offset for offset, kind in said.items() if kind in (ACCEPT, REJECT)]
-        world.checks.speak(ended)
+        ended = [offset for offset, kind in types_by_offset.items() if kind in (ACCEPT, REJECT)]
+        world.checks.record_acknowledgements(ended)
 
-        def told(error: ErrorCode) -> None:
-            world.note(self.id, "said", words, "→", error.name)
+        def on_response(error: ErrorCode) -> None:
+            world.note(self.id, "said", acknowledgements, "→", error.name)
             if error is ErrorCode.NONE:
                 world.count("confirmed")
                 world.checks.confirm(ended)
             if error is ErrorCode.NONE and to_renew:
                 world.count("renewed")
-                left = [Acquired(o, o, 1) for o, kind in said.items() if kind == RENEW]
+                left = [Acquired(o, o, 1) for o, kind in types_by_offset.items() if kind == RENEW]
                 world.after(world.random.randrange(200), lambda: self._end(leader, left))
             else:
                 world.after(world.delay_ms(), self.begin)
 
-        leader.acknowledge(self.id, words, told)
+        leader.acknowledge(self.id, acknowledgements, on_response)
 
     def _kind(self, offset: int, usual: int) -> int:
         if offset in self.world.topic.holes:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.broker.share import delivery_state
-from blumfeld.broker.share.delivery_state import Change, Deliveries
+from blumfeld.broker.share.delivery_state import DeliveryState, StateUpdate
 from blumfeld.coordinator.share import machine as share_machine
 from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.coordinator.share.machine import ShareMachine
@@ -18,15 +18,15 @@ if TYPE_CHECKING:
     from tests.sim.transactions.plants import Patcher
 
 
-def answer_before_it_is_written(patch: Patcher) -> None:
+def confirm_before_write(patch: Patcher) -> None:
     """Confirm an acknowledgement before it is written to the share coordinator."""
 
-    def acknowledge(self: Any, member: str, words: Any, reply: Any) -> None:
+    def acknowledge(self: Any, member: str, acknowledgements: Any, reply: Any) -> None:
         if self.deliveries is not None:
-            reply(self.deliveries.acknowledge(member, words, self.world.limits, self.world.now))
+            reply(self.deliveries.acknowledge(member, acknowledgements, self.world.limits, self.world.now))
             self._write()
         else:
-            original(self, member, words, reply)
+            original(self, member, acknowledgements, reply)
 
     from tests.sim.shares.leader import Leader
 
@@ -34,30 +34,30 @@ def answer_before_it_is_written(patch: Patcher) -> None:
     patch.setattr(Leader, "acknowledge", acknowledge)
 
 
-def forget_what_lies_before_the_start(patch: Patcher) -> None:
+def advance_start_too_early(patch: Patcher) -> None:
     """Persist a start offset beyond records that are still in flight."""
 
-    def take_change(self: Deliveries) -> Change | None:
+    def take_change(self: DeliveryState) -> StateUpdate | None:
         change = original(self)
         if change is None or not self.runs:
             return change
         return change._replace(start_offset=max(change.start_offset, next(iter(self.runs)).last + 1))
 
-    original = Deliveries.take_change
-    patch.setattr(Deliveries, "take_change", take_change)
+    original = DeliveryState.take_change
+    patch.setattr(DeliveryState, "take_change", take_change)
 
 
-def let_late_words_count(patch: Patcher) -> None:
+def let_stale_writes_win(patch: Patcher) -> None:
     """Resolve conflicting state writes by arrival order instead of delivery count and state."""
     patch.setattr(StateBatch, "rank", property(lambda self: (0, 0)))
 
 
-def bring_back_what_is_done_with(patch: Patcher) -> None:
+def move_start_backwards(patch: Patcher) -> None:
     """Let a delayed write move the start offset backwards."""
     patch.setattr(share_machine, "max", lambda one, other: one, raising=False)
 
 
-def begin_anew_what_has_begun(patch: Patcher) -> None:
+def reset_on_second_initialize(patch: Patcher) -> None:
     """Reset the state when it is initialized a second time."""
 
     def initialize(self: ShareMachine, key: Any, request: Any, ticket: Any, now_ms: int) -> Any:
@@ -72,11 +72,11 @@ def begin_anew_what_has_begun(patch: Patcher) -> None:
     patch.setattr(ShareMachine, "initialize", initialize)
 
 
-def answer_readers_before_others_are_fenced(patch: Patcher) -> None:
+def read_state_without_fencing(patch: Patcher) -> None:
     """Return the state to a new leader without fencing the previous one."""
 
     def read(self: ShareMachine, key: Any, leader_epoch: int, ticket: Any, now_ms: int) -> Any:
-        return original(self, key, -1, ticket, now_ms)._replace(settled=False)
+        return original(self, key, -1, ticket, now_ms)._replace(await_commit=False)
 
     original = ShareMachine.read
     patch.setattr(ShareMachine, "read", read)
@@ -85,14 +85,14 @@ def answer_readers_before_others_are_fenced(patch: Patcher) -> None:
 def forget_locks(patch: Patcher) -> None:
     """Never expire acquisition locks."""
 
-    def expire(self: Deliveries, limits: Any, now_ms: int) -> bool:
+    def expire(self: DeliveryState, limits: Any, now_ms: int) -> bool:
         self.next_lock_ms = None
         return False
 
-    patch.setattr(Deliveries, "expire", expire)
+    patch.setattr(DeliveryState, "expire", expire)
 
 
-def give_up_too_early(patch: Patcher) -> None:
+def archive_too_early(patch: Patcher) -> None:
     """Archive a record one delivery before the limit."""
 
     def after(run: Any, state: Any, limits: Any) -> Any:
@@ -103,13 +103,13 @@ def give_up_too_early(patch: Patcher) -> None:
 
 
 PLANTS: dict[Callable[[Patcher], None], int] = {
-    answer_before_it_is_written: 0,
-    forget_what_lies_before_the_start: 0,
-    let_late_words_count: 1,
-    bring_back_what_is_done_with: 1,
-    begin_anew_what_has_begun: 0,
-    answer_readers_before_others_are_fenced: 0,
+    confirm_before_write: 0,
+    advance_start_too_early: 0,
+    let_stale_writes_win: 1,
+    move_start_backwards: 1,
+    reset_on_second_initialize: 0,
+    read_state_without_fencing: 0,
     forget_locks: 0,
-    give_up_too_early: 0,
+    archive_too_early: 0,
 }
 """Each planted bug and a seed that detects it. A change in event order may change these seeds."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-from blumfeld.broker.share.acquisition import Found
+from blumfeld.broker.share.acquisition import LogBatches
 
 BATCHES_PER_READ = 3
 
@@ -34,18 +34,18 @@ class Topic:
                 self.aborted.append((first, last))
             self.holes.update(offset for offset in range(first, last + 1) if random.random() < 0.1)
 
-    def lose_the_beginning(self) -> None:
+    def advance_start(self) -> None:
         """Advance the log start offset to a random position."""
         self.start = self._random.randint(self.start, self.end)
         self.batches = [batch for batch in self.batches if batch[1] >= self.start]
 
-    def read(self, offset: int) -> Found | None:
+    def read(self, offset: int) -> LogBatches | None:
         """Return a few batches, starting with the first that ends at or after `offset`."""
         batches = [batch for batch in self.batches if batch[1] >= offset][:BATCHES_PER_READ]
         if not batches:
             return None
         low, high = batches[0][0], batches[-1][1]
-        return Found(offset, batches, [batch for batch in self.aborted if low <= batch[0] <= high])
+        return LogBatches(offset, batches, [batch for batch in self.aborted if low <= batch[0] <= high])
 
     def records(self) -> list[int]:
         """Return the offsets of all records that must be delivered."""

@@ -12,13 +12,13 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.broker.share.limits import Limits
+from blumfeld.broker.share.limits import ShareGroupLimits
 from blumfeld.coordinator.share.config import ShareStateConfig
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.initialize_share_group_state import InitializeShareGroupStateRequest
-from tests.sim.shares.checks import Checks, demand
-from tests.sim.shares.keeper import Decide, Keeper, Reply
+from tests.sim.shares.checks import Checks, require
+from tests.sim.shares.keeper import Decide, Reply, ShareCoordinator
 from tests.sim.shares.leader import Leader
 from tests.sim.shares.members import Member
 from tests.sim.shares.topic import Topic
@@ -30,10 +30,10 @@ if TYPE_CHECKING:
 
 BUSY_MS = 20_000
 SETTLING_MS = 20_000
-STORY = 60
+TRACE_LENGTH = 60
 TIMEOUT_MS = 1_000
 
-STRIKES = {
+FAULT_PROBABILITIES = {
     "request lost": 0.04,
     "response lost": 0.04,
     "request duplicated": 0.08,
@@ -41,8 +41,15 @@ STRIKES = {
     "member died": 0.05,
     "member slow": 0.08,
 }
-FAULTS = (*STRIKES, "coordinator moved", "records lost", "leader moved", "log start advanced", "state reinitialized")
-HAPPENINGS = ("confirmed", "renewed", "lock expired", "state write failed", "log pruned")
+FAULTS = (
+    *FAULT_PROBABILITIES,
+    "coordinator moved",
+    "records lost",
+    "leader moved",
+    "log start advanced",
+    "state reinitialized",
+)
+EVENTS = ("confirmed", "renewed", "lock expired", "state write failed", "log pruned")
 
 
 class World:
@@ -59,45 +66,45 @@ class World:
         self.config = ShareStateConfig(
             updates_per_snapshot=random.choice((0, 1, 5, 500)), prune_interval_ms=1_000, snapshot_interval_ms=3_000
         )
-        self.limits = Limits(
+        self.limits = ShareGroupLimits(
             lock_duration_ms=random.choice((300, 1_000)),
             max_deliveries=random.choice((2, 3, 5, 10)),
             max_in_flight=random.choice((5, 20, 2_000)),
             committed_only=random.random() < 0.5,
         )
-        self._story: deque[tuple[Any, ...]] = deque(maxlen=STORY)
+        self._story: deque[tuple[Any, ...]] = deque(maxlen=TRACE_LENGTH)
         self._events: list[tuple[int, int, Callable[[], None]]] = []
         self._serial = 0
         self._slowest_ms = random.choice((5, 50, 400))
         self._replication_ms = random.choice((0, 10, 200))
         self._quiet_ms = random.choice((500, 3_000))
         self.topic = Topic(random, committed_only=self.limits.committed_only)
-        self.keeper = Keeper(self, [], 0)
-        self.keepers = [self.keeper]
-        self.keeper.load()
+        self.coordinator = ShareCoordinator(self, [], 0)
+        self.coordinators = [self.coordinator]
+        self.coordinator.load()
         self.is_begun = False
-        self._begin_group()
+        self._initialize_state()
         self.leader = Leader(self, 0)
         self.leaders = [self.leader]
         self.after(random.randrange(1_000), self._produce)
-        self.after(random.randrange(1_000), self._mishap)
+        self.after(random.randrange(1_000), self._inject_fault)
         for name in "abc"[: random.randint(1, 3)]:
             self.after(random.randrange(1_000), Member(self, name).begin)
 
     def run(self) -> World:
         self._run_until(self.now + BUSY_MS)
         self.is_healed = True
-        for one in (*self.leaders, *self.keepers):
-            if one is not self.leader and one is not self.keeper:
+        for one in (*self.leaders, *self.coordinators):
+            if one is not self.leader and one is not self.coordinator:
                 one.close()
         self._run_until(self.now + SETTLING_MS)
         deliveries = self.leader.deliveries
-        demand(deliveries is not None, "the leader did not initialize after healing")
+        require(deliveries is not None, "the leader did not initialize after healing")
         assert deliveries is not None
-        demand(deliveries.start == self.topic.end, f"stuck at {deliveries.start} of {self.topic.end}")
+        require(deliveries.start == self.topic.end, f"stuck at {deliveries.start} of {self.topic.end}")
         self.checks.at_the_end(self.topic.records(), self.limits.max_deliveries)
-        kept = self.keeper.machine.states[self.key]
-        demand(kept.start_offset <= deliveries.start, "the persisted start offset is ahead of the leader's")
+        kept = self.coordinator.machine.states[self.key]
+        require(kept.start_offset <= deliveries.start, "the persisted start offset is ahead of the leader's")
         return self
 
     def _run_until(self, end: int) -> None:
@@ -125,9 +132,9 @@ class World:
     def story(self) -> str:
         return "\n".join(" ".join(map(str, event)) for event in self._story)
 
-    def strikes(self, what: str) -> bool:
+    def should_inject(self, what: str) -> bool:
         """Decide randomly whether to inject the named fault now."""
-        if self.is_healed or self.random.random() >= STRIKES[what]:
+        if self.is_healed or self.random.random() >= FAULT_PROBABILITIES[what]:
             return False
         self.count(what)
         return True
@@ -143,29 +150,29 @@ class World:
         others = [leader for leader in self.leaders[-2:] if not leader.is_closed]
         return self.random.choice(others) if others else self.leader
 
-    def ask_keeper(self, decide: Decide, resume: Reply) -> None:
+    def send_to_coordinator(self, decide: Decide, resume: Reply) -> None:
         """Send a request to the share coordinator. If it or its response is lost, call `resume` with None."""
         heard = False
 
-        def hear(answer: Any) -> None:
+        def deliver(response: Any) -> None:
             nonlocal heard
             if not heard:
                 heard = True
-                resume(answer)
+                resume(response)
 
         def ask(reply: Reply) -> None:
-            others = [keeper for keeper in self.keepers[-2:] if not keeper.is_closed]
-            (self.random.choice(others) if others else self.keeper).ask(decide, reply)
+            others = [coordinator for coordinator in self.coordinators[-2:] if not coordinator.is_closed]
+            (self.random.choice(others) if others else self.coordinator).ask(decide, reply)
 
-        def reply(answer: Any) -> None:
-            if not self.strikes("response lost"):
-                self.after(self.delay_ms(), partial(hear, answer))
+        def reply(response: Any) -> None:
+            if not self.should_inject("response lost"):
+                self.after(self.delay_ms(), partial(deliver, response))
 
-        self.after(TIMEOUT_MS, partial(hear, None))
-        if self.strikes("request lost"):
+        self.after(TIMEOUT_MS, partial(deliver, None))
+        if self.should_inject("request lost"):
             return
-        if self.strikes("request duplicated"):
-            self.after(self.random.randrange(3_000), partial(ask, lambda answer: None))
+        if self.should_inject("request duplicated"):
+            self.after(self.random.randrange(3_000), partial(ask, lambda response: None))
         self.after(self.delay_ms(), partial(ask, reply))
 
     def replace(self, leader: Leader) -> None:
@@ -181,37 +188,37 @@ class World:
             self.topic.append()
             self.after(self.random.randrange(1_000), self._produce)
 
-    def _begin_group(self) -> None:
+    def _initialize_state(self) -> None:
         """Initialize the share state as the group coordinator does, retrying until it succeeds."""
 
         def decide(machine: ShareMachine, ticket: Asked, now_ms: int) -> Decision:
             asked = InitializeShareGroupStateRequest.Topic.Partition(partition=0, state_epoch=1, start_offset=-1)
             return machine.initialize(self.key, asked, ticket, now_ms)
 
-        def heard(answer: Any) -> None:
-            if answer is None or isinstance(answer, ErrorCode) or answer.error_code:
-                self.after(100, self._begin_group)
+        def heard(response: Any) -> None:
+            if response is None or isinstance(response, ErrorCode) or response.error_code:
+                self.after(100, self._initialize_state)
 
-        self.ask_keeper(decide, heard)
+        self.send_to_coordinator(decide, heard)
 
-    def _mishap(self) -> None:
+    def _inject_fault(self) -> None:
         if self.is_healed:
             return
-        self.random.choice((self._move_keeper, self._move_leader, self._lose_the_beginning, self._begin_again))()
-        self.after(self.random.randrange(self._quiet_ms), self._mishap)
+        self.random.choice((self._move_coordinator, self._move_leader, self._advance_log_start, self._reinitialize))()
+        self.after(self.random.randrange(self._quiet_ms), self._inject_fault)
 
-    def _move_keeper(self) -> None:
+    def _move_coordinator(self) -> None:
         self.count("coordinator moved")
-        old, log = self.keeper, self.keeper.log
+        old, log = self.coordinator, self.coordinator.log
         log.is_fenced = True
         cut = self.random.randint(log.high_watermark, log.log_end_offset)
         batches = log.inherited(cut)
         if cut < log.log_end_offset:
             self.count("records lost")
-        self.keeper = Keeper(self, batches, log.high_watermark)
-        self.keepers.append(self.keeper)
-        self.note("keeper", len(self.keepers), "after", log.log_end_offset, "truncated at", cut)
-        self.after(self.random.choice((0, 10, 1_000)), self.keeper.load)
+        self.coordinator = ShareCoordinator(self, batches, log.high_watermark)
+        self.coordinators.append(self.coordinator)
+        self.note("keeper", len(self.coordinators), "after", log.log_end_offset, "truncated at", cut)
+        self.after(self.random.choice((0, 10, 1_000)), self.coordinator.load)
         self.after(self.random.choice((0, 0, 2_000)), old.close)
 
     def _move_leader(self) -> None:
@@ -222,13 +229,13 @@ class World:
         self.note("leader", self.leader.epoch)
         self.after(self.random.choice((0, 0, 2_000)), old.close)
 
-    def _lose_the_beginning(self) -> None:
+    def _advance_log_start(self) -> None:
         if self.random.random() < 0.2:
             self.count("log start advanced")
-            self.topic.lose_the_beginning()
+            self.topic.advance_start()
             self.note("the log starts at", self.topic.start)
 
-    def _begin_again(self) -> None:
+    def _reinitialize(self) -> None:
         """Initialize the share state again, as a group coordinator does after a failover."""
         self.count("state reinitialized")
-        self._begin_group()
+        self._initialize_state()

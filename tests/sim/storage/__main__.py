@@ -15,14 +15,14 @@ from collections import Counter
 from tests.sim.storage.world import STEPS, SimulationFailure, World
 from tests.sim.workers import workers
 
-MUST_HAPPEN = ("crash", "roll", "truncate", "compact")
+REQUIRED_EVENTS = ("crash", "roll", "truncate", "compact")
 """The events that must occur in at least 5 % of the seeds."""
 _CHUNK = 20
 
 
 def run_seeds(first: int, count: int, steps: int = STEPS) -> tuple[Counter[str], list[str]]:
     """Run consecutive seeds. Return the number of seeds in which each event occurred, and the failures."""
-    happened: Counter[str] = Counter()
+    occurrences: Counter[str] = Counter()
     failures: list[str] = []
     for seed in range(first, first + count):
         world = World(seed, steps)
@@ -30,8 +30,8 @@ def run_seeds(first: int, count: int, steps: int = STEPS) -> tuple[Counter[str],
             world.run()
         except SimulationFailure as failure:
             failures.append(f"{failure}\n{traceback.format_exc()}")
-        happened.update(world.counts.keys())
-    return happened, failures
+        occurrences.update(world.counts.keys())
+    return occurrences, failures
 
 
 def main() -> int:
@@ -44,24 +44,24 @@ def main() -> int:
     options = parser.parse_args()
     first, count = (options.first, options.seeds) if options.seed is None else (options.seed, 1)
     began = time.monotonic()
-    happened: Counter[str] = Counter()
+    occurrences: Counter[str] = Counter()
     failures: list[str] = []
     chunks = [(start, min(_CHUNK, first + count - start)) for start in range(first, first + count, _CHUNK)]
     with workers(options.workers) as pool:
         jobs = [pool.submit(run_seeds, start, size, options.steps) for start, size in chunks]
         for job in jobs:
             found, failed = job.result()
-            happened.update(found)
+            occurrences.update(found)
             failures += failed
             for failure in failed:
                 print(failure.partition("\n")[0], flush=True)
     seconds = time.monotonic() - began
     print(f"{count} seeds of {options.steps} steps in {seconds:.1f} s, {len(failures)} failures")
-    for what, seeds in sorted(happened.items()):
+    for what, seeds in sorted(occurrences.items()):
         print(f"  {what:<36} in {100 * seeds / count:5.1f} % of seeds")
     for failure in failures[:3]:
         print("\n" + failure)
-    rare = [what for what in MUST_HAPPEN if count >= 100 and happened[what] < count * 0.05]
+    rare = [what for what in REQUIRED_EVENTS if count >= 100 and occurrences[what] < count * 0.05]
     if rare:
         print(f"too rare: {rare}")
     return 1 if failures or rare else 0

@@ -141,9 +141,9 @@ def producers(log: Log, model: Model, *, exact: bool) -> None:
 
     Unless `exact` is true, producers whose batches were all deleted may be missing, as may markers in a compacted log.
     """
-    mine, truth = log.producers.by_id, model.line.states.by_id
-    for producer_id, producer in mine.items():
-        expected = truth.get(producer_id)
+    actual, expected_by_id = log.producers.by_id, model.line.states.by_id
+    for producer_id, producer in actual.items():
+        expected = expected_by_id.get(producer_id)
         require(expected is not None, f"{producer} never wrote")
         assert expected is not None
         if exact:
@@ -151,8 +151,8 @@ def producers(log: Log, model: Model, *, exact: bool) -> None:
         else:
             _resembles(producer, expected, model.trimmed)
     first = max(log.segments[0].base_offset, model.trimmed)
-    for producer_id, expected in truth.items():
-        if producer_id not in mine:
+    for producer_id, expected in expected_by_id.items():
+        if producer_id not in actual:
             require(not exact and expected.last_offset < first, f"{expected} is missing from the producer state")
 
 

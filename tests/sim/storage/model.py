@@ -159,7 +159,7 @@ class Model:
             self.flushed = end
         self.start = start
 
-    def take_what_is_left(self, found: list[Entry], start: int) -> None:
+    def adopt_survivors(self, found: list[Entry], start: int) -> None:
         """Adopt the batches from `start` on that survived a crash during a full truncation.
 
         They may already be compacted, although the newer records that superseded them are lost.

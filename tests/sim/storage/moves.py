@@ -23,7 +23,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any, cast
 
-from blumfeld.cluster.replica.log_dir_move import Move, Stage, Throttle
+from blumfeld.cluster.replica.log_dir_move import LogDirMove, Stage, Throttle
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.entropy import SeededEntropy
@@ -58,10 +58,10 @@ WEIGHTS = {
     "crash": 6,
     "crash_within": 10,
 }
-MUST_HAPPEN = ("moved", "kill", "crash", "power cut within a step", "duplicate log directories", "truncate")
+REQUIRED_EVENTS = ("moved", "kill", "crash", "power cut within a step", "duplicate log directories", "truncate")
 
 
-class Inline(Executor):
+class InlineExecutor(Executor):
     """An executor that runs each task immediately, because threads are not deterministic."""
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
@@ -100,16 +100,16 @@ class World:
         """The (epoch, number) of each offset currently in the log."""
         self.start = self.trimmed = 0
         self.flushed = 0
-        self.promises: list[tuple[Log, int]] = []
+        self.pending_flushes: list[tuple[Log, int]] = []
         self.epoch = 0
         self.number = 0
         self.assigned = bytes(16)
-        self.told: list[bytes] = []
+        self.pending_assignments: list[bytes] = []
         self.wanted: str | None = None
         self.action = "open"
         self.manager: LogManager
         self.partition: SimpleNamespace
-        self.move_: Move | None = None
+        self.move_: LogDirMove | None = None
         self.pending: Callable[[], object] | None = None
 
     def run(self) -> World:
@@ -121,7 +121,7 @@ class World:
                 self.action = action
                 self._take(action)
             self.action = "the end"
-            self._come_to_rest()
+            self._finish_move()
         except SimulationFailure:
             raise
         except Exception as error:
@@ -138,13 +138,13 @@ class World:
             getattr(self, action)()
         except PowerCut:
             self.counts[f"power cut within a {action}"] += 1
-            self._begin_again(self.disk.crash)
+            self._restart(self.disk.crash)
 
     # Broker restarts
 
     def _open(self) -> None:
         entropy = SeededEntropy(self.random.randrange(1 << 30))
-        self.manager = manager = LogManager(self.config, self.disk, self.clock, entropy, executor=Inline())
+        self.manager = manager = LogManager(self.config, self.disk, self.clock, entropy, executor=InlineExecutor())
         manager.open("cluster", 1)
         if manager.has_futures:
             self.counts["duplicate log directories"] += any(
@@ -153,20 +153,20 @@ class World:
             manager.futures.choose("t", 0, TOPIC_ID, self.assigned)
         log = manager.create("t", 0, TOPIC_ID, directory_id=self.assigned, holds_data=bool(self.records))
         self.partition = SimpleNamespace(topic="t", topic_id=TOPIC_ID, index=0, log=log)
-        if log.home.id != self.assigned:
-            self.told.append(log.home.id)
+        if log.log_dir.id != self.assigned:
+            self.pending_assignments.append(log.log_dir.id)
         self.epoch += 1
         log.assign_epoch(self.epoch, log.log_end_offset)
         future = manager.futures.get("t", 0) if manager.has_futures else None
         self.move_ = None if future is None else self._moving(future)
 
-    def _begin_again(self, end: Callable[[], None]) -> None:
+    def _restart(self, end: Callable[[], None]) -> None:
         """Stop the process with `end` and restart it, retrying after power losses during startup."""
         self.pending = None
-        self.promises.clear()
-        while self.told and self.random.random() < 0.5:
+        self.pending_flushes.clear()
+        while self.pending_assignments and self.random.random() < 0.5:
             self.controller()
-        self.told.clear()  # The controller receives no more messages from the old process.
+        self.pending_assignments.clear()  # The controller receives no more messages from the old process.
         while True:
             end()
             try:
@@ -176,16 +176,16 @@ class World:
                 end = self.disk.crash
                 continue
             break
-        self._look(has_all=end == self.disk.kill)
+        self._check_contents(has_all=end == self.disk.kill)
 
-    def _look(self, *, has_all: bool) -> None:
+    def _check_contents(self, *, has_all: bool) -> None:
         log = self.partition.log
         found = {}
-        with self.disk.calm():
+        with self.disk.faults_suspended():
             offset = log.log_start_offset
             while offset < log.log_end_offset:
                 result = log.read(offset, 1 << 20)
-                result = result if result.cold is None else result.cold()
+                result = result if result.blocking_read is None else result.blocking_read()
                 assert result.error is ErrorCode.NONE
                 for batch in iterate_batches(result.records):
                     for record in read_records(batch):
@@ -215,15 +215,15 @@ class World:
         self.counts["stop"] += 1
         self.manager.close(1)
         self.flushed = self.partition.log.log_end_offset
-        self._begin_again(self.disk.crash if self.random.random() < 0.5 else self.disk.kill)
+        self._restart(self.disk.crash if self.random.random() < 0.5 else self.disk.kill)
 
     def kill(self) -> None:
         self.counts["kill"] += 1
-        self._begin_again(self.disk.kill)
+        self._restart(self.disk.kill)
 
     def crash(self) -> None:
         self.counts["crash"] += 1
-        self._begin_again(self.disk.crash)
+        self._restart(self.disk.crash)
 
     def crash_within(self) -> None:
         self.disk.cut_power_after(self.random.randrange(60))
@@ -242,11 +242,11 @@ class World:
 
     def ask_for_flush(self) -> None:
         """Request a flush up to the current log end offset."""
-        self.promises.append((self.partition.log, self.partition.log.log_end_offset))
+        self.pending_flushes.append((self.partition.log, self.partition.log.log_end_offset))
 
     def finish_flush(self) -> None:
-        if self.promises:
-            log, end = self.promises.pop(0)
+        if self.pending_flushes:
+            log, end = self.pending_flushes.pop(0)
             log.flush()
             self.flushed = max(self.flushed, end)
 
@@ -256,7 +256,7 @@ class World:
         if log.log_end_offset > max(self.flushed, self.start):
             self.counts["truncate"] += 1
             offset = self.random.randrange(max(self.flushed, self.start), log.log_end_offset)
-            self.promises.clear()
+            self.pending_flushes.clear()
             log.truncate_to(offset)
             self.records = {at: record for at, record in self.records.items() if at < offset}
             self.epoch += 1
@@ -270,7 +270,7 @@ class World:
 
     def turn(self) -> None:
         self.clock.advance(ms=self.random.randrange(2_000))
-        self.manager.turn(self.clock.time_ms())
+        self.manager.poll(self.clock.time_ms())
 
     # Directory moves
 
@@ -278,70 +278,70 @@ class World:
         if self.move_ is not None:
             return
         log = self.partition.log
-        self.wanted = self.random.choice([path for path in DIRECTORIES if path != log.home.path])
+        self.wanted = self.random.choice([path for path in DIRECTORIES if path != log.log_dir.path])
         directory = next(each for each in self.manager.directories if each.path == self.wanted)
-        self.move_ = self._moving(self.manager.make_future(log, directory))
+        self.move_ = self._moving(self.manager.create_future(log, directory))
 
-    def _moving(self, future: Log) -> Move:
-        return Move(
+    def _moving(self, future: Log) -> LogDirMove:
+        return LogDirMove(
             cast(Any, self.partition), future, self.manager, self.clock, lambda: self.assigned,
-            lambda topic_id, index, directory: self.told.append(directory), Throttle(),
+            lambda topic_id, index, directory: self.pending_assignments.append(directory), Throttle(),
         )  # fmt: skip
 
     def step(self) -> None:
         move = self.move_
         if move is None or self.pending is not None:
             return
-        if move.stage is Stage.NAMED and self.random.random() < 0.5:
+        if move.stage is Stage.ASSIGNED and self.random.random() < 0.5:
             self.append()
             self.ask_for_flush()
-            self.promises = self.promises[-1:]
+            self.pending_flushes = self.pending_flushes[-1:]
             self.finish_flush()
         following = move.step()
         if callable(following):
             self.pending = following
-        if move.stage is Stage.OVER:
+        if move.stage is Stage.DONE:
             self.counts["moved"] += 1
             self.move_ = None
 
     def work(self) -> None:
         """Run the background work that the last step returned."""
-        if self.move_ is not None and self.move_.stage is Stage.EXCHANGED and self.random.random() < 0.2:
+        if self.move_ is not None and self.move_.stage is Stage.SWAPPED and self.random.random() < 0.2:
             self.crash()
         pending, self.pending = self.pending, None
         if pending is not None:
             pending()
 
     def cancel(self) -> None:
-        if self.move_ is not None and self.move_.stage is not Stage.EXCHANGED:
+        if self.move_ is not None and self.move_.stage is not Stage.SWAPPED:
             self.move_.cancel()
             self.move_, self.wanted = None, None
 
     def controller(self) -> None:
-        if self.told:
-            self.assigned = self.told.pop(0)
+        if self.pending_assignments:
+            self.assigned = self.pending_assignments.pop(0)
 
-    def _come_to_rest(self) -> None:
+    def _finish_move(self) -> None:
         self.disk.recover()
         for _ in range(1_000):
             for action in ("controller", "step", "work"):
                 self._take(action)
-            if self.move_ is None and self.pending is None and not self.told:
+            if self.move_ is None and self.pending is None and not self.pending_assignments:
                 break
         log = self.partition.log
         assert self.move_ is None, f"{self.move_} did not finish"
-        assert self.assigned == log.home.id, "the controller has the wrong directory for the replica"
-        with self.disk.calm():
+        assert self.assigned == log.log_dir.id, "the controller has the wrong directory for the replica"
+        with self.disk.faults_suspended():
             names = [f"{path}/{name}" for path in DIRECTORIES for name in self.disk.list(path)]
         assert [name for name in names if "/t-0" in name and not name.endswith(REMOVED)] == [log.directory]
-        self._look(has_all=True)
+        self._check_contents(has_all=True)
 
 
 # Planted bugs
 
 
 @contextmanager
-def _instead(owner: Any, name: str, replacement: Any) -> Iterator[None]:
+def _patched(owner: Any, name: str, replacement: Any) -> Iterator[None]:
     original = owner.__dict__[name]
     setattr(owner, name, replacement)
     try:
@@ -350,40 +350,40 @@ def _instead(owner: Any, name: str, replacement: Any) -> Iterator[None]:
         setattr(owner, name, original)
 
 
-def not_cut() -> Any:
+def future_log_not_truncated() -> Any:
     """Do not truncate the future log along with the current log."""
-    return _instead(future_logs, "agree", lambda future, current: None)
+    return _patched(future_logs, "truncate_to_match", lambda future, current: None)
 
 
-def gone_too_soon() -> Any:
+def old_log_deleted_early() -> Any:
     """Delete the old log before the new one is flushed."""
-    exchange = FutureLogs.exchange
+    exchange = FutureLogs.swap
 
     def hurried(self: FutureLogs, topic: str, partition: int) -> Log:
         log = exchange(self, topic, partition)
         self.drop_former(topic, partition)
-        self._current[topic, partition].home.disk.sync_directory("/a")
-        self._current[topic, partition].home.disk.sync_directory("/b")
-        self._current[topic, partition].home.disk.sync_directory("/c")
+        self._current[topic, partition].log_dir.disk.sync_directory("/a")
+        self._current[topic, partition].log_dir.disk.sync_directory("/b")
+        self._current[topic, partition].log_dir.disk.sync_directory("/c")
         return log
 
-    return _instead(FutureLogs, "exchange", hurried)
+    return _patched(FutureLogs, "swap", hurried)
 
 
-def first_come() -> Any:
+def arbitrary_log_chosen() -> Any:
     """Choose arbitrarily between two logs of the same partition."""
 
     def choose(self: FutureLogs, topic: str, partition: int, topic_id: bytes, directory_id: bytes) -> None:
-        for log in self._rivals.pop((topic, partition), ()):
-            self._throw_away(log)
+        for log in self._duplicates.pop((topic, partition), ()):
+            self._dispose(log)
 
-    return _instead(FutureLogs, "choose", choose)
+    return _patched(FutureLogs, "choose", choose)
 
 
 PLANTS = {
-    "future log not truncated": not_cut,
-    "old log deleted early": gone_too_soon,
-    "arbitrary log chosen": first_come,
+    "future log not truncated": future_log_not_truncated,
+    "old log deleted early": old_log_deleted_early,
+    "arbitrary log chosen": arbitrary_log_chosen,
 }
 
 
@@ -400,7 +400,7 @@ def find(name: str, seeds: int = 1_000) -> str | None:
 
 def run_seeds(first: int, count: int) -> tuple[Counter[str], list[str]]:
     """Run consecutive seeds. Return the number of seeds in which each event occurred, and the failures."""
-    happened: Counter[str] = Counter()
+    occurrences: Counter[str] = Counter()
     failures = []
     for seed in range(first, first + count):
         world = World(seed)
@@ -408,8 +408,8 @@ def run_seeds(first: int, count: int) -> tuple[Counter[str], list[str]]:
             world.run()
         except SimulationFailure as failure:
             failures.append(str(failure))
-        happened.update(name for name, times in world.counts.items() if times)
-    return happened, failures
+        occurrences.update(name for name, times in world.counts.items() if times)
+    return occurrences, failures
 
 
 def main() -> int:
@@ -421,8 +421,8 @@ def main() -> int:
     if options.seed is not None:
         print(dict(World(options.seed).run().counts))
         return 0
-    happened, failures = run_seeds(options.first, options.seeds)
-    for what, seeds in sorted(happened.items()):
+    occurrences, failures = run_seeds(options.first, options.seeds)
+    for what, seeds in sorted(occurrences.items()):
         print(f"{what:<36} in {100 * seeds / options.seeds:5.1f} % of seeds")
     print(f"{options.seeds} seeds, {len(failures)} failures", *failures[:5], sep="\n")
     return 1 if failures else 0

@@ -21,7 +21,7 @@ from tests.sim.storage.world import SimulationFailure, World
 
 
 @contextmanager
-def _instead(owner: Any, name: str, replacement: Any) -> Iterator[None]:
+def _patched(owner: Any, name: str, replacement: Any) -> Iterator[None]:
     original = owner.__dict__[name]
     setattr(owner, name, replacement)
     try:
@@ -32,19 +32,19 @@ def _instead(owner: Any, name: str, replacement: Any) -> Iterator[None]:
 
 def skipped_fsync() -> AbstractContextManager[None]:
     """Do not sync a sealed segment before the recovery point passes it."""
-    return _instead(Segment, "sync", lambda self: None)
+    return _patched(Segment, "sync", lambda self: None)
 
 
 def offset_index_off_by_one() -> AbstractContextManager[None]:
     """Write offset index entries that are one offset too high."""
     append = OffsetIndex.append
-    return _instead(OffsetIndex, "append", lambda self, last, position: append(self, last + 1, position))
+    return _patched(OffsetIndex, "append", lambda self, last, position: append(self, last + 1, position))
 
 
 def time_index_off_by_one() -> AbstractContextManager[None]:
     """Write time index entries that are one offset too low."""
     append = TimeIndex.append
-    return _instead(
+    return _patched(
         TimeIndex, "append", lambda self, timestamp, offset: append(self, timestamp, max(offset - 1, self.base_offset))
     )
 
@@ -53,14 +53,14 @@ def lost_rename() -> AbstractContextManager[None]:
     """Replace segments after compaction without syncing the directory between the renames."""
 
     def finish(log: Any, new: list[Segment], old: list[Segment]) -> None:
-        sync, log.home.disk.sync_directory = log.home.disk.sync_directory, lambda path: None
+        sync, log.log_dir.disk.sync_directory = log.log_dir.disk.sync_directory, lambda path: None
         try:
             original(log, new, old)
         finally:
-            log.home.disk.sync_directory = sync
+            log.log_dir.disk.sync_directory = sync
 
     original = removal.finish_replacement
-    return _instead(removal, "finish_replacement", finish)
+    return _patched(removal, "finish_replacement", finish)
 
 
 def newest_value_lost() -> AbstractContextManager[None]:
@@ -72,25 +72,25 @@ def newest_value_lost() -> AbstractContextManager[None]:
         noted.update({key: offset + 1 for key, offset in noted.items() if offset >= batch.base_offset})
         return room
 
-    original = batch_filter.fill
-    return _instead(compaction, "fill", fill)
+    original = batch_filter.add_to_offset_map
+    return _patched(compaction, "add_to_offset_map", fill)
 
 
-def forgotten_handle() -> AbstractContextManager[None]:
+def leaked_file_handle() -> AbstractContextManager[None]:
     """Leak the file handle of every segment with an odd base offset."""
     release = Segment.release
 
     def forget(self: Segment) -> None:
         if self.base_offset % 2:
-            self.home.disk.open(self.data.path)
+            self.log_dir.disk.open(self.data.path)
         release(self)
 
-    return _instead(Segment, "release", forget)
+    return _patched(Segment, "release", forget)
 
 
 def checkpoint_not_lowered() -> AbstractContextManager[None]:
     """Do not lower the checkpointed recovery point after a truncation."""
-    return _instead(DataDirectory, "lower", lambda self, log, offset: None)
+    return _patched(DataDirectory, "lower_checkpoints", lambda self, log, offset: None)
 
 
 PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
@@ -99,7 +99,7 @@ PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "time index off by one": time_index_off_by_one,
     "lost rename": lost_rename,
     "newest value lost": newest_value_lost,
-    "leaked file handle": forgotten_handle,
+    "leaked file handle": leaked_file_handle,
     "checkpoint not lowered": checkpoint_not_lowered,
 }
 SEEDS = {"lost rename": 152, "newest value lost": 7, "checkpoint not lowered": 26}

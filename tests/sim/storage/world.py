@@ -18,13 +18,20 @@ from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.protocol.batch import iterate_batches, set_append_time, set_offset_and_epoch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
-from blumfeld.storage.cleaner.compaction import Interrupted, Limits, Result, Round, Step, assess
+from blumfeld.storage.cleaner.compaction import (
+    CompactionAborted,
+    CompactionLimits,
+    CompactionResult,
+    CompactionRound,
+    Step,
+    find_cleanable_range,
+)
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.data_directory import DataDirectory
 from blumfeld.storage.log import retention
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.log_validator import Origin
-from blumfeld.storage.log.results import LookUpResult, ReadResult
+from blumfeld.storage.log.results import LookupResult, ReadResult
 from blumfeld.storage.log.unified_log import Log
 from tests.sim.storage import checks
 from tests.sim.storage.checks import Violation, require
@@ -89,11 +96,11 @@ class World:
         self.sequences: dict[int, int] = {}
         self.producer_epochs: dict[int, int] = {}
         self.in_transaction: set[int] = set()
-        self.round: Generator[Step, None, Result] | None = None
-        self.forgetful = False
+        self.round: Generator[Step, None, CompactionResult] | None = None
+        self.may_lack_producers = False
         """Whether a recovery or truncation may have dropped the state of producers whose records are deleted."""
         self.cold: list[tuple[Callable[[], ReadResult], int, Line]] = []
-        self.cold_look_ups: list[tuple[Callable[[], LookUpResult], str, set[int | None]]] = []
+        self.cold_look_ups: list[tuple[Callable[[], LookupResult], str, set[int | None]]] = []
         self.home: DataDirectory
         self.log: Log
 
@@ -143,10 +150,10 @@ class World:
             self.counts["power cut within " + action] += 1
             self._lose_power()
         except OSError as error:
-            if self.log.home.error is None:
+            if self.log.log_dir.error is None:
                 require(action in _MAY_RAISE, f"{action} raises {error}")
-                self.log.home.fail(error, action)
-        if self.log.home.error is not None:
+                self.log.log_dir.fail(error, action)
+        if self.log.log_dir.error is not None:
             self.counts["offline"] += 1
             self.disk.recover()
             self._restart(self.random.choice([self.disk.kill, self.disk.crash]))
@@ -158,11 +165,11 @@ class World:
     def open(self) -> None:
         """Open the log directory and the log, as the log manager does."""
         self.home = DataDirectory(DIRECTORY, self.disk, self.clock, max_open_files=_MAX_OPEN_FILES, max_index_bytes=400)
-        self.home.take("cluster", 1, SeededEntropy(self.seed))
-        self.home.before_making = lambda _: self.home.forget(KEY, list)
+        self.home.open("cluster", 1, SeededEntropy(self.seed))
+        self.home.before_create = lambda _: self.home.remove_from_checkpoints(KEY, list)
         directory = f"{DIRECTORY}/{NAME}"
         if not self.disk.exists(directory):
-            self.log = Log.begin(directory, self.config, TOPIC_ID, self.home)
+            self.log = Log.create_empty(directory, self.config, TOPIC_ID, self.home)
             return
         self.log = Log.open(
             directory,
@@ -173,7 +180,7 @@ class World:
             recovery_point=self.home.written[checkpoint.RECOVERY_POINTS].get(KEY, 0),
             log_start_offset=self.home.written[checkpoint.LOG_START_OFFSETS].get(KEY, 0),
             high_watermark=self.home.written[checkpoint.HIGH_WATERMARKS].get(KEY, 0),
-            home=self.home,
+            log_dir=self.home,
         )
 
     def _lose_power(self) -> None:
@@ -187,7 +194,7 @@ class World:
         self.cold.clear()
         self.cold_look_ups.clear()
         crashed = end == self.disk.crash
-        lossless = not crashed and self.log.home.error is None
+        lossless = not crashed and self.log.log_dir.error is None
         while True:
             end()
             try:
@@ -217,7 +224,7 @@ class World:
         reasons = []
         for line in candidates:
             try:
-                with self.disk.calm():
+                with self.disk.faults_suspended():
                     checks.contents(log, model, line)
             except Violation as violation:
                 reasons.append(str(violation))
@@ -232,22 +239,22 @@ class World:
         require(first <= highest or first == end, f"the log starts at {first}, beyond {highest}")
         model.settle(line, end, first, durable=crashed)
         if line.emptied:
-            with self.disk.calm():
+            with self.disk.faults_suspended():
                 batches = [bytes(data) for segment in log.segments for _, _, data in segment.batches()]
-            model.take_what_is_left([Entry(data) for data in batches], log.segments[0].base_offset)
+            model.adopt_survivors([Entry(data) for data in batches], log.segments[0].base_offset)
         log.update_high_watermark(model.high_watermark)
         model.high_watermark = log.high_watermark
-        self.forgetful = self.forgetful or not lossless or log.segments[0].base_offset > 0
+        self.may_lack_producers = self.may_lack_producers or not lossless or log.segments[0].base_offset > 0
         self._forget_producers()
-        self._look_at_all()
+        self._check_all()
 
     def _forget_producers(self) -> None:
         """Reset the simulated producers to the producer state that the log still has."""
         known = self.model.line.states.by_id
         for producer_id in list(self.sequences):
             producer = known.get(producer_id)
-            mine = self.log.producers.by_id.get(producer_id)
-            if producer is None or mine is None or mine.as_tuple() != producer.as_tuple():
+            actual = self.log.producers.by_id.get(producer_id)
+            if producer is None or actual is None or actual.as_tuple() != producer.as_tuple():
                 self.producer_epochs[producer_id] = self.producer_epochs.get(producer_id, 0) + 1
                 self.sequences[producer_id] = 0
             else:
@@ -281,7 +288,7 @@ class World:
         self.cold.clear()
         while self.cold_look_ups:
             self._finish_look_up()
-        if self.log.home.error is not None:
+        if self.log.log_dir.error is not None:
             return
         self.log.close()
         self.model.flushed = self.model.end
@@ -292,7 +299,7 @@ class World:
             self.home.write_checkpoint(name, offsets)
         self.home.mark_clean(1)
         require(not self.disk.open_handles(), f"left open: {self.disk.open_handles()}")
-        self.home.leave()
+        self.home.unlock()
         crashed = self.random.random() < 0.5
         if crashed:
             self.disk.crash()
@@ -415,9 +422,9 @@ class World:
         result = self.log.read(offset, max_bytes, upper=upper)
         if result.error is ErrorCode.KAFKA_STORAGE_ERROR:
             return
-        if result.cold is not None:
+        if result.blocking_read is not None:
             self.counts["cold read"] += 1
-            self.cold.append((result.cold, offset, model.line))
+            self.cold.append((result.blocking_read, offset, model.line))
         else:
             self._check_read(result, offset, model.line)
             if not len(result.records):
@@ -476,9 +483,9 @@ class World:
         if largest and model.start > self.log.segments[0].base_offset:
             expected.add(None)  # The record with the largest timestamp may be deleted while its segment remains.
         what = "the largest time" if largest else f"time {timestamp}"
-        if result.cold is not None:
+        if result.blocking_read is not None:
             self.counts["cold look-up"] += 1
-            self.cold_look_ups.append((result.cold, what, expected))
+            self.cold_look_ups.append((result.blocking_read, what, expected))
         else:
             self._check_look_up(result, what, expected, overtaken=False)
 
@@ -486,14 +493,16 @@ class World:
         thunk, what, expected = self.cold_look_ups.pop(self.look_up_random.randrange(len(self.cold_look_ups)))
         self._check_look_up(thunk(), what, expected, overtaken=True)
 
-    def _check_look_up(self, result: LookUpResult, what: str, expected: set[int | None], *, overtaken: bool) -> None:
+    def _check_look_up(self, result: LookupResult, what: str, expected: set[int | None], *, overtaken: bool) -> None:
         if result.error is ErrorCode.KAFKA_STORAGE_ERROR:
-            require(self.log.home.error is not None, "a lookup failed although the log directory is online")
+            require(self.log.log_dir.error is not None, "a lookup failed although the log directory is online")
             return
         if overtaken and result.error is ErrorCode.OFFSET_NOT_AVAILABLE:
             self.counts["overtaken look-up"] += 1
             return
-        require(result.error is ErrorCode.NONE and result.cold is None, f"the look-up of {what} fails: {result}")
+        require(
+            result.error is ErrorCode.NONE and result.blocking_read is None, f"the look-up of {what} fails: {result}"
+        )
         offset = None if result.found is None else result.found.offset
         require(offset in expected, f"the lookup of {what} returned {offset} instead of one of {expected}")
 
@@ -531,36 +540,38 @@ class World:
                 require(self.log.log_end_offset <= model.end, "the log grew during a truncation")
                 model.end_at(self.log.log_end_offset)
         model.high_watermark = self.log.high_watermark
-        self.forgetful = self.forgetful or model.trimmed > 0  # Producer state is rebuilt from the log start offset.
+        self.may_lack_producers = (
+            self.may_lack_producers or model.trimmed > 0
+        )  # Producer state is rebuilt from the log start offset.
         self.epoch += 1
         if random.random() < 0.5:
             self.log.assign_epoch(self.epoch, model.end)
         self._forget_producers()
-        self._look_at_all()
+        self._check_all()
 
     def compact(self) -> None:
         """Run one step of a compaction round, starting a round if the log needs cleaning."""
         if not self.config.compact:
             return
         if self.round is None:
-            due = assess(self.log, self.random.choice([0, self.model.cleaned]), self.clock.time_ms())
+            due = find_cleanable_range(self.log, self.random.choice([0, self.model.cleaned]), self.clock.time_ms())
             if due is None:
                 return
             self.counts["compaction begun"] += 1
             self.model.cleaned = max(self.model.cleaned, due.upper)
-            limits = Limits(self.random.choice([1_000, 1 << 20]), 600)
-            self.round = Round(due, self.clock.time_ms(), limits).steps()
+            limits = CompactionLimits(self.random.choice([1_000, 1 << 20]), 600)
+            self.round = CompactionRound(due, self.clock.time_ms(), limits).steps()
         try:
             next(self.round)()
         except StopIteration:
             self.counts["compact"] += 1
             self.round = None
-        except Interrupted:
+        except CompactionAborted:
             self.counts["interrupted"] += 1
             self.round = None
         else:
             return
-        with self.disk.calm():
+        with self.disk.faults_suspended():
             checks.contents(self.log, self.model, self.model.line)
 
     def _end_round(self) -> None:
@@ -586,21 +597,21 @@ class World:
         self.log.advance_log_start_offset(model.start)
 
     def empty_trash(self) -> None:
-        self.home.empty_trash(self.clock.time_ms())
+        self.home.delete_due_files(self.clock.time_ms())
 
     def wait(self) -> None:
         self.clock.advance(ms=self.random.choice([1, 50, 500, 3_000]))
 
     # Expensive checks
     def look_closely(self) -> None:
-        self._look_at_all()
+        self._check_all()
 
-    def _look_at_all(self) -> None:
+    def _check_all(self) -> None:
         log, model = self.log, self.model
-        with self.disk.calm():
+        with self.disk.faults_suspended():
             checks.contents(log, model, model.line)
             for segment in log.segments:
                 checks.indexes(segment)
             checks.epochs(log, model)
-            checks.producers(log, model, exact=not (model.cleaned or self.forgetful))
+            checks.producers(log, model, exact=not (model.cleaned or self.may_lack_producers))
             checks.aborted(log, model)

@@ -11,14 +11,14 @@ import sys
 
 from tests.sim.seeds import Simulation
 from tests.sim.transactions.plants import PLANTS
-from tests.sim.transactions.world import FAULTS, HAPPENINGS, World
+from tests.sim.transactions.world import EVENTS, FAULTS, World
 
 
 def begun(world: World) -> int:
     return world.checks.begun
 
 
-SIMULATION = Simulation("transactions", World, (*FAULTS, *HAPPENINGS), PLANTS, "transactions", begun)
+SIMULATION = Simulation("transactions", World, (*FAULTS, *EVENTS), PLANTS, "transactions", begun)
 run_seeds, find_plant = SIMULATION.run_seeds, SIMULATION.find_plant
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tests.sim.transactions.partitions import DataPartition
 
 S = TransactionState
-FOLLOWING = {
+VALID_TRANSITIONS = {
     None: {S.EMPTY},
     S.EMPTY: {S.EMPTY, S.ONGOING, S.PREPARE_ABORT, None},
     S.ONGOING: {S.ONGOING, S.PREPARE_COMMIT, S.PREPARE_ABORT},
@@ -30,7 +30,7 @@ class ViolationError(AssertionError):
     """A violated invariant."""
 
 
-def demand(holds: bool, what: str) -> None:
+def require(holds: bool, what: str) -> None:
     if not holds:
         raise ViolationError(what)
 
@@ -56,41 +56,41 @@ class Checks:
     def granted(self, client: Client, producer_id: int, epoch: int) -> None:
         """Check that no other client has received this producer ID and epoch."""
         owner = self._owners.setdefault((producer_id, epoch), client)
-        demand(owner is client, f"{owner} and {client} both have epoch {epoch} of producer {producer_id}")
+        require(owner is client, f"{owner} and {client} both have epoch {epoch} of producer {producer_id}")
 
-    def told(self, transaction: int, *, committed: bool) -> None:
+    def record_outcome(self, transaction: int, *, committed: bool) -> None:
         """Record the outcome that a client received."""
         self._agree(transaction, committed, "the EndTxn response")
 
     def marked(self, partition: DataPartition, transactions: set[int], *, committed: bool) -> None:
         """Record a marker, and check that it ends exactly one transaction."""
-        demand(len(transactions) == 1, f"transactions {transactions} end together in {partition}")
+        require(len(transactions) == 1, f"transactions {transactions} end together in {partition}")
         (transaction,) = transactions
         self._agree(transaction, committed, f"the marker in {partition}")
         self.decided.add((transaction, partition))
 
     def _agree(self, transaction: int, committed: bool, who: str) -> None:
         known = self.outcomes.setdefault(transaction, committed)
-        demand(
+        require(
             known is committed,
             f"transaction {transaction}: {who} has committed={committed}, which contradicts an earlier outcome",
         )
         asked = not committed or transaction in self.asked_to_commit
-        demand(asked, f"transaction {transaction} is committed, which its producer never asked for")
+        require(asked, f"transaction {transaction} is committed, which its producer never asked for")
 
     def step(self, transactional_id: str, before: Transaction | None, after: Transaction | None) -> None:
         """Check the state transition, producer ID and epoch of a transaction log record."""
         states = None if before is None else before.state, None if after is None else after.state
-        demand(states[1] in FOLLOWING[states[0]], f"{transactional_id}: {states[0]!r} → {states[1]!r}")
+        require(states[1] in VALID_TRANSITIONS[states[0]], f"{transactional_id}: {states[0]!r} → {states[1]!r}")
         if before is None or after is None:
             return
         if after.producer_id == before.producer_id:
             grows = after.producer_epoch >= before.producer_epoch
-            demand(grows, f"{transactional_id}: epoch {before.producer_epoch} → {after.producer_epoch}")
+            require(grows, f"{transactional_id}: epoch {before.producer_epoch} → {after.producer_epoch}")
         else:
-            demand(after.producer_id > before.producer_id, f"{transactional_id}: an old producer ID was reused")
+            require(after.producer_id > before.producer_id, f"{transactional_id}: an old producer ID was reused")
             promised = before.next_producer_id
-            demand(
+            require(
                 promised in (NO_ID, after.producer_id),
                 f"{transactional_id}: the new producer ID differs from the recorded next producer ID",
             )
@@ -99,10 +99,10 @@ class Checks:
         """Check that every transaction has a marker in each of its partitions after healing."""
         for partition in partitions:
             open_ones = {p: sorted(t) for p, t in partition.waiting.items()}
-            demand(not open_ones, f"{partition}: no marker for {open_ones}")
-            demand(partition.producers.first_unstable_offset < 0, f"{partition}: the last stable offset is stuck")
+            require(not open_ones, f"{partition}: no marker for {open_ones}")
+            require(partition.producers.first_unstable_offset < 0, f"{partition}: the last stable offset is stuck")
         for transaction, written in self.written.items():
             if transaction in self.outcomes:
                 for partition in written:
                     marked = partition.deleted or (transaction, partition) in self.decided
-                    demand(marked, f"transaction {transaction} ended, but not in {partition}")
+                    require(marked, f"transaction {transaction} ended, but not in {partition}")

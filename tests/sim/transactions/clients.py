@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from tests.sim.transactions.world import World
 
 E = ErrorCode
-TRY_AGAIN = {
+RETRIABLE_ERRORS = {
     None,
     E.NOT_COORDINATOR,
     E.COORDINATOR_NOT_AVAILABLE,
@@ -61,7 +61,7 @@ class Client:
         self.raises_epoch = False
         self.has_committed = False
         self._has_fresh_epoch = False
-        self._heard_of = 0
+        self._coordinator_epoch = 0
         """The highest coordinator epoch from which the client has received a response."""
         self._sequences: dict[TopicPartition, int] = {}
         self._steps: Steps
@@ -73,9 +73,9 @@ class Client:
         self._steps = self._try_once() if trial else self._live()
         self._resume(None)
 
-    def _resume(self, answer: Any) -> None:
+    def _resume(self, response: Any) -> None:
         try:
-            wanted = self._steps.send(answer)
+            wanted = self._steps.send(response)
         except StopIteration:
             return
         if isinstance(wanted, int):
@@ -105,35 +105,35 @@ class Client:
 
             def send(reply: Reply) -> None:
                 nonlocal epoch
-                least = 0 if self.raises_epoch else self._heard_of
+                least = 0 if self.raises_epoch else self._coordinator_epoch
                 epoch = self.world.leader.coordinator_epoch
                 self.world.ask_coordinator(decide, reply, least)
 
-            answer = yield Request(send, self.raises_epoch)
-            error = error_of(answer)
+            response = yield Request(send, self.raises_epoch)
+            error = error_of(response)
             self.world.note(
                 self, "hears", "nothing" if error is None else error.name, "as", self.producer_id, self.epoch
             )
-            if error not in TRY_AGAIN:
-                self._heard_of = max(epoch, self._heard_of)
-                return answer
+            if error not in RETRIABLE_ERRORS:
+                self._coordinator_epoch = max(epoch, self._coordinator_epoch)
+                return response
             if self.world.is_healed and self.number >= 0:
                 return None
             yield 100
 
-    def _initialize(self, *, goes_on: bool = False) -> Steps:
-        """Send InitProducerId and return whether it succeeded. With `goes_on`, bump the current epoch (KIP-360)."""
+    def _initialize(self, *, bump_epoch: bool = False) -> Steps:
+        """Send InitProducerId and return whether it succeeded. With `bump_epoch`, bump the current epoch (KIP-360)."""
         request = InitProducerIdRequest(transactional_id=self.transactional_id, transaction_timeout_ms=self.timeout_ms)
-        if goes_on:
+        if bump_epoch:
             request.producer_id, request.producer_epoch = self.producer_id, self.epoch
-        answer = yield from self._ask(lambda machine, ticket, now: machine.initialize(request, ticket, now))
-        if error_of(answer) is not E.NONE:
+        response = yield from self._ask(lambda machine, ticket, now: machine.initialize(request, ticket, now))
+        if error_of(response) is not E.NONE:
             return False
-        self._has_got(answer.producer_id, answer.producer_epoch)
+        self._set_producer(response.producer_id, response.producer_epoch)
         self._has_fresh_epoch = True
         return True
 
-    def _has_got(self, producer_id: int, epoch: int) -> None:
+    def _set_producer(self, producer_id: int, epoch: int) -> None:
         if (producer_id, epoch) != (self.producer_id, self.epoch):
             self._sequences.clear()
             if self.producer_id not in (-1, producer_id) and self.epoch > 32_000:
@@ -141,29 +141,31 @@ class Client:
         self.producer_id, self.epoch = producer_id, epoch
         self.world.checks.granted(self, producer_id, epoch)
 
-    def _add(self, places: list[TopicPartition]) -> Steps:
+    def _add(self, topic_partitions: list[TopicPartition]) -> Steps:
         who = self.transactional_id, self.producer_id, self.epoch
-        answer = yield from self._ask(lambda machine, ticket, now: machine.add_partitions(*who, places, 0, ticket, now))
-        return error_of(answer)
+        response = yield from self._ask(
+            lambda machine, ticket, now: machine.add_partitions(*who, topic_partitions, 0, ticket, now)
+        )
+        return error_of(response)
 
-    def _write(self, transaction: int, place: TopicPartition) -> Steps:
+    def _write(self, transaction: int, topic_partition: TopicPartition) -> Steps:
         """Produce one record, or commit an offset."""
-        sequence = -1 if place == OFFSETS else self._sequences.get(place, 0)
+        sequence = -1 if topic_partition == OFFSETS else self._sequences.get(topic_partition, 0)
         who = self.transactional_id, self.producer_id, self.epoch
         write = Write(transaction, *who, sequence, self.raises_epoch)
         # An old-protocol offset commit has no sequence number or per-transaction epoch.
-        may_repeat = self.raises_epoch or place != OFFSETS
+        may_repeat = self.raises_epoch or topic_partition != OFFSETS
 
-        patience_ms = self.world.random.choice((200, 2_000, 2_000, 2_000)) if may_repeat else 2_000
+        timeout_ms = self.world.random.choice((200, 2_000, 2_000, 2_000)) if may_repeat else 2_000
         for _ in range(self.world.random.choice((1, 5, 5))):
-            partition = self.world.partitions.get(place)
+            partition = self.world.partitions.get(topic_partition)
             if partition is None:
                 return E.UNKNOWN_TOPIC_OR_PARTITION
-            error = yield Request(partial(partition.write, write), may_repeat, patience_ms)
+            error = yield Request(partial(partition.write, write), may_repeat, timeout_ms)
             if error is E.NONE:
-                self._sequences[place] = sequence + 1
+                self._sequences[topic_partition] = sequence + 1
                 self.world.checks.written[transaction].add(partition)
-            if error not in TRY_AGAIN:
+            if error not in RETRIABLE_ERRORS:
                 return error
             yield 50
         return E.REQUEST_TIMED_OUT
@@ -178,14 +180,14 @@ class Client:
         if committed:
             self.world.checks.asked_to_commit.add(transaction)
         version = 2 if self.raises_epoch else 0
-        answer = yield from self._ask(lambda machine, ticket, now: machine.end(request, version, ticket, now))
-        error = error_of(answer)
+        response = yield from self._ask(lambda machine, ticket, now: machine.end(request, version, ticket, now))
+        error = error_of(response)
         if error is E.NONE:
-            self.world.checks.told(transaction, committed=committed)
+            self.world.checks.record_outcome(transaction, committed=committed)
             self.world.count("committed" if committed else "aborted")
             self.has_committed = self.has_committed or committed
             if self.raises_epoch:
-                self._has_got(answer.producer_id, answer.producer_epoch)
+                self._set_producer(response.producer_id, response.producer_epoch)
         return error
 
     # Transactions
@@ -197,21 +199,21 @@ class Client:
         if raises_epoch and not self.raises_epoch and not self._has_fresh_epoch:
             # Markers of the previous transaction may still be in flight with this epoch, so bump it as the Java client
             # does.
-            may_go_on = yield from self._initialize(goes_on=True)
+            may_go_on = yield from self._initialize(bump_epoch=True)
             if not may_go_on:
                 return False
         self._has_fresh_epoch = False
         self.raises_epoch = raises_epoch
         world.count("new protocol" if self.raises_epoch else "old protocol")
         transaction = world.checks.begin()
-        places = random.sample(sorted(world.partitions), random.randint(1, min(3, len(world.partitions))))
+        topic_partitions = random.sample(sorted(world.partitions), random.randint(1, min(3, len(world.partitions))))
         error = E.NONE
         if not self.raises_epoch:
-            error = yield from self._add(places)
-        for place in places:
+            error = yield from self._add(topic_partitions)
+        for topic_partition in topic_partitions:
             for _ in range(random.choice((1, 1, 2))):
                 if error is E.NONE:
-                    error = yield from self._write(transaction, place)
+                    error = yield from self._write(transaction, topic_partition)
         if not world.is_healed:
             fate = random.random()
             if fate < 0.05:
@@ -220,7 +222,7 @@ class Client:
                 world.count("zombie")
                 yield random.randrange(2 * self.timeout_ms)
             elif fate < 0.16:
-                return (yield from self._initialize(goes_on=True))  # Abandons the transaction.
+                return (yield from self._initialize(bump_epoch=True))  # Abandons the transaction.
         if error in FENCED:
             world.count("fenced")
             return False
@@ -231,15 +233,17 @@ class Client:
                 world.count("fenced")
             return False
         if error is not E.NONE and not self.raises_epoch:
-            return (yield from self._initialize(goes_on=True))  # A delayed record must not join the next transaction.
+            return (
+                yield from self._initialize(bump_epoch=True)
+            )  # A delayed record must not join the next transaction.
         return True
 
 
-def error_of(answer: Any) -> ErrorCode | None:
+def error_of(response: Any) -> ErrorCode | None:
     """Return the error code of a response, or None if the request timed out."""
-    if answer is None or isinstance(answer, ErrorCode):
-        return answer
-    if isinstance(answer, Mapping):
-        (error,) = set(answer.values())
+    if response is None or isinstance(response, ErrorCode):
+        return response
+    if isinstance(response, Mapping):
+        (error,) = set(response.values())
         return ErrorCode(error)
-    return ErrorCode(answer.error_code)
+    return ErrorCode(response.error_code)

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any, cast
 from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
 from blumfeld.coordinator.runtime.shard import RequestTicket, Shard, ShardTimers, State
 from blumfeld.coordinator.txn.machine import TransactionMachine
-from blumfeld.coordinator.txn.state import EPOCH_RAISING_VERSION
+from blumfeld.coordinator.txn.state import EPOCH_BUMP_VERSION
 from blumfeld.protocol.errors import ErrorCode
-from tests.sim.transactions.checks import demand
+from tests.sim.transactions.checks import require
 from tests.sim.transactions.log import Log, Written
 
 if TYPE_CHECKING:
@@ -33,8 +33,8 @@ class Asked(RequestTicket[Any]):
         super().__init__(lambda error: error)
         self._tell = tell
 
-    def answer(self, response: Any) -> None:
-        super().answer(response)
+    def respond(self, response: Any) -> None:
+        super().respond(response)
         self._tell(response)
 
 
@@ -46,10 +46,10 @@ class Leader:
         self.coordinator_epoch = epoch
         self.log = Log(world, epoch, batches, high_watermark)
         self.is_closed = False
-        self.well_since = 0
+        self.healthy_since = 0
         """The time since which the coordinator has been able to abort expired transactions."""
         self._due: dict[tuple[str, ...], int] = {}
-        self._sending: dict[str, _Sending] = {}
+        self._sending: dict[str, _MarkerDelivery] = {}
         timers = ShardTimers(cast(Any, self), self._schedule, self._cancel)
         self.machine = TransactionMachine(timers, world.config, self)
         self.log.follower = TransactionMachine(timers, world.config, self)
@@ -71,18 +71,18 @@ class Leader:
             for record, offset in written.records:
                 self.machine.replay(record, offset)
                 self.log.follower.replay(record, offset)
-        self.well_since = self.world.now
+        self.healthy_since = self.world.now
         self.shard.activate()
-        self.log.settle()
+        self.log.notify_waiters()
         self.check()
 
     def lead_on(self, epoch: int) -> None:
         """Continue as leader in a new epoch without having seen the epoch in between."""
         self.coordinator_epoch = self.log.leader_epoch = epoch
         self.log.is_fenced = False
-        self.well_since = self.world.now
-        self.machine.lead_on()
-        self.log.settle()
+        self.healthy_since = self.world.now
+        self.machine.resend_markers()
+        self.log.notify_waiters()
 
     def ask(self, decide: Callable[[TransactionMachine, Asked, int], Decision], reply: Reply) -> None:
         """Handle a request, and call `reply` with a response or an error code."""
@@ -92,7 +92,7 @@ class Leader:
             reply(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         else:
             ticket = Asked(reply)
-            self.shard.carry_out(decide(self.machine, ticket, self.world.now), ticket)
+            self.shard.execute(decide(self.machine, ticket, self.world.now), ticket)
             self.check()
 
     def close(self) -> None:
@@ -105,16 +105,16 @@ class Leader:
     def check(self) -> None:
         """Check that the live state equals the replayed state and that no transaction is open for too long."""
         live, replayed = self.machine, self.log.follower
-        demand(live.transactions == replayed.transactions, "the replayed state differs from the live state")
-        demand(live._open == replayed._open, "the replayed open transactions differ from the live ones")
+        require(live.transactions == replayed.transactions, "the replayed state differs from the live state")
+        require(live._open == replayed._open, "the replayed open transactions differ from the live ones")
         if self.is_closed or self.log.is_fenced:
             return
         now, patience = self.world.now, 2 * self.world.config.abort_interval_ms
-        well_since = max(self.well_since, self.log.refused_at)
+        healthy_since = max(self.healthy_since, self.log.append_failed_at)
         for transactional_id in live._open:
             found = live.transactions[transactional_id]
-            due = max(found.started_ms + found.timeout_ms, well_since) + patience
-            demand(now <= due, f"{transactional_id} is still open at {now}: {found}")
+            due = max(found.started_ms + found.timeout_ms, healthy_since) + patience
+            require(now <= due, f"{transactional_id} is still open at {now}: {found}")
 
     # Clock
 
@@ -150,32 +150,32 @@ class Leader:
         return self.world.transaction_version
 
     def take_producer_id(self) -> int | None:
-        if self.world.strikes("no producer id"):
-            self.well_since = self.world.now
+        if self.world.should_inject("no producer id"):
+            self.healthy_since = self.world.now
             return None
         return self.world.new_producer_id()
 
     def send(self, markers: Markers) -> None:
         """Send markers to each partition and retry until they are written, as the real marker sender does."""
-        sending = self._sending[markers.transactional_id] = _Sending(self, markers)
+        sending = self._sending[markers.transactional_id] = _MarkerDelivery(self, markers)
         sending.begin()
 
-    def is_sending(self, sending: _Sending) -> bool:
+    def is_sending(self, sending: _MarkerDelivery) -> bool:
         return self._sending.get(sending.markers.transactional_id) is sending
 
-    def sent(self, sending: _Sending) -> None:
+    def sent(self, sending: _MarkerDelivery) -> None:
         if self.is_sending(sending):
             del self._sending[sending.markers.transactional_id]
-            self.shard.carry_out(self.machine.marked(sending.markers, self.world.now))
+            self.shard.execute(self.machine.on_markers_written(sending.markers, self.world.now))
             self.check()
 
-    def give_up(self, sending: _Sending) -> None:
+    def give_up(self, sending: _MarkerDelivery) -> None:
         """Stop sending markers, because a newer coordinator will complete the transaction."""
         if self.is_sending(sending):
             del self._sending[sending.markers.transactional_id]
 
 
-class _Sending:
+class _MarkerDelivery:
     """The delivery of one transaction's markers.
 
     If every transaction bumps the epoch, markers may be delayed, duplicated and reordered. Otherwise only request order
@@ -185,46 +185,47 @@ class _Sending:
     def __init__(self, leader: Leader, markers: Markers) -> None:
         self.leader = leader
         self.markers = markers
-        self.raises_epoch = markers.transaction_version >= EPOCH_RAISING_VERSION
+        self.raises_epoch = markers.transaction_version >= EPOCH_BUMP_VERSION
         self.left = set(markers.partitions)
 
     def begin(self) -> None:
-        for place in sorted(self.left):
-            self._try(place)
+        for topic_partition in sorted(self.left):
+            self._try(topic_partition)
         if not self.left:
             self.leader.world.after(0, partial(self.leader.sent, self))
 
-    def _try(self, place: TopicPartition) -> None:
+    def _try(self, topic_partition: TopicPartition) -> None:
         world = self.leader.world
         if not self.leader.is_sending(self):
             return
-        delay = world.delay_ms() + (world.random.randrange(5_000) if world.strikes("marker late") else 0)
+        delay = world.delay_ms() + (world.random.randrange(5_000) if world.should_inject("marker late") else 0)
         if not self.raises_epoch and self.leader.log.is_fenced:
             delay = 1  # A continuing leader does not resend all markers, so a late one would be unsafe.
-        if world.strikes("marker lost"):
-            world.after(delay + RETRY_MS, partial(self._try, place))
+        if world.should_inject("marker lost"):
+            world.after(delay + RETRY_MS, partial(self._try, topic_partition))
             return
-        if self.raises_epoch and world.strikes("marker duplicated"):
+        if self.raises_epoch and world.should_inject("marker duplicated"):
             world.after(
-                delay + world.random.randrange(5_000), partial(self._arrive, place, world.partitions.get(place))
+                delay + world.random.randrange(5_000),
+                partial(self._arrive, topic_partition, world.partitions.get(topic_partition)),
             )
-        world.after(delay, partial(self._arrive, place, world.partitions.get(place)))
+        world.after(delay, partial(self._arrive, topic_partition, world.partitions.get(topic_partition)))
 
-    def _arrive(self, place: TopicPartition, meant: DataPartition | None) -> None:
+    def _arrive(self, topic_partition: TopicPartition, meant: DataPartition | None) -> None:
         world = self.leader.world
-        partition = world.partitions.get(place)
+        partition = world.partitions.get(topic_partition)
         if partition is not meant and not self.raises_epoch:
             partition = None  # A recreated topic would apply the marker to the producer's next transaction.
         error = ErrorCode.NONE if partition is None else partition.mark(self.markers)
-        if world.strikes("marker response lost"):
+        if world.should_inject("marker response lost"):
             error = ErrorCode.REQUEST_TIMED_OUT
-        if not self.leader.is_sending(self) or place not in self.left:
+        if not self.leader.is_sending(self) or topic_partition not in self.left:
             return
         if error is ErrorCode.TRANSACTION_COORDINATOR_FENCED:
             self.leader.give_up(self)
         elif error in (ErrorCode.NONE, ErrorCode.INVALID_PRODUCER_EPOCH):
-            self.left.discard(place)
+            self.left.discard(topic_partition)
             if not self.left:
                 self.leader.sent(self)
         else:
-            world.after(RETRY_MS, partial(self._try, place))
+            world.after(RETRY_MS, partial(self._try, topic_partition))

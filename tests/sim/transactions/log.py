@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from blumfeld.coordinator.runtime.shard_log import Appended
+from blumfeld.coordinator.runtime.shard_log import AppendResult
 from blumfeld.coordinator.txn import records
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
 def shown(transaction: Transaction) -> str:
     """Return a one-line summary of a transaction's state."""
-    places = ",".join(f"{topic}-{index}" for topic, index in sorted(transaction.partitions))
-    return f"{transaction.state.title} {transaction.producer_id}/{transaction.producer_epoch} {places}"
+    topic_partitions = ",".join(f"{topic}-{index}" for topic, index in sorted(transaction.partitions))
+    return f"{transaction.state.title} {transaction.producer_id}/{transaction.producer_epoch} {topic_partitions}"
 
 
 class Written(NamedTuple):
@@ -63,14 +63,14 @@ class Log:
         self.follower: TransactionMachine
         self.is_fenced = False
         """Whether a new leader has taken over, so that this log can no longer commit."""
-        self.refused_at = 0
+        self.append_failed_at = 0
         """The time of the last failed append."""
         self._on_commit: Callable[[], None] | None = None
 
-    def append(self, batch: bytes, now_ms: int, **_: Any) -> Appended:
-        if self.world.strikes("append failed"):
-            self.refused_at = now_ms
-            return Appended(ErrorCode.NOT_ENOUGH_REPLICAS)
+    def append(self, batch: bytes, now_ms: int, **_: Any) -> AppendResult:
+        if self.world.should_inject("append failed"):
+            self.append_failed_at = now_ms
+            return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS)
         base = self.log_end_offset
         written = Written.of(batch, base)
         self.batches.append(written)
@@ -85,9 +85,9 @@ class Log:
             after = known.get(transactional_id)
             self.world.note("coordinator", self.leader_epoch, "writes", transactional_id, after and shown(after))
             self.world.checks.step(transactional_id, before, after)
-        return Appended(ErrorCode.NONE, base)
+        return AppendResult(ErrorCode.NONE, base)
 
-    def settle(self) -> None:
+    def notify_waiters(self) -> None:
         """Commit the appended records after the replication delay."""
         end, delay = self.log_end_offset, self.world.replication_ms()
         if delay:

@@ -16,9 +16,9 @@ from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
 from blumfeld.storage.log import appending
-from blumfeld.storage.log.log_validator import Refused
+from blumfeld.storage.log.log_validator import AppendRejected
 from blumfeld.storage.producer_state.state_manager import ProducerStates, Verification
-from tests.sim.transactions.checks import demand
+from tests.sim.transactions.checks import require
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.txn.markers import Markers, TopicPartition
@@ -48,11 +48,11 @@ class DataPartition:
     origin = "client"
     log_start_offset = 0
 
-    def __init__(self, world: World, place: TopicPartition) -> None:
+    def __init__(self, world: World, topic_partition: TopicPartition) -> None:
         self.world = world
-        self.place = place
+        self.topic_partition = topic_partition
         self.deleted = False
-        self.away_until = 0
+        self.unavailable_until = 0
         self.waiting: dict[int, set[int]] = {}
         """The transactions of each producer ID that have records but no marker yet."""
         self.producers = ProducerStates()
@@ -61,15 +61,15 @@ class DataPartition:
         self.names_changed = False
 
     def __repr__(self) -> str:
-        return f"{self.place[0]}-{self.place[1]}"
+        return f"{self.topic_partition[0]}-{self.topic_partition[1]}"
 
     @property
-    def is_there(self) -> bool:
-        return not self.deleted and self.world.now >= self.away_until
+    def is_available(self) -> bool:
+        return not self.deleted and self.world.now >= self.unavailable_until
 
     def write(self, write: Write, reply: Reply) -> None:
         """Handle Produce or TxnOffsetCommit, verifying a transaction's first write with the coordinator."""
-        if not self.is_there:
+        if not self.is_available:
             reply(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if self.deleted else ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
         _, transactional_id, producer_id, epoch, sequence, raises = write
@@ -82,13 +82,15 @@ class DataPartition:
             return
 
         def confirmed(errors: Mapping[TopicPartition, ErrorCode] | ErrorCode | None) -> None:
-            error = errors[self.place] if isinstance(errors, Mapping) else errors or ErrorCode.NETWORK_EXCEPTION
+            error = (
+                errors[self.topic_partition] if isinstance(errors, Mapping) else errors or ErrorCode.NETWORK_EXCEPTION
+            )
             reply(self._take(write, guard) if error is ErrorCode.NONE else error)
 
-        self.world.confirm(transactional_id, producer_id, epoch, self.place, confirmed, add=raises)
+        self.world.confirm(transactional_id, producer_id, epoch, self.topic_partition, confirmed, add=raises)
 
     def _take(self, write: Write, guard: Verification | None) -> ErrorCode:
-        if not self.is_there:
+        if not self.is_available:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         batch = build_batch(
             [Record(self.log_end_offset, self.world.now, None, b"")],
@@ -101,7 +103,7 @@ class DataPartition:
         try:
             if self.origin == "client" and appending._find_duplicate(self, [RecordBatch(batch)]) is not None:  # type: ignore[arg-type]
                 return ErrorCode.NONE
-        except Refused as refused:
+        except AppendRejected as refused:
             return refused.error
         error = self._append(batch, guard)
         self.world.note(self, error.name, "for", write)
@@ -115,7 +117,7 @@ class DataPartition:
 
     def mark(self, markers: Markers) -> ErrorCode:
         """Handle WriteTxnMarkers."""
-        if not self.is_there:
+        if not self.is_available:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         batch = end_transaction_batch(
             commit=markers.committed,
@@ -144,10 +146,10 @@ class DataPartition:
         log: Any = self
         try:
             staged = appending._stage(log, [batch], origin, guard, transaction_version)
-        except Refused as refused:
+        except AppendRejected as refused:
             return refused.error
         self.log_end_offset += 1
-        appending._let_producers_know(log, OPEN_SEGMENT, [batch], staged)  # type: ignore[arg-type]
+        appending._update_producer_state(log, OPEN_SEGMENT, [batch], staged)  # type: ignore[arg-type]
         self.producers.high_watermark_moved(self.log_end_offset)
         return ErrorCode.NONE
 
@@ -157,8 +159,8 @@ class OffsetsPartition(DataPartition):
 
     origin = "coordinator"
 
-    def __init__(self, world: World, place: TopicPartition) -> None:
-        super().__init__(world, place)
+    def __init__(self, world: World, topic_partition: TopicPartition) -> None:
+        super().__init__(world, topic_partition)
         self.store = OffsetStore()
         self._pending: dict[int, tuple[int, int]] = {}
         self._visible: tuple[int, int] | None = None
@@ -181,7 +183,7 @@ class OffsetsPartition(DataPartition):
     def _check(self) -> None:
         seen = self.store.get("group", "in", 0)
         expected = None if self._visible is None else self._visible[1]
-        demand(
+        require(
             (seen and seen.offset) == expected,
             f"the group is at transaction {seen and seen.offset}, though the last one committed was {expected}",
         )

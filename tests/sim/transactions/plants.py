@@ -72,12 +72,12 @@ def send_markers_before_the_end_is_committed(patch: Patcher) -> None:
     patch.setattr(TransactionMachine, "_prepare", prepare)
 
 
-def leave_markers_in_the_epoch_before(patch: Patcher) -> None:
+def keep_markers_of_old_epoch(patch: Patcher) -> None:
     """Do not resend markers in the new epoch when a coordinator continues after a missed epoch."""
-    patch.setattr(TransactionMachine, "lead_on", lambda self: NOTHING)
+    patch.setattr(TransactionMachine, "resend_markers", lambda self: NOTHING)
 
 
-def take_records_that_nobody_has_confirmed(patch: Patcher) -> None:
+def skip_verification_guard(patch: Patcher) -> None:
     """Accept a transaction's first batch although the transaction ended after its verification."""
     patch.setattr(appending, "_check_verified", lambda log, batch, verification: None)
 
@@ -87,7 +87,7 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     keep_the_epoch_after_a_timeout: 5,
     show_offsets_before_the_marker: 0,
     send_markers_before_the_end_is_committed: 33,
-    leave_markers_in_the_epoch_before: 8,
-    take_records_that_nobody_has_confirmed: 5,
+    keep_markers_of_old_epoch: 8,
+    skip_verification_guard: 5,
 }
 """Each planted bug and a seed that detects it. A change in event order may change these seeds."""

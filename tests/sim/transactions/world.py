@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.coordinator.runtime.shard import State
 from blumfeld.coordinator.txn import records
 from blumfeld.coordinator.txn.config import TransactionConfig
-from blumfeld.coordinator.txn.state import LAST_EPOCH, Transaction, TransactionState
+from blumfeld.coordinator.txn.state import MAX_EPOCH, Transaction, TransactionState
 from blumfeld.protocol.records import Record, build_batch
-from tests.sim.transactions.checks import Checks, demand
+from tests.sim.transactions.checks import Checks, require
 from tests.sim.transactions.clients import Client
 from tests.sim.transactions.coordinator import Asked, Leader
 from tests.sim.transactions.log import Written
@@ -35,10 +35,10 @@ LONGEST_TIMEOUT_MS = 4_000
 SETTLING_MS = 15_000
 TRIAL_MS = 10_000
 
-STORY = 80
+TRACE_LENGTH = 80
 """The number of recent events in a failure report."""
 
-STRIKES = {
+FAULT_PROBABILITIES = {
     "request lost": 0.03,
     "response lost": 0.03,
     "request duplicated": 0.05,
@@ -52,7 +52,7 @@ STRIKES = {
 """The probability of each fault at every opportunity."""
 
 FAULTS = (
-    *STRIKES,
+    *FAULT_PROBABILITIES,
     "coordinator moved",
     "coordinator crashed",
     "coordinator missed an epoch",
@@ -60,7 +60,7 @@ FAULTS = (
     "partition unavailable",
     "partition deleted",
 )
-HAPPENINGS = (
+EVENTS = (
     "committed",
     "aborted",
     "timed out",
@@ -83,7 +83,7 @@ class World:
         self.steps = 0
         self.counts: Counter[str] = Counter()
         self.checks = Checks()
-        self._story: deque[tuple[Any, ...]] = deque(maxlen=STORY)
+        self._story: deque[tuple[Any, ...]] = deque(maxlen=TRACE_LENGTH)
         self.is_healed = False
         self.transaction_version = random.choice((0, 1, 2, 2, 2, 2))
         self.config = TransactionConfig(
@@ -112,21 +112,21 @@ class World:
         self.clients = [Client(self, self.ids[n % len(self.ids)], n) for n in range(random.choice((1, 2, 3, 4)))]
         for client in self.clients:
             self.after(random.randrange(1_000), client.start)
-        self.after(random.randrange(2_000), self._mishap)
+        self.after(random.randrange(2_000), self._inject_fault)
 
     def run(self) -> World:
         begin = self.now
         self._run_until(begin + BUSY_MS)
         self._heal()
         self._run_until(self.now + LONGEST_TIMEOUT_MS + SETTLING_MS)
-        self._check_rest()
+        self._check_converged()
         trials = [Client(self, transactional_id, -1) for transactional_id in self.ids]
         for client in trials:
             client.start(trial=True)
         self._run_until(self.now + TRIAL_MS)
         for client in trials:
-            demand(client.has_committed, f"{client} could not commit a transaction after healing")
-        self._check_rest()
+            require(client.has_committed, f"{client} could not commit a transaction after healing")
+        self._check_converged()
         return self
 
     def _run_until(self, end: int) -> None:
@@ -144,12 +144,12 @@ class World:
             if leader is not self.leader and not leader.is_closed:
                 leader.close()
         for partition in self.partitions.values():
-            partition.away_until = 0
+            partition.unavailable_until = 0
 
-    def _check_rest(self) -> None:
+    def _check_converged(self) -> None:
         for transactional_id, found in self.leader.machine.transactions.items():
             at_rest = found.state is not TransactionState.ONGOING and not found.is_prepared
-            demand(at_rest, f"{transactional_id} did not complete: {found}")
+            require(at_rest, f"{transactional_id} did not complete: {found}")
         self.checks.at_the_end(self.all_partitions)
 
     # Services for the simulated components
@@ -173,9 +173,9 @@ class World:
         """The most recent events, as text."""
         return "\n".join(" ".join(map(str, event)) for event in self._story)
 
-    def strikes(self, what: str) -> bool:
+    def should_inject(self, what: str) -> bool:
         """Decide randomly whether to inject the named fault now."""
-        if self.is_healed or self.random.random() >= STRIKES[what]:
+        if self.is_healed or self.random.random() >= FAULT_PROBABILITIES[what]:
             return False
         self.count(what)
         return True
@@ -200,21 +200,21 @@ class World:
         """
         heard = False
 
-        def hear(answer: Any) -> None:
+        def deliver(response: Any) -> None:
             nonlocal heard
             if not heard:
                 heard = True
-                resume(answer)
+                resume(response)
 
-        def reply(answer: Any) -> None:
-            if not self.strikes("response lost"):
-                self.after(self.delay_ms(), partial(hear, answer))
+        def reply(response: Any) -> None:
+            if not self.should_inject("response lost"):
+                self.after(self.delay_ms(), partial(deliver, response))
 
-        self.after(timeout_ms, partial(hear, None))
-        if self.strikes("request lost"):
+        self.after(timeout_ms, partial(deliver, None))
+        if self.should_inject("request lost"):
             return
-        if may_repeat and self.strikes("request duplicated"):
-            self.after(self.random.randrange(5_000), partial(request, lambda answer: None))
+        if may_repeat and self.should_inject("request duplicated"):
+            self.after(self.random.randrange(5_000), partial(request, lambda response: None))
         self.after(self.delay_ms(), partial(request, reply))
 
     def ask_coordinator(
@@ -228,14 +228,23 @@ class World:
         leader.ask(decide, reply)
 
     def confirm(
-        self, transactional_id: str, producer_id: int, epoch: int, place: TopicPartition, resume: Reply, *, add: bool
+        self,
+        transactional_id: str,
+        producer_id: int,
+        epoch: int,
+        topic_partition: TopicPartition,
+        resume: Reply,
+        *,
+        add: bool,
     ) -> None:
         """Verify or add a partition with the coordinator, as a leader does before a transaction's first write."""
 
         def decide(machine: TransactionMachine, ticket: Asked, now_ms: int) -> Decision:
             if add:
-                return machine.add_partitions(transactional_id, producer_id, epoch, [place], 2, ticket, now_ms)
-            return machine.verify_partitions(transactional_id, producer_id, epoch, [place], ticket)
+                return machine.add_partitions(
+                    transactional_id, producer_id, epoch, [topic_partition], 2, ticket, now_ms
+                )
+            return machine.verify_partitions(transactional_id, producer_id, epoch, [topic_partition], ticket)
 
         def ask(reply: Reply) -> None:
             # Without epoch bumps, a deposed coordinator could verify records of an earlier transaction.
@@ -245,14 +254,22 @@ class World:
 
     # Faults
 
-    def _mishap(self) -> None:
+    def _inject_fault(self) -> None:
         if self.is_healed:
             return
         happens = self.random.choice(
-            (self._move, self._move, self._move, self._interrupt, self._hide, self._delete, self._change_level)
+            (
+                self._move,
+                self._move,
+                self._move,
+                self._interrupt,
+                self._make_unavailable,
+                self._delete,
+                self._change_level,
+            )
         )
         happens()
-        self.after(self.random.randrange(200, self._quiet_ms), self._mishap)
+        self.after(self.random.randrange(200, self._quiet_ms), self._inject_fault)
 
     def _move(self) -> None:
         """Move the coordinator to another broker. The old coordinator crashes or learns of the move later."""
@@ -298,26 +315,26 @@ class World:
         elif self.leader is not old:
             old.close()
 
-    def _hide(self) -> None:
+    def _make_unavailable(self) -> None:
         self.count("partition unavailable")
         partition = self.partitions[self.random.choice(sorted(self.partitions))]
-        partition.away_until = self.now + self.random.randrange(3_000)
+        partition.unavailable_until = self.now + self.random.randrange(3_000)
 
     def _delete(self) -> None:
         """Delete a partition, and sometimes recreate it with the same name."""
-        place = "orders", self.random.randrange(3)
-        deleted = self.partitions.pop(place, None)
+        topic_partition = "orders", self.random.randrange(3)
+        deleted = self.partitions.pop(topic_partition, None)
         if deleted is None or self.random.random() < 0.5:
-            self._create(place)
+            self._create(topic_partition)
         if deleted is not None:
             self.count("partition deleted")
             deleted.deleted = True
             self.note(deleted, "is deleted")
             self.all_partitions.remove(deleted)
 
-    def _create(self, place: TopicPartition) -> None:
-        kind = OffsetsPartition if place == OFFSETS else DataPartition
-        partition = self.partitions[place] = kind(self, place)
+    def _create(self, topic_partition: TopicPartition) -> None:
+        kind = OffsetsPartition if topic_partition == OFFSETS else DataPartition
+        partition = self.partitions[topic_partition] = kind(self, topic_partition)
         self.all_partitions.append(partition)
 
     def _change_level(self) -> None:
@@ -330,7 +347,7 @@ class World:
         for offset, transactional_id in enumerate(self.ids):
             lived = Transaction(
                 producer_id=self.new_producer_id(),
-                producer_epoch=LAST_EPOCH - self.random.randint(1, 6),
+                producer_epoch=MAX_EPOCH - self.random.randint(1, 6),
                 timeout_ms=1_000,
                 state=TransactionState.COMPLETE_COMMIT,
                 updated_ms=self.now,

@@ -13,25 +13,25 @@ from collections import Counter
 from heapq import nlargest
 
 from tests.sim.universe.plants import PLANTS
-from tests.sim.universe.running import Life, find, lives
+from tests.sim.universe.running import SeedResult, find, run_seeds
 
-DEAREST = 10
+REPORTED_SEEDS = 10
 """The number of most expensive seeds whose cost is reported."""
 
 
-def _tell(seed: int) -> int:
-    life = next(lives(seed, 1, lines=2000))
-    print(f"{life.story}\n{life.failure or 'passed'}")
-    print(f"{life.simulated_s:.1f} simulated seconds in {life.cpu_s:.1f} s, fingerprint {life.fingerprint}")
-    return bool(life.failure)
+def _replay(seed: int) -> int:
+    result = next(run_seeds(seed, 1, lines=2000))
+    print(f"{result.story}\n{result.failure or 'passed'}")
+    print(f"{result.simulated_s:.1f} simulated seconds in {result.cpu_s:.1f} s, fingerprint {result.fingerprint}")
+    return bool(result.failure)
 
 
 def _find_plants() -> int:
     missed = 0
     for plant in PLANTS:
-        life = find(plant)
-        missed += life is None
-        noticed = "not detected" if life is None else f"seed {life.seed}: {life.failure.splitlines()[0]}"
+        result = find(plant)
+        missed += result is None
+        noticed = "not detected" if result is None else f"seed {result.seed}: {result.failure.splitlines()[0]}"
         print(f"  {plant.__name__:<40} {noticed}", flush=True)
     return missed
 
@@ -41,25 +41,27 @@ def _run(first: int, count: int, workers: int) -> int:
     seeds: Counter[str] = Counter()
     failed: list[int] = []
     simulated_s = cpu_s = 0.0
-    dearest: list[Life] = []
-    for life in lives(first, count, workers):
-        counts += life.counts
-        seeds.update(life.counts.keys())
-        simulated_s += life.simulated_s
-        cpu_s += life.cpu_s
-        dearest = nlargest(DEAREST, [*dearest, life._replace(story="")], key=lambda life: life.cpu_s)
-        if life.failure:
-            failed.append(life.seed)
-            print(f"{life.story}\nseed {life.seed} failed: {life.failure}")
-            print(f"replay: python -m tests.sim.universe --seed {life.seed}\n", flush=True)
+    most_expensive: list[SeedResult] = []
+    for result in run_seeds(first, count, workers):
+        counts += result.counts
+        seeds.update(result.counts.keys())
+        simulated_s += result.simulated_s
+        cpu_s += result.cpu_s
+        most_expensive = nlargest(
+            REPORTED_SEEDS, [*most_expensive, result._replace(story="")], key=lambda result: result.cpu_s
+        )
+        if result.failure:
+            failed.append(result.seed)
+            print(f"{result.story}\nseed {result.seed} failed: {result.failure}")
+            print(f"replay: python -m tests.sim.universe --seed {result.seed}\n", flush=True)
     print(f"{count} seeds, {simulated_s:.0f} simulated seconds in {cpu_s:.0f} s of CPU time", end="")
     print(f" ({cpu_s / count:.2f} s per seed); most expensive seeds:")
-    for life in dearest:
-        faults = sum(times for what, times in life.counts.items() if what.startswith("fault: "))
-        cost = f"{life.cpu_s:5.2f} s for {life.simulated_s:5.1f} simulated seconds"
-        each_ms = 1000 * life.cpu_s / life.simulated_s
-        print(f"  seed {life.seed:<6} {cost} ({each_ms:2.0f} ms each), {life.events} events: ", end="")
-        print(f"{life.nodes} nodes, {life.clients} clients, {faults} faults")
+    for result in most_expensive:
+        faults = sum(times for what, times in result.counts.items() if what.startswith("fault: "))
+        cost = f"{result.cpu_s:5.2f} s for {result.simulated_s:5.1f} simulated seconds"
+        each_ms = 1000 * result.cpu_s / result.simulated_s
+        print(f"  seed {result.seed:<6} {cost} ({each_ms:2.0f} ms each), {result.events} events: ", end="")
+        print(f"{result.nodes} nodes, {result.clients} clients, {faults} faults")
     for what, times in sorted(counts.items()):
         print(f"  {what[:90]:<90} {times:>7}  in {100 * seeds[what] / count:3.0f} % of seeds")
     if failed:
@@ -78,7 +80,7 @@ def main() -> int:
     if options.plants:
         return _find_plants()
     if options.seed is not None:
-        return _tell(options.seed)
+        return _replay(options.seed)
     return _run(options.first, options.seeds, options.workers)
 
 

@@ -16,7 +16,7 @@ from blumfeld.client.consumer.consumer import EARLIEST, Consumed, Consumer
 from blumfeld.client.consumer.group_consumer import GroupConsumer
 from blumfeld.client.consumer.membership import Membership
 from blumfeld.client.errors import ClientError, check
-from blumfeld.client.producer.idempotence import Fate
+from blumfeld.client.producer.idempotence import DeliveryStatus
 from blumfeld.client.producer.sender import Outcome
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import IdempotentProducer, Message
@@ -32,7 +32,7 @@ ORDERS, COPIES = "orders", "copies"
 EVENTS, PAYMENTS = "events", "payments"
 PAYMENT_PARTITIONS = 2
 READERS, COPIERS = "readers", "copiers"
-TROUBLE = (ClientError, LinkError, TimeoutError, OSError)
+TRANSIENT_ERRORS = (ClientError, LinkError, TimeoutError, OSError)
 TIMEOUT_S = 8.0
 REQUEST_TIMEOUT_MS = 10_000
 """A short timeout, because a broker without power never responds and would stall the whole run."""
@@ -45,11 +45,11 @@ async def positions_of(cluster: ClusterClient, group: str, partitions: int) -> d
     """Return a group's stable committed offsets for the orders topic."""
     asked = OffsetFetchRequest.Group.Topic(name=ORDERS, partition_indexes=list(range(partitions)))
     request = OffsetFetchRequest(groups=[OffsetFetchRequest.Group(group_id=group, topics=[asked])], require_stable=True)
-    answer = (await cluster.broker(await cluster.coordinator(group), request, max_version=9)).groups[0]
-    check(answer.error_code, f"positions of {group}")
-    for partition in answer.topics[0].partitions:
+    response = (await cluster.broker(await cluster.coordinator(group), request, max_version=9)).groups[0]
+    check(response.error_code, f"positions of {group}")
+    for partition in response.topics[0].partitions:
         check(partition.error_code, f"the position of {group} in {partition.partition_index}")
-    return {(ORDERS, p.partition_index): p.committed_offset for p in answer.topics[0].partitions}
+    return {(ORDERS, p.partition_index): p.committed_offset for p in response.topics[0].partitions}
 
 
 class Client:
@@ -100,7 +100,7 @@ class Client:
             await self.cluster.close()
             self.is_done = True
         except Exception as error:
-            self.world.has_failed(error)
+            self.world.report_failure(error)
 
     async def live(self) -> None:
         """Run the client's workload until the simulation ends."""
@@ -116,15 +116,15 @@ class Client:
         await asyncio.sleep(duration_s)
 
     @property
-    def patience_s(self) -> float:
+    def timeout_s(self) -> float:
         """The poll timeout."""
         return 0.5 if self.world.is_ending else 2.0
 
-    async def trying(self, attempt: Callable[[], Coroutine[Any, Any, None]]) -> bool:
+    async def attempt_once(self, attempt: Callable[[], Coroutine[Any, Any, None]]) -> bool:
         """Run an operation, and return False if it fails with an error that a fault can cause."""
         try:
             await attempt()
-        except TROUBLE as error:
+        except TRANSIENT_ERRORS as error:
             self.world.count("a client error")
             self.world.tell(f"{type(error).__name__}: {error}")
             await asyncio.sleep(0.2)
@@ -132,7 +132,7 @@ class Client:
         return True
 
 
-class Orderer(Client):
+class OrderProducer(Client):
     """An idempotent producer of numbered records."""
 
     joins_bursts = True
@@ -144,7 +144,7 @@ class Orderer(Client):
     async def live(self) -> None:
         producer = IdempotentProducer(self.cluster, delivery_timeout_s=2 * TIMEOUT_S)
         while not self.world.is_ending:
-            await self.trying(lambda: self._send(producer))
+            await self.attempt_once(lambda: self._send(producer))
             await self.rest()
         await producer.flush()
         await producer.close()
@@ -160,13 +160,13 @@ class Orderer(Client):
 
     def _learn(self, value: bytes, outcome: Outcome) -> None:
         history = self.world.history
-        self.world.count(f"a record {outcome.fate.name.lower()}")
+        self.world.count(f"a record {outcome.status.name.lower()}")
         with self.world.watching():
-            if outcome.fate is Fate.ACKNOWLEDGED:
+            if outcome.status is DeliveryStatus.ACKNOWLEDGED:
                 history.acknowledged += 1
                 if outcome.offset >= 0:
                     history.is_at((ORDERS, outcome.partition), outcome.offset, value, self.name)
-            elif outcome.fate is Fate.REFUSED:
+            elif outcome.status is DeliveryStatus.REJECTED:
                 history.was_refused(value, str(outcome.error))
 
 
@@ -197,18 +197,18 @@ class _Member(Client):
 
     async def _assigned(self, partitions: Collection[Partition]) -> None:
         member = self._consumer.member
-        for place in partitions:
-            self._begins[place] = self.world.history.committed.get((self.group, place), 0)
-            self.world.history.is_assigned(self.group, member.generation, place, member.member_id)
+        for topic_partition in partitions:
+            self._begins[topic_partition] = self.world.history.committed.get((self.group, topic_partition), 0)
+            self.world.history.is_assigned(self.group, member.generation, topic_partition, member.member_id)
 
     def _saw(self, records: list[Consumed]) -> None:
         for record in records:
             assert record.value is not None
-            place = ORDERS, record.partition
-            self.world.history.is_at(place, record.offset, record.value, self.name)
-            if record.offset < self._begins[place]:
+            topic_partition = ORDERS, record.partition
+            self.world.history.is_at(topic_partition, record.offset, record.value, self.name)
+            if record.offset < self._begins[topic_partition]:
                 raise Violation(
-                    f"{self.name} consumed offset {record.offset}, below the committed offset {self._begins[place]}"
+                    f"{self.name} consumed offset {record.offset}, below the committed offset {self._begins[topic_partition]}"
                 )
 
 
@@ -229,22 +229,22 @@ class ReadingMember(_Member):
 
     async def live(self) -> None:
         while not self.world.is_over:
-            await self.trying(self._consume)
+            await self.attempt_once(self._consume)
 
     async def _consume(self) -> None:
         committed: dict[Partition, int] = {}
         async with self.consumer() as consumer:
             while not self.world.is_over:
-                self._saw(await consumer.poll(self.patience_s))
+                self._saw(await consumer.poll(self.timeout_s))
                 await self.rest()
                 positions = dict(consumer.positions)
                 if positions != committed and await self._commit(consumer, positions):
                     committed = positions
-                    for place, offset in positions.items():
-                        self.world.history.has_committed(self.group, place, offset)
+                    for topic_partition, offset in positions.items():
+                        self.world.history.has_committed(self.group, topic_partition, offset)
 
     async def _commit(self, consumer: GroupConsumer, positions: dict[Partition, int]) -> bool:
-        return await self.trying(lambda: consumer.commit(positions))
+        return await self.attempt_once(lambda: consumer.commit(positions))
 
 
 class Copier(_Member):
@@ -254,7 +254,7 @@ class Copier(_Member):
 
     async def live(self) -> None:
         while not self.world.is_over:
-            await self.trying(self._copy)
+            await self.attempt_once(self._copy)
 
     async def _copy(self) -> None:
         old = self.world.random.random() < 0.2
@@ -263,7 +263,7 @@ class Copier(_Member):
         await producer.begin()
         async with self.consumer() as consumer:
             while not self.world.is_over:
-                records = await consumer.poll(self.patience_s, 200)
+                records = await consumer.poll(self.timeout_s, 200)
                 self._saw(records)
                 if records:
                     await self._transact(producer, consumer, records)
@@ -285,8 +285,8 @@ class Copier(_Member):
             raise ClientError("deliberate abort")
         await producer.end(committed=True)
         self.world.count("a transaction committed")
-        for place, offset in positions.items():
-            self.world.history.has_committed(self.group, place, offset)
+        for topic_partition, offset in positions.items():
+            self.world.history.has_committed(self.group, topic_partition, offset)
 
 
 class Auditor(Client):
@@ -299,7 +299,7 @@ class Auditor(Client):
     async def live(self) -> None:
         looking = asyncio.create_task(self._look())
         while not self.world.is_over:
-            await self.trying(self._read)
+            await self.attempt_once(self._read)
             await self.rest()
         looking.cancel()
         await asyncio.gather(looking, return_exceptions=True)
@@ -316,7 +316,7 @@ class Auditor(Client):
         while True:
             await asyncio.sleep(2 + 4 * self.world.random.random())
             for group in (READERS, COPIERS):
-                await self.trying(lambda group=group: self._compare(group))
+                await self.attempt_once(lambda group=group: self._compare(group))
 
     async def _compare(self, group: str) -> None:
         """Check a group's committed offsets. An isolated former coordinator may return stale ones."""

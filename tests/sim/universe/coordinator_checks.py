@@ -69,28 +69,34 @@ class CoordinatorChecks:
     def apply(self, commits: list[Commit]) -> None:
         """Check the batches that one node committed in one turn. Their order across partitions is not known."""
         completed: list[Transaction] = []
-        added = {producer_id: set(places) for producer_id, places in self._added.items()}
-        for place, batch, _ in commits:
+        added = {producer_id: set(topic_partitions) for producer_id, topic_partitions in self._added.items()}
+        for topic_partition, batch, _ in commits:
             for record in () if batch.is_control else batch.records:
-                if place == TRANSACTIONS_LOG:
-                    producer_id, _, _, places = self._apply_state(record, completed)
-                    added.setdefault(producer_id, set()).update(places)
-                elif place == OFFSETS_LOG:
+                if topic_partition == TRANSACTIONS_LOG:
+                    producer_id, _, _, topic_partitions = self._apply_state(record, completed)
+                    added.setdefault(producer_id, set()).update(topic_partitions)
+                elif topic_partition == OFFSETS_LOG:
                     self._apply_group_record(record)
-        for place, batch, _ in commits:
+        for topic_partition, batch, _ in commits:
             if batch.marker is not None:
                 decision = batch.producer_id, batch.producer_epoch, batch.marker[0]
                 if decision not in self._decisions:
-                    raise Violation(f"{place} has the marker {batch} (commit: {decision[2]}) without such a decision")
-                self._markers.add((place, *decision))
-            elif batch.is_transactional and place not in added.get(batch.producer_id, ()):
-                raise Violation(f"{place} committed {batch}, but is not part of a transaction of that producer")
-        for producer_id, epoch, state, places in completed:
-            for place in sorted(places):
-                still_open = self._replicas.ledgers[place].model.open.get(producer_id)
-                is_marked = (place, producer_id, epoch, _OUTCOMES[state]) in self._markers
-                if not is_marked or (still_open and place not in self._added.get(producer_id, ())):
-                    raise Violation(f"producer {producer_id}:{epoch} completed {state.name} with no marker in {place}")
+                    raise Violation(
+                        f"{topic_partition} has the marker {batch} (commit: {decision[2]}) without such a decision"
+                    )
+                self._markers.add((topic_partition, *decision))
+            elif batch.is_transactional and topic_partition not in added.get(batch.producer_id, ()):
+                raise Violation(
+                    f"{topic_partition} committed {batch}, but is not part of a transaction of that producer"
+                )
+        for producer_id, epoch, state, topic_partitions in completed:
+            for topic_partition in sorted(topic_partitions):
+                still_open = self._replicas.ledgers[topic_partition].model.open.get(producer_id)
+                is_marked = (topic_partition, producer_id, epoch, _OUTCOMES[state]) in self._markers
+                if not is_marked or (still_open and topic_partition not in self._added.get(producer_id, ())):
+                    raise Violation(
+                        f"producer {producer_id}:{epoch} completed {state.name} with no marker in {topic_partition}"
+                    )
 
     def committed_state(self, transactional_id: str) -> Transaction | None:
         """Return the latest committed state of a transactional ID."""
@@ -102,12 +108,12 @@ class CoordinatorChecks:
 
     def _apply_state(self, record: StoredRecord, completed: list[Transaction]) -> Transaction:
         name, new = _transaction_of(record)
-        producer_id, epoch, state, places = new
+        producer_id, epoch, state, topic_partitions = new
         old = self._transactions.get(name)
         if old is not None:
             is_older = producer_id == old[0] and epoch < old[1]
             reuses_epoch = state is TransactionState.EMPTY and old[2] is not state and new[:2] == old[:2]
-            drops_partitions = old[2] is TransactionState.ONGOING and not places >= old[3]
+            drops_partitions = old[2] is TransactionState.ONGOING and not topic_partitions >= old[3]
             if state not in _NEXT_STATES[old[2]] or is_older or reuses_epoch or drops_partitions:
                 raise Violation(f"transactional ID {name} went from {old} to {new}")
             if old[2] in _OUTCOMES:
@@ -115,7 +121,7 @@ class CoordinatorChecks:
         if state in _OUTCOMES:
             self._decisions.add((producer_id, epoch, _OUTCOMES[state]))
         self._transactions[name] = new
-        self._added[producer_id] = set(places)
+        self._added[producer_id] = set(topic_partitions)
         return new
 
     def _apply_group_record(self, record: StoredRecord) -> None:
@@ -151,18 +157,18 @@ class CoordinatorChecks:
         role = None if node.node is None else node.node.broker
         if role is None:
             return
-        for place, coordinator in ((OFFSETS_LOG, role._groups), (TRANSACTIONS_LOG, role._transactions)):
+        for topic_partition, coordinator in ((OFFSETS_LOG, role._groups), (TRANSACTIONS_LOG, role._transactions)):
             shard = None if coordinator is None else coordinator.runtime._shards.get(0)
             if shard is None or shard.state is not State.ACTIVE:
                 continue
-            if only_after_loading and self._compared.get((node.id, place)) is shard:
+            if only_after_loading and self._compared.get((node.id, topic_partition)) is shard:
                 continue
-            partition = role.broker.replicas.partitions_of(place[0]).get(0)
+            partition = role.broker.replicas.partitions_of(topic_partition[0]).get(0)
             if partition is None or not partition.is_leader or partition.log.offline:
                 continue
-            self._compared[node.id, place] = shard
-            stored = self._replicas.stored(node.id, place)
-            read = _offsets if place == OFFSETS_LOG else _transactions
+            self._compared[node.id, topic_partition] = shard
+            stored = self._replicas.stored(node.id, topic_partition)
+            read = _offsets if topic_partition == OFFSETS_LOG else _transactions
             actual, expected = read(shard.machine, stored.batches)
             if actual != expected:
                 stored.fail(f"the coordinator has {actual}, but its log has {expected}")
@@ -174,9 +180,11 @@ def _transaction_of(record: StoredRecord) -> tuple[str, Transaction]:
     value = decoded.value
     if value is None:
         raise Violation(f"transactional ID {decoded.key.transactional_id} was removed long before its expiration")
-    places = frozenset((t.topic, index) for t in value.transaction_partitions or () for index in t.partition_ids)
+    topic_partitions = frozenset(
+        (t.topic, index) for t in value.transaction_partitions or () for index in t.partition_ids
+    )
     state = TransactionState(value.transaction_status)
-    return decoded.key.transactional_id, (value.producer_id, value.producer_epoch, state, places)
+    return decoded.key.transactional_id, (value.producer_id, value.producer_epoch, state, topic_partitions)
 
 
 def _transactions(machine: Any, batches: Iterable[Batch]) -> tuple[object, object]:

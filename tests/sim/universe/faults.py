@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.env.paths import join, parent
 from blumfeld.launch.formatting import METADATA_DIRECTORY, metadata_directory
-from blumfeld.launch.plan import BEGUN, PLAN_FILE
+from blumfeld.launch.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 from blumfeld.protocol.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest
@@ -22,7 +22,7 @@ from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from tests.sim.accidents.bit_flips import flip_bit
-from tests.sim.universe.clients import COPIES, ORDERS, TROUBLE
+from tests.sim.universe.clients import COPIES, ORDERS, TRANSIENT_ERRORS
 from tests.sim.universe.stale_requests import compete_for_vote
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 Fault = Callable[["World", "SimulatedNode"], Awaitable[None]]
 
 
-async def _rest(world: World, least_s: float, most_s: float) -> None:
+async def _sleep(world: World, least_s: float, most_s: float) -> None:
     await asyncio.sleep(world.random.uniform(least_s, most_s))
 
 
@@ -42,14 +42,14 @@ async def kill(world: World, node: SimulatedNode) -> None:
     if not world.may_die():  # Another node lost power after this fault was chosen.
         return
     node.kill()
-    await _rest(world, 0.0, 8.0)
+    await _sleep(world, 0.0, 8.0)
     world.revive(node)
 
 
 async def stop(world: World, node: SimulatedNode) -> None:
     """Stop a node with SIGTERM and restart it later."""
     await node.stop()
-    await _rest(world, 0.0, 4.0)
+    await _sleep(world, 0.0, 4.0)
     world.revive(node)
 
 
@@ -59,7 +59,7 @@ async def cut_power(world: World, node: SimulatedNode) -> None:
         await kill(world, node)
         return
     node.cut_power()
-    await _rest(world, 0.0, 8.0)
+    await _sleep(world, 0.0, 8.0)
     world.revive(node)
 
 
@@ -69,7 +69,7 @@ async def cut_power_in_a_call(world: World, node: SimulatedNode) -> None:
         await kill(world, node)
         return
     node.host.disk.cut_power_after(world.random.randrange(60))
-    await _rest(world, 1.0, 6.0)
+    await _sleep(world, 1.0, 6.0)
     if node.host.loop is not None and node.node is not None:
         node.cut_power()
     world.revive(node)
@@ -78,18 +78,18 @@ async def cut_power_in_a_call(world: World, node: SimulatedNode) -> None:
 async def kill_while_it_starts(world: World, node: SimulatedNode) -> None:
     """Kill a node, and kill it again while it restarts."""
     node.kill()
-    await _rest(world, 0.0, 2.0)
+    await _sleep(world, 0.0, 2.0)
     world.revive(node)
-    await _rest(world, 0.0, 0.1)
+    await _sleep(world, 0.0, 0.1)
     node.kill()
-    await _rest(world, 0.0, 2.0)
+    await _sleep(world, 0.0, 2.0)
     world.revive(node)
 
 
 async def pause(world: World, node: SimulatedNode) -> None:
     """Pause a node with SIGSTOP and resume it later."""
     node.host.pause()
-    await _rest(world, 0.5, 8.0)
+    await _sleep(world, 0.5, 8.0)
     node.host.resume()
 
 
@@ -98,7 +98,7 @@ async def cut_off(world: World, node: SimulatedNode) -> None:
     for other in world.cluster.nodes.values():
         if other is not node:
             world.universe.network.cut(node.host.name, other.host.name)
-    await _rest(world, 1.0, 8.0)
+    await _sleep(world, 1.0, 8.0)
     world.heal_links()
 
 
@@ -108,7 +108,7 @@ async def cut_one_way(world: World, node: SimulatedNode) -> None:
     if others:
         other = world.random.choice(others)
         world.universe.network.cut(node.host.name, other.host.name, one_way=True)
-    await _rest(world, 1.0, 8.0)
+    await _sleep(world, 1.0, 8.0)
     world.heal_links()
 
 
@@ -117,38 +117,38 @@ async def cut_off_clients(world: World, node: SimulatedNode) -> None:
     for client in world.clients:
         if world.random.random() < 0.7:
             world.universe.network.cut(node.host.name, client.name)
-    await _rest(world, 1.0, 6.0)
+    await _sleep(world, 1.0, 6.0)
     world.heal_links()
 
 
-async def die_unheard(world: World, node: SimulatedNode) -> None:
+async def crash_with_unsent_responses(world: World, node: SimulatedNode) -> None:
     """Drop a node's responses to clients, then cut its power so that they are never delivered.
 
     Clients then retry requests that the node has already processed.
     """
     for client in world.clients:
         world.universe.network.cut(node.host.name, client.name, one_way=True)
-    await _rest(world, 1.0, 4.0)
+    await _sleep(world, 1.0, 4.0)
     if await world.may_lose_a_cache(node):
         node.cut_power()
     elif world.may_die():
         node.kill()
     world.heal_links()
-    await _rest(world, 0.0, 4.0)
+    await _sleep(world, 0.0, 4.0)
     world.revive(node)
 
 
-async def strand(world: World, node: SimulatedNode) -> None:
+async def isolate_with_writes(world: World, node: SimulatedNode) -> None:
     """Isolate a node until leadership moves, then kill clients so that its truncated writes are not retried."""
     for other in world.cluster.nodes.values():
         if other is not node:
             world.universe.network.cut(node.host.name, other.host.name)
-    await _rest(world, 4.0, 8.0)
+    await _sleep(world, 4.0, 8.0)
     dead = [client for client in world.clients if client.is_alive and world.random.random() < 0.7]
     for client in dead:
         client.kill()
     world.heal_links()
-    await _rest(world, 0.0, 2.0)
+    await _sleep(world, 0.0, 2.0)
     for client in dead:
         client.revive()
 
@@ -163,7 +163,7 @@ async def restart_quickly(world: World, node: SimulatedNode) -> None:
     else:
         await node.stop()
     world.revive(node)
-    await _rest(world, 0.0, 1.0)
+    await _sleep(world, 0.0, 1.0)
 
 
 async def restart_all(world: World, node: SimulatedNode) -> None:
@@ -176,7 +176,7 @@ async def restart_all(world: World, node: SimulatedNode) -> None:
         else:
             await asyncio.gather(*(each.stop() for each in nodes))
         for each in world.random.sample(nodes, len(nodes)):
-            await _rest(world, 0.0, 1.0)
+            await _sleep(world, 0.0, 1.0)
             world.revive(each)
 
 
@@ -199,8 +199,8 @@ async def starve_followers(world: World, node: SimulatedNode) -> None:
         loses_cache = world.random.random() < 0.6 and await world.may_lose_a_cache(victim)
         for other in world.random.sample(others, len(others)):
             _cut_replication(world, node, [other])
-            await _rest(world, 0.0, 10.0 / len(others))
-        await _rest(world, 0.0, 3.0)
+            await _sleep(world, 0.0, 10.0 / len(others))
+        await _sleep(world, 0.0, 3.0)
         if loses_cache:
             victim.cut_power()
         elif world.may_die():
@@ -209,9 +209,9 @@ async def starve_followers(world: World, node: SimulatedNode) -> None:
             await victim.stop()
         if victim is not node and world.random.random() < 0.7:
             await node.stop()
-        await _rest(world, 0.0, 1.0)
+        await _sleep(world, 0.0, 1.0)
         world.revive(victim)
-        await _rest(world, 0.0, 2.0)
+        await _sleep(world, 0.0, 2.0)
         world.heal_links()
         world.revive(node)
 
@@ -220,12 +220,12 @@ async def diverge(world: World, node: SimulatedNode) -> None:
     """Let a leader append records that no follower gets, then stop it so that it has to truncate them."""
     others = [other for other in world.cluster.nodes.values() if other is not node]
     _cut_replication(world, node, others[: world.random.choice((1, len(others), len(others)))])
-    await _rest(world, 0.5, 1.8)
+    await _sleep(world, 0.5, 1.8)
     if world.may_die() and world.random.random() < 0.7:
         node.kill()
     else:
         await node.stop()
-    await _rest(world, 0.5, 4.0)
+    await _sleep(world, 0.5, 4.0)
     world.heal_links()
     world.revive(node)
 
@@ -235,7 +235,7 @@ async def slow_network(world: World, node: SimulatedNode) -> None:
     for other in world.cluster.nodes.values():
         if other is not node:
             world.universe.network.slow(node.host.name, other.host.name, 0.2)
-    await _rest(world, 2.0, 8.0)
+    await _sleep(world, 2.0, 8.0)
     world.heal_links()
 
 
@@ -245,7 +245,7 @@ async def slow_disk(world: World, node: SimulatedNode) -> None:
     healthy = disk.sync_s
     disk.sync_s = 1.0
     disk.call_s = world.random.choice((0.0, 0.0005, 0.005))
-    await _rest(world, 2.0, 8.0)
+    await _sleep(world, 2.0, 8.0)
     disk.sync_s, disk.call_s = healthy, 0.0
 
 
@@ -254,7 +254,7 @@ async def broken_disk(world: World, node: SimulatedNode) -> None:
     fault = node.host.disk.inject(
         world.random.choice((errno.EIO, errno.ENOSPC)), world.random.choice(("append", "sync", "open"))
     )
-    await _rest(world, 2.0, 6.0)
+    await _sleep(world, 2.0, 6.0)
     node.host.disk.recover(fault)
     # A failed log directory stays offline until a restart.
     if node.node is not None and (node.faults or len(world.directories) > 1):
@@ -266,7 +266,7 @@ async def jump_clock(world: World, node: SimulatedNode) -> None:
     """Move a node's wall clock by up to an hour from true time, within which current timestamps are still accepted."""
     clock = node.host.clock
     clock.jump(world.random.choice((-3600.0, -5.0, 5.0, 3600.0)) - clock.offset_s)
-    await _rest(world, 0.0, 1.0)
+    await _sleep(world, 0.0, 1.0)
 
 
 async def kill_a_client(world: World, node: SimulatedNode) -> None:
@@ -275,7 +275,7 @@ async def kill_a_client(world: World, node: SimulatedNode) -> None:
     client = world.random.choice(world.clients)
     if client.is_alive:
         client.kill()
-        await _rest(world, 0.0, 6.0)
+        await _sleep(world, 0.0, 6.0)
         client.revive()
 
 
@@ -288,7 +288,7 @@ async def change_features(world: World, node: SimulatedNode) -> None:
     )
     try:
         response = await world.client.any_broker(UpdateFeaturesRequest(feature_updates=[update]))
-    except TROUBLE:
+    except TRANSIENT_ERRORS:
         return
     world.tell(f"transaction.version {level}: {response.error_code} {response.error_message or ''}")
     if not response.error_code:
@@ -305,10 +305,10 @@ async def move_logs(world: World, node: SimulatedNode) -> None:
         dirs.append(asked(path=path, topics=[asked.Topic(name=name, partitions=[index]) for name, index in wanted]))
     try:
         response = await world.client.broker(node.id, AlterReplicaLogDirsRequest(dirs=dirs))
-    except TROUBLE:
+    except TRANSIENT_ERRORS:
         return
     world.tell(f"moves {[(r.topic_name, r.partitions[0].error_code) for r in response.results]}")
-    await _rest(world, 0.0, 0.5)
+    await _sleep(world, 0.0, 0.5)
 
 
 async def change_voters(world: World, node: SimulatedNode) -> None:
@@ -319,16 +319,16 @@ async def change_voters(world: World, node: SimulatedNode) -> None:
     world.voters_change = True
     node = node if node in controllers else world.random.choice(controllers)
     directory_id = (await _voters(world)).get(node.id, node.planned.directory_id)
-    who = {"cluster_id": None, "voter_id": node.id, "voter_directory_id": directory_id}
+    voter = {"cluster_id": None, "voter_id": node.id, "voter_directory_id": directory_id}
     end = AddRaftVoterRequest.Listener(name="CONTROLLER", host=node.planned.host, port=node.planned.controller_port)
-    if await _voters_are_changed(world, RemoveRaftVoterRequest(**who)):
+    if await _voters_are_changed(world, RemoveRaftVoterRequest(**voter)):
         world.count("a voter removed")
-    await _rest(world, 0.0, 6.0)
+    await _sleep(world, 0.0, 6.0)
     for _ in range(30):
-        if await _voters_are_changed(world, AddRaftVoterRequest(timeout_ms=10_000, listeners=[end], **who)):
+        if await _voters_are_changed(world, AddRaftVoterRequest(timeout_ms=10_000, listeners=[end], **voter)):
             world.count("a voter added")
             break
-        await _rest(world, 0.5, 1.5)
+        await _sleep(world, 0.5, 1.5)
     world.voters_change = False
 
 
@@ -347,14 +347,14 @@ async def lose_disk(world: World, node: SimulatedNode) -> None:
     node.kill()
     disk = node.host.disk
     disk.remove_tree(node.config.log_dirs[0])
-    for name in (PLAN_FILE, f"{node.id}{BEGUN}"):  # These files remain after `up --data`.
+    for name in (PLAN_FILE, f"{node.id}{FORMATTED_MARKER_SUFFIX}"):  # These files remain after `up --data`.
         disk.write_file_atomically(join(parent(node.config.log_dirs[0]), name), b"")
     world.count("a disk was lost")
-    await _rest(world, 0.0, 4.0)
+    await _sleep(world, 0.0, 4.0)
     world.revive(node)
     while node in controllers and not world.has_static_voters and (await _voters(world)).get(node.id) in (before, None):
         world.revive(node)
-        await _rest(world, 0.5, 1.5)
+        await _sleep(world, 0.5, 1.5)
     world.voters_change = False
 
 
@@ -381,9 +381,9 @@ async def damage_files(world: World, node: SimulatedNode) -> None:
         path = world.random.choice(partitions)
         world.tell(f"deleted {path}")
         disk.remove_tree(path)
-    await _rest(world, 0.0, 2.0)
+    await _sleep(world, 0.0, 2.0)
     world.revive(node)
-    await _rest(world, 2.0, 4.0)
+    await _sleep(world, 2.0, 4.0)
     world.voters_change = False
 
 
@@ -395,7 +395,7 @@ async def _voters(world: World) -> dict[int, bytes]:
     """Return the directory ID of each voter, or an empty dict if DescribeQuorum fails."""
     topic = DescribeQuorumRequest.Topic
     asked = topic(topic_name="__cluster_metadata", partitions=[topic.Partition(partition_index=0)])
-    with suppress(*TROUBLE):
+    with suppress(*TRANSIENT_ERRORS):
         response = await world.client.any_broker(DescribeQuorumRequest(topics=[asked]))
         if response.topics and not response.topics[0].partitions[0].error_code:
             return {v.replica_id: v.replica_directory_id for v in response.topics[0].partitions[0].current_voters}
@@ -405,7 +405,7 @@ async def _voters(world: World) -> dict[int, bytes]:
 async def _voters_are_changed(world: World, request: Request) -> bool:
     try:
         response = await world.client.any_broker(request)
-    except TROUBLE:
+    except TRANSIENT_ERRORS:
         return False
     world.tell(f"{type(request).__name__}: {response.error_code} {response.error_message or ''}")
     return response.error_code in (ErrorCode.NONE, ErrorCode.DUPLICATE_VOTER)
@@ -421,8 +421,8 @@ FAULTS: tuple[Fault, ...] = (
     cut_off,
     cut_one_way,
     cut_off_clients,
-    die_unheard,
-    strand,
+    crash_with_unsent_responses,
+    isolate_with_writes,
     slow_network,
     slow_disk,
     broken_disk,
@@ -438,9 +438,17 @@ FAULTS: tuple[Fault, ...] = (
     compete_for_vote,
     damage_files,
 )
-ENDING: frozenset[Fault] = frozenset(
-    {kill, cut_power, cut_power_in_a_call, kill_while_it_starts, die_unheard, broken_disk, lose_disk}
+UNCLEAN_SHUTDOWNS: frozenset[Fault] = frozenset(
+    {kill, cut_power, cut_power_in_a_call, kill_while_it_starts, crash_with_unsent_responses, broken_disk, lose_disk}
 )
 """The faults that cause an unclean shutdown."""
-AIMED: tuple[Fault, ...] = (strand, strand, die_unheard, restart_quickly, starve_followers, diverge, compete_for_vote)
+TARGETED_FAULTS: tuple[Fault, ...] = (
+    isolate_with_writes,
+    isolate_with_writes,
+    crash_with_unsent_responses,
+    restart_quickly,
+    starve_followers,
+    diverge,
+    compete_for_vote,
+)
 """The faults that are chosen more often, because each is the only sequence that exposes certain bugs."""

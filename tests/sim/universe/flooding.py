@@ -19,14 +19,14 @@ class Flooder(Probe):
     """A producer that makes no assertions itself; the monitor checks how the replicas handle its records."""
 
     async def live(self) -> None:
-        while not await self.trying(self._create_topic):
+        while not await self.attempt_once(self._create_topic):
             pass
         while not self.world.is_ending:
-            await self.trying(self._write)
+            await self.attempt_once(self._write)
             if self.random.random() < 0.03:
-                await self.trying(lambda: self.cluster.delete_topic(METRICS))
+                await self.attempt_once(lambda: self.cluster.delete_topic(METRICS))
                 self.world.count("a topic deleted and created again")
-                while not await self.trying(self._create_topic):
+                while not await self.attempt_once(self._create_topic):
                     pass
             await self.rest()
 

@@ -55,20 +55,20 @@ class History:
 
     # Records
 
-    def is_at(self, place: Partition, offset: int, value: bytes, who: str) -> None:
+    def is_at(self, topic_partition: Partition, offset: int, value: bytes, label: str) -> None:
         """Record that a value was acknowledged or consumed at an offset, and check it against the history."""
-        if self._committed_value(place, offset) != value:
-            raise Violation(f"{who} has {value!r} at {_name(place)}@{offset}, where it is not committed")
-        known = self.records.setdefault(place, {}).setdefault(offset, value)
+        if self._committed_value(topic_partition, offset) != value:
+            raise Violation(f"{label} has {value!r} at {_name(topic_partition)}@{offset}, where it is not committed")
+        known = self.records.setdefault(topic_partition, {}).setdefault(offset, value)
         if known != value:
-            raise Violation(f"{who} has {value!r} at {_name(place)}@{offset}, where {known!r} was")
-        first = self._places.setdefault(value, (place, offset))
-        if first != (place, offset):
+            raise Violation(f"{label} has {value!r} at {_name(topic_partition)}@{offset}, where {known!r} was")
+        first = self._places.setdefault(value, (topic_partition, offset))
+        if first != (topic_partition, offset):
             raise Violation(
-                f"{who} has {value!r} at {_name(place)}@{offset}, and it is at {_name(first[0])}@{first[1]}"
+                f"{label} has {value!r} at {_name(topic_partition)}@{offset}, and it is at {_name(first[0])}@{first[1]}"
             )
         if value in self.refused:
-            raise Violation(f"{value!r} was rejected ({self.refused[value]}), but {who} has it")
+            raise Violation(f"{value!r} was rejected ({self.refused[value]}), but {label} has it")
 
     def was_refused(self, value: bytes, why: str) -> None:
         """Record that a produce failed definitively, so that the value must never appear in the log."""
@@ -76,74 +76,80 @@ class History:
         if value in self._places:
             raise Violation(f"{value!r} was rejected ({why}) after it had been seen in the log")
 
-    def was_allocated(self, producer_id: int, who: str) -> None:
+    def was_allocated(self, producer_id: int, label: str) -> None:
         """Record a new producer ID from InitProducerId."""
         if producer_id in self._producer_ids:
-            raise Violation(f"{who} was given producer ID {producer_id}, which was allocated before")
+            raise Violation(f"{label} was given producer ID {producer_id}, which was allocated before")
         self._producer_ids.add(producer_id)
 
-    def is_copied(self, source: Partition, offset: int, at: int, who: str) -> None:
+    def is_copied(self, source: Partition, offset: int, at: int, label: str) -> None:
         """Record that a read_committed consumer read the copy of a record, and check that there is only one copy."""
         first = self.copied.setdefault((source, offset), at)
         if first != at:
-            raise Violation(f"{who} reads the copy of {_name(source)}@{offset} at {at}, and it was at {first}")
+            raise Violation(f"{label} reads the copy of {_name(source)}@{offset} at {at}, and it was at {first}")
 
     # Share groups
 
-    def is_taken(self, place: Partition, offset: int, deliveries: int, who: str) -> None:
+    def is_taken(self, topic_partition: Partition, offset: int, deliveries: int, label: str) -> None:
         """Check that a delivered share group record was not already accepted."""
-        done = self._done.get((place, offset))
+        done = self._done.get((topic_partition, offset))
         if done is not None and deliveries > done:
             raise Violation(
-                f"{who} received {_name(place)}@{offset} in delivery {deliveries}, after it was accepted in "
+                f"{label} received {_name(topic_partition)}@{offset} in delivery {deliveries}, after it was accepted in "
                 f"delivery {done}"
             )
 
-    def is_done(self, place: Partition, offset: int, deliveries: int) -> None:
+    def is_done(self, topic_partition: Partition, offset: int, deliveries: int) -> None:
         """Record that the broker confirmed a record's acceptance."""
-        self._done[place, offset] = deliveries
+        self._done[topic_partition, offset] = deliveries
 
     # Groups
 
-    def is_assigned(self, group: str, generation: int, place: Partition, member: str) -> None:
+    def is_assigned(self, group: str, generation: int, topic_partition: Partition, member: str) -> None:
         """Record an assignment, and check that the partition has no other owner in the generation."""
         if not any(name == group for name, _ in self.committed):
             return  # An empty group without offsets is deleted, and its generations then restart.
-        owner = self._owners.setdefault((group, generation, place), member)
+        owner = self._owners.setdefault((group, generation, topic_partition), member)
         if owner != member:
-            raise Violation(f"{_name(place)} belongs to {owner} and {member} in generation {generation} of {group}")
+            raise Violation(
+                f"{_name(topic_partition)} belongs to {owner} and {member} in generation {generation} of {group}"
+            )
 
-    def has_committed(self, group: str, place: Partition, offset: int) -> None:
+    def has_committed(self, group: str, topic_partition: Partition, offset: int) -> None:
         """Record an acknowledged offset commit."""
-        self.committed[group, place] = max(offset, self.committed.get((group, place), 0))
+        self.committed[group, topic_partition] = max(offset, self.committed.get((group, topic_partition), 0))
 
     def check_committed(self, group: str, since: dict[Partition, int], found: dict[Partition, int]) -> None:
         """Check that the fetched offsets `found` are not below the commits `since` that preceded the fetch."""
-        for place, offset in since.items():
-            if found.get(place, 0) < offset:
-                raise Violation(f"{group} had committed {offset} of {_name(place)}, and now has {found.get(place)}")
+        for topic_partition, offset in since.items():
+            if found.get(topic_partition, 0) < offset:
+                raise Violation(
+                    f"{group} had committed {offset} of {_name(topic_partition)}, and now has {found.get(topic_partition)}"
+                )
 
     def committed_by(self, group: str) -> dict[Partition, int]:
         """Return the acknowledged committed offsets of a group."""
-        return {place: offset for (name, place), offset in self.committed.items() if name == group}
+        return {topic_partition: offset for (name, topic_partition), offset in self.committed.items() if name == group}
 
     # Final checks
 
-    def check_log(self, place: Partition, log: dict[int, bytes]) -> None:
+    def check_log(self, topic_partition: Partition, log: dict[int, bytes]) -> None:
         """Check a partition's final log for lost, duplicated and reordered records."""
-        for offset, value in self.records.get(place, {}).items():
+        for offset, value in self.records.get(topic_partition, {}).items():
             if log.get(offset) != value:
-                raise Violation(f"{value!r} was at {_name(place)}@{offset}, and now there is {log.get(offset)!r}")
+                raise Violation(
+                    f"{value!r} was at {_name(topic_partition)}@{offset}, and now there is {log.get(offset)!r}"
+                )
         last: dict[str, int] = {}
         for offset in sorted(log):
-            self.is_at(place, offset, log[offset], "the log")
+            self.is_at(topic_partition, offset, log[offset], "the log")
             sent = Sent.read(log[offset])
             if sent.number <= last.get(sent.producer, -1):
                 raise Violation(
-                    f"{log[offset]!r} at {_name(place)}@{offset} is out of order after number {last[sent.producer]}"
+                    f"{log[offset]!r} at {_name(topic_partition)}@{offset} is out of order after number {last[sent.producer]}"
                 )
             last[sent.producer] = sent.number
 
 
-def _name(place: Partition) -> str:
-    return f"{place[0]}-{place[1]}"
+def _name(topic_partition: Partition) -> str:
+    return f"{topic_partition[0]}-{topic_partition[1]}"

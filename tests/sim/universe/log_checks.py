@@ -179,7 +179,7 @@ class CheckedLog(StoredLog):
             self.fail(f"{actual} should have its open transaction at {first}")
         cached = [(b.first_sequence, b.last_sequence, b.first_offset, b.last_offset + 1) for b in actual.batches]
         stored = [_sequence_range(batch) for batch in expected.batches[-CACHED_BATCHES:]]
-        count = CACHED_BATCHES if self.is_whole and actual.recalled else 1
+        count = CACHED_BATCHES if self.is_whole and actual.has_all_batches else 1
         if (stored or self.is_whole) and cached[-count:] != stored[-count:]:
             self.fail(f"producer {actual.producer_id} has the cached batches {cached}, expected {stored}")
 
@@ -199,7 +199,7 @@ class CheckedLog(StoredLog):
 
     def _check_read(self, expected: Batch, offset: int) -> None:
         result = self.log.read(offset, 1)
-        if result.cold is None:
+        if result.blocking_read is None:
             found = next(parse_batches(bytes(result.records)), None)
             if found != expected:
                 self.fail(f"a read at {offset} returned {found or result.error.name}, expected {expected}")
@@ -211,7 +211,7 @@ class CheckedLog(StoredLog):
         timestamp = self._random.choice(records).timestamp
         expected = next(record.offset for record in records if record.timestamp >= timestamp)
         result = self.log.offset_for_timestamp(timestamp)
-        if result.cold is None and (result.found is None or result.found.offset != expected):
+        if result.blocking_read is None and (result.found is None or result.found.offset != expected):
             self.fail(f"a search for timestamp {timestamp} returned {result.found}, expected offset {expected}")
 
     def _check_aborted(self, start: int, end: int) -> None:

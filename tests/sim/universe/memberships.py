@@ -10,8 +10,8 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.client.consumer.membership import Member, Owner, Partition
-from blumfeld.client.coordinator import MOVED, GroupCoordinator
+from blumfeld.client.consumer.membership import Member, Partition, RebalanceListener
+from blumfeld.client.coordinator import COORDINATOR_MOVED_ERRORS, GroupCoordinator
 from blumfeld.client.errors import ClientError, NoBroker, RequestFailed, check
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 RETRY_S = 0.2
 TIMEOUT_MS = 1_000
-GONE_ON = {
+FENCING_ERRORS = {
     ErrorCode.FENCED_MEMBER_EPOCH,
     ErrorCode.UNKNOWN_MEMBER_ID,
     ErrorCode.STALE_MEMBER_EPOCH,
@@ -45,7 +45,7 @@ class ModernMembership:
         self._rebalance_timeout_ms = rebalance_timeout_ms
         self._interval_s = RETRY_S
         self._wanted: frozenset[Partition] = frozenset()
-        self._said: frozenset[Partition] | None = None
+        self._reported: frozenset[Partition] | None = None
         """The partitions last reported to the coordinator, or None if the next heartbeat must have all fields."""
 
     async def _request(self, partitions: list[int] | None) -> Any:
@@ -56,35 +56,35 @@ class ModernMembership:
         """Build the heartbeat that leaves the group."""
         raise NotImplementedError
 
-    def _given(self, answer: Any) -> Iterable[int] | None:
+    def _assigned_partitions(self, response: Any) -> Iterable[int] | None:
         """Return the assigned partitions in a heartbeat response, or None if they are unchanged."""
         raise NotImplementedError
 
-    async def run(self, owner: Owner) -> None:
+    async def run(self, listener: RebalanceListener) -> None:
         """Send heartbeats and apply assignments until cancelled."""
         moving: asyncio.Task[None] | None = None
         try:
             while True:
                 wanted = self._wanted
                 try:
-                    await self._beat(owner.owned)
+                    await self._send_heartbeat(listener.owned)
                 except RequestFailed as error:
-                    self._said = None
-                    if error.code in GONE_ON:
+                    self._reported = None
+                    if error.code in FENCING_ERRORS:
                         if moving is not None:
                             moving.cancel()
                             moving = None
                         self.member, self._wanted = self.member._replace(generation=0), frozenset()
-                        await owner.lose(owner.owned)
+                        await listener.lose(listener.owned)
                         continue
-                    if error.code in MOVED:
-                        self._coordinator.forget()
+                    if error.code in COORDINATOR_MOVED_ERRORS:
+                        self._coordinator.invalidate()
                     elif not error.code.retriable:
                         raise
                     await asyncio.sleep(RETRY_S)
                     continue
                 except NoBroker:
-                    self._said = None
+                    self._reported = None
                     await asyncio.sleep(RETRY_S)
                     continue
                 if moving is not None and moving.done():
@@ -94,8 +94,8 @@ class ModernMembership:
                 if moving is not None and self._wanted != wanted:
                     moving.cancel()
                     moving = None
-                if moving is None and owner.owned != self._wanted:
-                    moving = asyncio.create_task(self._move(owner))
+                if moving is None and listener.owned != self._wanted:
+                    moving = asyncio.create_task(self._move(listener))
                 if moving is None:
                     await asyncio.sleep(self._interval_s)
                 else:
@@ -104,34 +104,34 @@ class ModernMembership:
             if moving is not None:
                 moving.cancel()
 
-    async def _move(self, owner: Owner) -> None:
+    async def _move(self, owner: RebalanceListener) -> None:
         """Revoke surplus partitions, or take new ones if there is nothing to revoke."""
-        if too_much := owner.owned - self._wanted:
-            await owner.revoke(too_much)
+        if surplus := owner.owned - self._wanted:
+            await owner.revoke(surplus)
         elif more := self._wanted - owner.owned:
             await owner.assign(more)
 
-    async def _beat(self, owned: frozenset[Partition]) -> None:
-        partitions = None if owned == self._said else sorted(partition for _, partition in owned)
-        answer = await self._coordinator.ask(await self._request(partitions), timeout_ms=TIMEOUT_MS)
-        check(answer.error_code, f"the heartbeat of group {self._group_id}", answer.error_message)
-        self._said, self._interval_s = owned, answer.heartbeat_interval_ms / 1000
-        self.member = self.member._replace(generation=answer.member_epoch)
-        given = self._given(answer)
+    async def _send_heartbeat(self, owned: frozenset[Partition]) -> None:
+        partitions = None if owned == self._reported else sorted(partition for _, partition in owned)
+        response = await self._coordinator.send(await self._request(partitions), timeout_ms=TIMEOUT_MS)
+        check(response.error_code, f"the heartbeat of group {self._group_id}", response.error_message)
+        self._reported, self._interval_s = owned, response.heartbeat_interval_ms / 1000
+        self.member = self.member._replace(generation=response.member_epoch)
+        given = self._assigned_partitions(response)
         if given is not None:
             self._wanted = frozenset((self._topic, partition) for partition in given)
 
-    def refused(self, member: Member, code: ErrorCode) -> bool:
+    def on_commit_error(self, member: Member, code: ErrorCode) -> bool:
         """Return whether a commit error means that the member was fenced. The next heartbeat handles the rejoin."""
-        return code in GONE_ON
+        return code in FENCING_ERRORS
 
     async def leave(self) -> None:
         """Leave the group permanently."""
         if self.member.generation > 0:
-            self._coordinator.forget()
+            self._coordinator.invalidate()
             with suppress(ClientError):
-                await self._coordinator.ask(self._leaving(), timeout_ms=TIMEOUT_MS)
-        self._coordinator.forget()
+                await self._coordinator.send(self._leaving(), timeout_ms=TIMEOUT_MS)
+        self._coordinator.invalidate()
 
 
 class ConsumerMembership(ModernMembership):
@@ -145,7 +145,7 @@ class ConsumerMembership(ModernMembership):
             (found,) = (await self._cluster.metadata([self._topic])).topics
             check(found.error_code, f"topic {self._topic}")
             self._topic_id = found.topic_id
-        if self._said is None:
+        if self._reported is None:
             request.rebalance_timeout_ms = self._rebalance_timeout_ms
             request.subscribed_topic_names = [self._topic]
         if partitions is not None:
@@ -161,8 +161,8 @@ class ConsumerMembership(ModernMembership):
     def _leaving(self) -> ConsumerGroupHeartbeatRequest:
         return self._heartbeat(-1)
 
-    def _given(self, answer: Any) -> Iterable[int] | None:
-        given = answer.assignment
+    def _assigned_partitions(self, response: Any) -> Iterable[int] | None:
+        given = response.assignment
         return None if given is None else [p for topic in given.topic_partitions for p in topic.partitions]
 
 
@@ -171,7 +171,7 @@ class StreamsMembership(ModernMembership):
 
     async def _request(self, partitions: list[int] | None) -> StreamsGroupHeartbeatRequest:
         request = self._heartbeat(self.member.generation)
-        if self._said is None:
+        if self._reported is None:
             request.rebalance_timeout_ms, request.process_id = self._rebalance_timeout_ms, self.member.member_id
         if self.member.generation == 0:
             changelog = f"{self._group_id}-counts-changelog"
@@ -192,6 +192,6 @@ class StreamsMembership(ModernMembership):
     def _leaving(self) -> StreamsGroupHeartbeatRequest:
         return self._heartbeat(-1)
 
-    def _given(self, answer: Any) -> Iterable[int] | None:
-        given = answer.active_tasks
+    def _assigned_partitions(self, response: Any) -> Iterable[int] | None:
+        given = response.active_tasks
         return None if given is None else [partition for tasks in given for partition in tasks.partitions]

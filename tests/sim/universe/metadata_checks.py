@@ -44,9 +44,9 @@ class MetadataChecks:
         self._images: dict[int, MetadataImage] = {-1: EMPTY_IMAGE}
         self._published: dict[int, MetadataImage] = {}
 
-    def registration(self, place: Partition) -> PartitionRegistration | None:
-        topic = self.image.topics.get(place[0])
-        return None if topic is None else topic.partitions.get(place[1])
+    def registration(self, topic_partition: Partition) -> PartitionRegistration | None:
+        topic = self.image.topics.get(topic_partition[0])
+        return None if topic is None else topic.partitions.get(topic_partition[1])
 
     def registrations(self) -> Iterator[tuple[Partition, PartitionRegistration]]:
         for topic in self.image.topics.by_id.values():
@@ -66,9 +66,9 @@ class MetadataChecks:
                     raise Violation(f"metadata record {stored.offset} is invalid because {reason}: {record}")
         self._images[batch.end - 1] = self.image
         brokers = self.image.cluster.brokers
-        for place, registration in self.registrations():
+        for topic_partition, registration in self.registrations():
             if registration.leader in brokers and brokers[registration.leader].fenced:
-                raise Violation(f"fenced broker {registration.leader} leads {place} after metadata {batch}")
+                raise Violation(f"fenced broker {registration.leader} leads {topic_partition} after metadata {batch}")
 
     def check_node(self, node: SimulatedNode) -> None:
         """Check the image that a node has published."""
@@ -129,9 +129,9 @@ class MetadataChecks:
             return None
         if not old.epoch < record.broker_epoch <= offset or not record.fenced:
             return f"a new incarnation must be fenced and have an epoch above {old.epoch}"
-        for place, registration in self.registrations():
+        for topic_partition, registration in self.registrations():
             if record.broker_id in registration.isr and len(registration.isr) > 1:
-                return f"the previous incarnation is still in the ISR of {place}"
+                return f"the previous incarnation is still in the ISR of {topic_partition}"
         return None
 
 

@@ -29,25 +29,27 @@ class Monitor:
 
     def __init__(self, world: World, min_in_sync: int) -> None:
         self._random = Random(f"monitor {world.seed}")
-        self.quorum = QuorumChecks(self._random, world.has_failed)
+        self.quorum = QuorumChecks(self._random, world.report_failure)
         self.metadata = MetadataChecks()
         self.replicas = ReplicaChecks(self._random, self.metadata, world.history, min_in_sync)
         self.coordinators = CoordinatorChecks(self.replicas)
         for node in world.cluster.nodes.values():
             node.host.after_turn = partial(self._check, node)
 
-    def committed_value(self, place: Partition, offset: int) -> bytes | None:
+    def committed_value(self, topic_partition: Partition, offset: int) -> bytes | None:
         """Return the value of the committed record at an offset, or None."""
-        record = self.replicas.ledgers[place].records.get(offset)
+        record = self.replicas.ledgers[topic_partition].records.get(offset)
         return None if record is None else record.value
 
     def check_settled(self) -> None:
         """Check every replica in full after the cluster has settled, and that no transaction hangs."""
-        for place, registration in self.metadata.registrations():
-            for producer_id, batches in self.replicas.ledgers[place].model.open.items():
-                raise Violation(f"the transaction of producer {producer_id} hangs in {place} since {batches[0]}")
-            for node_id in registration.isr if self.replicas.ledgers[place].end else ():
-                self.replicas.stored(node_id, place).check_reads()
+        for topic_partition, registration in self.metadata.registrations():
+            for producer_id, batches in self.replicas.ledgers[topic_partition].model.open.items():
+                raise Violation(
+                    f"the transaction of producer {producer_id} hangs in {topic_partition} since {batches[0]}"
+                )
+            for node_id in registration.isr if self.replicas.ledgers[topic_partition].end else ():
+                self.replicas.stored(node_id, topic_partition).check_reads()
 
     def _check(self, node: SimulatedNode) -> None:
         committed_metadata = self.quorum.check(node)

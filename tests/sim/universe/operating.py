@@ -19,7 +19,7 @@ class Operator(Client):
         while not self.world.is_ending:
             await asyncio.sleep(min(self.world.random.uniform(1.0, 8.0) * self.world.slowness, self.world.left_s + 1.0))
             if not self.world.is_ending:
-                await self.trying(lambda: self._move(leaders))
+                await self.attempt_once(lambda: self._move(leaders))
 
     async def _move(self, leaders: Leaders) -> None:
         random = self.world.random
@@ -30,7 +30,7 @@ class Operator(Client):
         replicas = random.sample(self.world.brokers, self.world.replicas - is_resized)
         assert topic.name is not None
         self.world.tell(f"{topic.name}-{partition.partition_index}: {partition.replica_nodes} → {replicas}")
-        await leaders.arrange(topic.name, partition.partition_index, replicas)
+        await leaders.reorder_replicas(topic.name, partition.partition_index, replicas)
         self.world.count("a partition reassigned")
         await leaders.elect(topic.name, partition.partition_index, PREFERRED)
         self.world.count("a preferred leader elected")

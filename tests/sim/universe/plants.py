@@ -25,7 +25,7 @@ class Patcher(Protocol):
     def setattr(self, target: Any, name: str, value: Any) -> None: ...
 
 
-def acknowledge_what_one_replica_has(patch: Patcher) -> None:
+def acknowledge_before_replication(patch: Patcher) -> None:
     """Acknowledge an acks=all write as soon as the leader has appended it."""
 
     def commit_state(self: Partition, offset: int) -> ErrorCode | None:
@@ -34,9 +34,9 @@ def acknowledge_what_one_replica_has(patch: Patcher) -> None:
     patch.setattr(Partition, "commit_state", commit_state)
 
 
-def answer_before_the_log_is_committed(patch: Patcher) -> None:
+def respond_before_commit(patch: Patcher) -> None:
     """Let coordinators respond before their records are committed."""
-    patch.setattr(ReplicaLog, "high_watermark", property(lambda self: self._partition.log_end_offset))
+    patch.setattr(ReplicaLog, "high_watermark", property(lambda self: self._shard.log_end_offset))
 
 
 def coordinate_without_loading(patch: Patcher) -> None:
@@ -50,7 +50,7 @@ def coordinate_without_loading(patch: Patcher) -> None:
     patch.setattr(CoordinatorRuntime, "elected", elected)
 
 
-def show_what_may_be_truncated(patch: Patcher) -> None:
+def read_above_high_watermark(patch: Patcher) -> None:
     """Serve consumers records above the high watermark."""
 
     def read(self: Partition, offset: int, max_bytes: int, upper: int | None, *rest: Any, **more: Any) -> Any:
@@ -91,14 +91,14 @@ def forget_votes(patch: Patcher) -> None:
 
 def accept_commits_of_zombie_members(patch: Patcher) -> None:
     """Accept offset commits without checking the member ID or generation."""
-    patch.setattr(Offsets, "_commit_refusal", lambda self, request, version: ErrorCode.NONE)
+    patch.setattr(Offsets, "_validate_commit", lambda self, request, version: ErrorCode.NONE)
 
 
 PLANTS: dict[Callable[[Patcher], None], int] = {
-    acknowledge_what_one_replica_has: 1,
-    answer_before_the_log_is_committed: 0,
+    acknowledge_before_replication: 1,
+    respond_before_commit: 0,
     coordinate_without_loading: 0,
-    show_what_may_be_truncated: 0,
+    read_above_high_watermark: 0,
     forget_producers_with_the_leader: 1,
     take_open_transactions_for_committed: 0,
     keep_producer_state_after_truncation: 0,

@@ -56,16 +56,18 @@ class Probe(Client):
             transactional=transactional,
         )
 
-    async def leader_of(self, place: Partition) -> int:
+    async def leader_of(self, topic_partition: Partition) -> int:
         """Return the cached leader. It stays cached until it returns an error, so it may be a deposed one."""
-        if place not in self._leaders:
-            topic = await self.cluster.topic_now(place[0], leading=[place[1]])
-            self._leaders[place] = next(p.leader_id for p in topic.partitions if p.partition_index == place[1])
-        return self._leaders[place]
+        if topic_partition not in self._leaders:
+            topic = await self.cluster.topic_now(topic_partition[0], leading=[topic_partition[1]])
+            self._leaders[topic_partition] = next(
+                p.leader_id for p in topic.partitions if p.partition_index == topic_partition[1]
+            )
+        return self._leaders[topic_partition]
 
     async def produce(
         self,
-        place: Partition,
+        topic_partition: Partition,
         batch: bytes,
         *,
         acks: int = -1,
@@ -74,26 +76,26 @@ class Probe(Client):
         version: int = PRODUCE_BY_NAME,
     ) -> tuple[ErrorCode, int]:
         """Send one batch once. Return the error code and the base offset."""
-        data = [ProduceRequest.Topic.Partition(index=place[1], records=batch)]
+        data = [ProduceRequest.Topic.Partition(index=topic_partition[1], records=batch)]
         request = ProduceRequest(
             transactional_id=transactional_id,
             acks=acks,
             timeout_ms=timeout_ms,
-            topic_data=[ProduceRequest.Topic(name=place[0], partition_data=data)],
+            topic_data=[ProduceRequest.Topic(name=topic_partition[0], partition_data=data)],
         )
-        leader = await self.leader_of(place)
-        del self._leaders[place]
+        leader = await self.leader_of(topic_partition)
+        del self._leaders[topic_partition]
         response = await self.cluster.broker(leader, request, timeout_ms=timeout_ms + 1000, max_version=version)
         result = response.responses[0].partition_responses[0]
         if result.error_code in (ErrorCode.NONE, ErrorCode.REQUEST_TIMED_OUT):
-            self._leaders[place] = leader
+            self._leaders[topic_partition] = leader
         return ErrorCode(result.error_code), result.base_offset
 
-    def acknowledged(self, place: Partition, base_offset: int, values: Sequence[bytes]) -> None:
+    def acknowledged(self, topic_partition: Partition, base_offset: int, values: Sequence[bytes]) -> None:
         """Record a response to acks=all."""
         self.world.counts["a record acknowledged"] += len(values)
         for offset, value in enumerate(values, base_offset):
-            self.world.history.is_at(place, offset, value, self.name)
+            self.world.history.is_at(topic_partition, offset, value, self.name)
 
     def expect_error(self, error_code: int, what: str) -> None:
         """Raise Violation if a request that must be rejected has succeeded."""

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.cluster.raft.core.events import Received, Reply, Send
+from blumfeld.cluster.raft.core.events import Reply, RequestReceived, Send
 from blumfeld.cluster.raft.core.messages import FetchRequest, VoteRequest, VoteResponse
 from blumfeld.cluster.raft.core.roles import Leader
 from tests.sim.universe.history import Violation
@@ -72,7 +72,7 @@ class QuorumChecks:
     def check(self, node: SimulatedNode) -> list[Batch]:
         """Check a node after a turn of its event loop. Return the batches that it newly committed."""
         driver = getattr(node.node, "_raft", None)
-        if driver is None or driver._pump is None or driver._over:
+        if driver is None or driver._pump is None or driver._stopped:
             return []
         replica = self._replicas.get(node.id)
         if replica is None or replica.driver is not driver:
@@ -101,7 +101,7 @@ class QuorumChecks:
         replica = _Replica(node, driver, self._random)
         core, pump = replica.core, driver._pump
         assert pump is not None
-        step, carry_out = core.step, pump._carry_out
+        step, carry_out = core.step, pump._execute
         if core.epoch < self._epochs.get(core.key, 0):
             replica.stored.fail(f"it restarted in epoch {core.epoch} after epoch {self._epochs[core.key]}")
 
@@ -109,7 +109,7 @@ class QuorumChecks:
         self._acknowledged[core.epoch][core.key.id] = core.log.durable_offset
 
         def observed_step(now: float, event: Any) -> Any:
-            if type(event) is Received and type(event.request) is VoteRequest:
+            if type(event) is RequestReceived and type(event.request) is VoteRequest:
                 replica.vote_requests[event.token] = event.request, (core.log.last_epoch, core.log.end_offset)
             role, effects = core.role, step(now, event)
             if isinstance(role, Leader) and core.role is not role:
@@ -126,7 +126,7 @@ class QuorumChecks:
                 self._report(violation)
             carry_out(effect)
 
-        core.step, pump._carry_out = observed_step, observed_effect  # type: ignore[method-assign]
+        core.step, pump._execute = observed_step, observed_effect  # type: ignore[method-assign]
         return replica
 
     def _check_request(self, replica: _Replica, request: Any) -> None:
@@ -199,6 +199,6 @@ class QuorumChecks:
             having.add(core.key.id)
         voter_sets = [core.log.voters.ids]
         if core.log.voters_offset >= offset:  # The change may have been appended after the commit, in the same turn.
-            voter_sets.append(core.log.earlier_voters.ids)
+            voter_sets.append(core.log.previous_voters.ids)
         if not any(2 * len(having & voters) > len(voters) for voters in voter_sets):
             replica.stored.fail(f"it committed {offset}, which is durable only on {having} of {voter_sets[0]}")

@@ -23,7 +23,7 @@ class _Disk(FaultyDisk):
 def rehearse_recovery(original: CheckedLog, random: Random) -> None:
     """Run the rehearsal on a copy of a log that is neither compacted nor trimmed. Raise Violation on a failure."""
     source, disk = original.log, _Disk(random.getrandbits(32))
-    clock = source.home.clock
+    clock = source.log_dir.clock
     make_durable_directories(disk, source.directory)
     for name in original.disk._directory(source.directory).entries:
         file = file_at(original.disk, f"{source.directory}/{name}")

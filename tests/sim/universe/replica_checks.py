@@ -77,13 +77,13 @@ class ReplicaChecks:
         self._exempt: dict[int, object] = {}
         """Brokers that may have lost data and have not registered again, each with the process that ran before."""
 
-    def stored(self, node_id: int, place: Partition) -> CheckedLog:
+    def stored(self, node_id: int, topic_partition: Partition) -> CheckedLog:
         """Return a replica's log as last observed."""
-        return self._replicas[node_id, place].stored
+        return self._replicas[node_id, topic_partition].stored
 
-    def deposed_at_s(self, place: Partition) -> float:
+    def deposed_at_s(self, topic_partition: Partition) -> float:
         """Return the last time at which a broker acted as the leader of an epoch that the ledger has left behind."""
-        return self._deposed_at_s.get(place, -math.inf)
+        return self._deposed_at_s.get(topic_partition, -math.inf)
 
     def expect_loss(self, node: SimulatedNode, *, of_flushed_data: bool) -> None:
         """Note that a node is about to lose its page cache or, if `of_flushed_data`, any of its files."""
@@ -110,25 +110,27 @@ class ReplicaChecks:
 
     def forget_topic(self, name: str) -> None:
         """Drop the state of a deleted topic, except for the batches that must not come back."""
-        for place in [place for place in self.ledgers if place[0] == name]:
-            self._deleted.update(self.ledgers.pop(place).batches)
+        for topic_partition in [topic_partition for topic_partition in self.ledgers if topic_partition[0] == name]:
+            self._deleted.update(self.ledgers.pop(topic_partition).batches)
         self._replicas = {key: replica for key, replica in self._replicas.items() if key[1][0] != name}
 
     def check_all_in_sync(self) -> None:
         """Check the ISR and the ELR of all partitions, after the metadata has changed."""
-        for place in self.ledgers:
-            self._check_in_sync(place)
+        for topic_partition in self.ledgers:
+            self._check_in_sync(topic_partition)
 
-    def _check_partition(self, node: SimulatedNode, place: Partition, partition: LivePartition) -> list[Commit]:
+    def _check_partition(
+        self, node: SimulatedNode, topic_partition: Partition, partition: LivePartition
+    ) -> list[Commit]:
         log = partition.log
-        replica = self._replicas.get((node.id, place))
+        replica = self._replicas.get((node.id, topic_partition))
         led_epoch = partition.leader_epoch if partition.role is Role.LEADER else -1
         if (
             0
             <= (led_epoch if replica is None else max(led_epoch, replica.led_epoch))
-            < self.ledgers[place].leader_epoch
+            < self.ledgers[topic_partition].leader_epoch
         ):
-            self._deposed_at_s[place] = node.host.universe.elapsed_s
+            self._deposed_at_s[topic_partition] = node.host.universe.elapsed_s
         state = (
             *(log, log.log_start_offset, log.high_watermark, log.log_end_offset, log.recovery_point, log.generation),
             *(partition.partition_epoch, partition.confirmed_epoch, partition.isr.proposal, *log.segments),
@@ -139,9 +141,9 @@ class ReplicaChecks:
         if replica is None or replica.stored.log is not log:
             caches, files = self._losses[node.id]
             is_loss_ahead = self._exempt.get(node.id) is node.node
-            stored = CheckedLog.of_node(node, log, self._random, lambda: self._deleted_below(place, log))
+            stored = CheckedLog.of_node(node, log, self._random, lambda: self._deleted_below(topic_partition, log))
             earlier, replica = replica, _Replica(node, stored, (caches - is_loss_ahead, files))
-            self._replicas[node.id, place] = replica
+            self._replicas[node.id, topic_partition] = replica
         replica.state = state
         start = replica.stored.start
         if replica.stored.check():
@@ -149,34 +151,39 @@ class ReplicaChecks:
             if self._deleted.intersection(replica.stored.batches):
                 replica.stored.fail("it has batches of a deleted topic with the same name")
         if earlier is not None and earlier.process is not replica.process:
-            self._check_restart(place, earlier, replica.stored, self._losses[node.id])
+            self._check_restart(topic_partition, earlier, replica.stored, self._losses[node.id])
         if log.config.retention_bytes >= 0:
             has_deleted = log.log_start_offset > start and replica.led_epoch == partition.leader_epoch
             if has_deleted and log.size < log.config.retention_bytes:
                 replica.stored.fail(f"retention left {log.size} of {log.config.retention_bytes} bytes")
-        elif log.log_start_offset > self._history.deleted_below.get(place, 0):
+        elif log.log_start_offset > self._history.deleted_below.get(topic_partition, 0):
             replica.stored.fail(f"the log starts at {log.log_start_offset}, but no client deleted the records before")
-        ledger, commits = self.ledgers[place], []
+        ledger, commits = self.ledgers[topic_partition], []
         if partition.role is Role.LEADER:
-            commits = self._check_leader(node, place, partition, replica)
+            commits = self._check_leader(node, topic_partition, partition, replica)
         elif replica.led_epoch >= 0:  # It may have committed batches in the turn in which it stopped leading.
             commits = [
-                (place, *added) for added in ledger.extend(replica.stored, log.high_watermark, replica.led_epoch)
+                (topic_partition, *added)
+                for added in ledger.extend(replica.stored, log.high_watermark, replica.led_epoch)
             ]
             replica.led_epoch = -1
         if partition.role is Role.FOLLOWER and partition.confirmed_epoch == partition.leader_epoch:
             replica.compare(ledger, log.high_watermark, f"the follower's high watermark is {log.high_watermark}")
-        self._check_in_sync(place)
+        self._check_in_sync(topic_partition)
         if replica.stored.is_whole and replica.stored.batches and self._random.random() < REHEARSAL_CHANCE:
             rehearse_recovery(replica.stored, self._random)
         return commits
 
-    def _deleted_below(self, place: Partition, log: Log) -> int:
+    def _deleted_below(self, topic_partition: Partition, log: Log) -> int:
         """Return the offset below which a replica may have deleted records."""
-        return self.ledgers[place].end if log.config.retention_bytes >= 0 else self._history.deleted_below.get(place, 0)
+        return (
+            self.ledgers[topic_partition].end
+            if log.config.retention_bytes >= 0
+            else self._history.deleted_below.get(topic_partition, 0)
+        )
 
     def _check_restart(
-        self, place: Partition, earlier: _Replica, recovered: CheckedLog, losses: tuple[int, int]
+        self, topic_partition: Partition, earlier: _Replica, recovered: CheckedLog, losses: tuple[int, int]
     ) -> None:
         """Compare a log after a restart with the log before it."""
         before = earlier.stored
@@ -188,14 +195,16 @@ class ReplicaChecks:
         kept = before.recovery_point if has_lost_cache else before.end
         if recovered.end < kept or (not has_lost_cache and recovered.end > before.end):
             recovered.fail(f"it ended at {before.end} (durable: {kept}) and ends at {recovered.end} after a restart")
-        self.ledgers[place].check_replica(recovered, 0, min(kept, earlier.compared), "it had them before the restart")
+        self.ledgers[topic_partition].check_replica(
+            recovered, 0, min(kept, earlier.compared), "it had them before the restart"
+        )
 
     def _check_leader(
-        self, node: SimulatedNode, place: Partition, partition: LivePartition, replica: _Replica
+        self, node: SimulatedNode, topic_partition: Partition, partition: LivePartition, replica: _Replica
     ) -> list[Commit]:
-        stored, ledger, epoch = replica.stored, self.ledgers[place], partition.leader_epoch
+        stored, ledger, epoch = replica.stored, self.ledgers[topic_partition], partition.leader_epoch
         high_watermark = partition.log.high_watermark
-        if (leader := self._metadata.leaders.get((partition.topic_id, place[1], epoch))) != node.id:
+        if (leader := self._metadata.leaders.get((partition.topic_id, topic_partition[1], epoch))) != node.id:
             stored.fail(f"it leads epoch {epoch}, but the metadata names {leader}")
         if replica.led_epoch == epoch and high_watermark < replica.high_watermark:
             stored.fail(f"the leader's high watermark fell from {replica.high_watermark} to {high_watermark}")
@@ -208,14 +217,18 @@ class ReplicaChecks:
         replica.compare(ledger, high_watermark, f"the leader's high watermark is {high_watermark}")
         if added and in_sync < min(self._min_in_sync, len(partition.followers) + 1):
             stored.fail(f"it committed {added[0][0]} with only {partition.isr}")
-        self._check_isr_change(place, partition, replica, has_committed=bool(added))
-        return [(place, batch, ended) for batch, ended in added]
+        self._check_isr_change(topic_partition, partition, replica, has_committed=bool(added))
+        return [(topic_partition, batch, ended) for batch, ended in added]
 
     def _check_isr_change(
-        self, place: Partition, partition: LivePartition, replica: _Replica, *, has_committed: bool
+        self, topic_partition: Partition, partition: LivePartition, replica: _Replica, *, has_committed: bool
     ) -> None:
         """The controller may accept a proposed ISR at any moment, so its new members count from the proposal on."""
-        stored, proposal, registration = replica.stored, partition.isr.proposal, self._metadata.registration(place)
+        stored, proposal, registration = (
+            replica.stored,
+            partition.isr.proposal,
+            self._metadata.registration(topic_partition),
+        )
         assert registration is not None
         if partition.partition_epoch > registration.partition_epoch:
             stored.fail(f"it uses partition epoch {partition.partition_epoch}, which is not committed")
@@ -225,22 +238,22 @@ class ReplicaChecks:
         earlier_epochs = [batch.end for batch in stored.batches if batch.leader_epoch < partition.leader_epoch]
         needed = max([partition.log.high_watermark, *earlier_epochs[-1:]])
         for broker_id, broker_epoch in proposal.isr:
-            follower = self._replicas.get((broker_id, place))
+            follower = self._replicas.get((broker_id, topic_partition))
             is_current = self._metadata.image.cluster.brokers[broker_id].epoch == broker_epoch
             if broker_id in partition.isr.committed or follower is None or broker_id in self._exempt or not is_current:
                 continue
             if follower.stored.end < needed:
                 stored.fail(f"it proposes broker {broker_id} for the ISR, which has {follower.stored.end} of {needed}")
 
-    def _check_in_sync(self, place: Partition) -> None:
-        registration, ledger = self._metadata.registration(place), self.ledgers[place]
+    def _check_in_sync(self, topic_partition: Partition) -> None:
+        registration, ledger = self._metadata.registration(topic_partition), self.ledgers[topic_partition]
         if registration is None or not ledger.end:
             return
         for broker_id in (*registration.isr, *registration.elr):
-            replica = self._replicas.get((broker_id, place))
+            replica = self._replicas.get((broker_id, topic_partition))
             if broker_id in self._exempt or (replica is not None and replica.compared >= ledger.end):
                 continue
             reason = f"broker {broker_id} is in the ISR {registration.isr} or the ELR {registration.elr}"
             if replica is None:
-                raise Violation(f"{place}: {reason}, but has no log")
+                raise Violation(f"{topic_partition}: {reason}, but has no log")
             replica.compare(ledger, ledger.end, reason)

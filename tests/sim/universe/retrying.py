@@ -14,7 +14,7 @@ from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
-from tests.sim.universe.clients import EVENTS, TROUBLE
+from tests.sim.universe.clients import EVENTS, TRANSIENT_ERRORS
 from tests.sim.universe.history import Violation
 from tests.sim.universe.probing import Identity, Probe
 from tests.sim.universe.producer_model import SEQUENCES
@@ -28,7 +28,7 @@ class _Acknowledged(NamedTuple):
     offset: int
 
 
-class Retrier(Probe):
+class RetryingProducer(Probe):
     """Writes one batch at a time and retries it until it is acknowledged."""
 
     async def live(self) -> None:
@@ -37,7 +37,7 @@ class Retrier(Probe):
         while not self.world.is_ending:
             for _ in range(self.random.choice((1, 2, 6) if self.world.is_bursting else (1,))):
                 await self._write()
-            await self.trying(self.random.choice(probes) if self.random.random() < 0.7 else self._repeat)
+            await self.attempt_once(self.random.choice(probes) if self.random.random() < 0.7 else self._repeat)
             await self.rest()
 
     async def _initialize(self) -> None:
@@ -66,9 +66,9 @@ class Retrier(Probe):
                 await asyncio.sleep(0.3)
 
         # The first timeout is often too short, so that the retry arrives before the batch is committed.
-        await self.trying(partial(attempt, self.random.choice((1, 200, 1500))))
+        await self.attempt_once(partial(attempt, self.random.choice((1, 200, 1500))))
         while not offsets:
-            await self.trying(partial(attempt, 1500))
+            await self.attempt_once(partial(attempt, 1500))
         self.acknowledged(PLACE, offsets[0], values)
         self._recent.append(_Acknowledged(batch, offsets[0]))
         self._sequence = (self._sequence + len(values)) % SEQUENCES
@@ -103,7 +103,7 @@ class Retrier(Probe):
         batch = self.batch(self.new_values(3), identity, sequence % SEQUENCES, transactional=False)
         try:
             error, _ = await self.produce(PLACE, batch)
-        except TROUBLE:
+        except TRANSIENT_ERRORS:
             await self._start_over()  # The request may still arrive after later batches, when it would be valid.
         else:
             self.expect_error(error, what)
@@ -111,7 +111,7 @@ class Retrier(Probe):
     async def _start_over(self) -> None:
         """Continue with a new producer ID."""
         self._recent: deque[_Acknowledged] = deque(maxlen=RETRIABLE_BATCHES)
-        while not await self.trying(self._initialize):
+        while not await self.attempt_once(self._initialize):
             pass
 
     async def _delete_records(self) -> None:

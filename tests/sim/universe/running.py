@@ -20,7 +20,7 @@ from tests.sim.universe.world import World
 from tests.sim.workers import workers
 
 
-class Life(NamedTuple):
+class SeedResult(NamedTuple):
     """The result of one seed."""
 
     seed: int
@@ -37,22 +37,22 @@ class Life(NamedTuple):
     fingerprint: str
 
 
-def live(seed: int, lines: int = 80) -> Life:
+def run_seed(seed: int, lines: int = 80) -> SeedResult:
     """Run one seed, and keep the last `lines` lines of its trace."""
     began = time.process_time()
-    life = _live(World(seed), lines)
+    result = _run_world(World(seed), lines)
     gc.collect()
-    return life._replace(cpu_s=time.process_time() - began)
+    return result._replace(cpu_s=time.process_time() - began)
 
 
-def _live(world: World, lines: int) -> Life:
+def _run_world(world: World, lines: int) -> SeedResult:
     failure = ""
     try:
         world.run()
     except Exception as error:
         failure = f"{type(error).__name__}: {error}\n{traceback.format_exc(limit=-4)}"
     universe = world.universe
-    return Life(
+    return SeedResult(
         seed=world.seed,
         failure=failure,
         story=universe.story(lines),
@@ -80,20 +80,20 @@ def _processes(count: int) -> Iterator[ProcessPoolExecutor]:
             yield pool
 
 
-def lives(first: int, count: int, processes: int = 1, lines: int = 80) -> Iterator[Life]:
+def run_seeds(first: int, count: int, processes: int = 1, lines: int = 80) -> Iterator[SeedResult]:
     """Run consecutive seeds in worker processes and yield their results."""
     with _processes(processes) as pool:
-        yield from pool.map(partial(live, lines=lines), range(first, first + count))
+        yield from pool.map(partial(run_seed, lines=lines), range(first, first + count))
 
 
-def find(plant: Callable[[Patcher], None], seeds: Iterable[int] = range(100)) -> Life | None:
+def find(plant: Callable[[Patcher], None], seeds: Iterable[int] = range(100)) -> SeedResult | None:
     """Return the result of the first seed that detects a planted bug, or None."""
     with _processes(1) as pool:
-        found = (pool.submit(_live_with, plant, seed).result() for seed in seeds)
-        return next((life for life in found if life.failure), None)
+        found = (pool.submit(_run_with_plant, plant, seed).result() for seed in seeds)
+        return next((result for result in found if result.failure), None)
 
 
-def _live_with(plant: Callable[[Patcher], None], seed: int) -> Life:
+def _run_with_plant(plant: Callable[[Patcher], None], seed: int) -> SeedResult:
     with pytest.MonkeyPatch.context() as planted:
         plant(planted)
-        return live(seed)
+        return run_seed(seed)

@@ -39,7 +39,7 @@ PROPERTIES = {
 _AckBatch = ShareAcknowledgeRequest.Topic.Partition.AcknowledgementBatch
 
 
-async def begin_at_the_start(cluster: ClusterClient) -> None:
+async def reset_to_earliest(cluster: ClusterClient) -> None:
     """Set the share group's share.auto.offset.reset to earliest."""
     reset = IncrementalAlterConfigsRequest.Resource.Config(
         name="share.auto.offset.reset", config_operation=SET, value="earliest"
@@ -49,18 +49,18 @@ async def begin_at_the_start(cluster: ClusterClient) -> None:
     )
 
     async def attempt() -> None:
-        answer = await cluster.any_broker(IncrementalAlterConfigsRequest(resources=[group], validate_only=False))
-        check(answer.responses[0].error_code, "configs of the share group")
+        response = await cluster.any_broker(IncrementalAlterConfigsRequest(resources=[group], validate_only=False))
+        check(response.responses[0].error_code, "configs of the share group")
 
     await cluster.retry(attempt)
 
 
-class Sharer(Client):
+class ShareConsumer(Client):
     """A share consumer that releases a few records on first delivery and accepts the rest."""
 
     async def live(self) -> None:
         while not self.world.is_over:
-            await self.trying(self._work)
+            await self.attempt_once(self._work)
 
     async def _work(self) -> None:
         member_id, epoch = uuid_to_text(self.cluster.env.entropy.uuid()), 0
@@ -74,18 +74,18 @@ class Sharer(Client):
                 beat = ShareGroupHeartbeatRequest(
                     group_id=SHARERS, member_id=member_id, member_epoch=epoch, subscribed_topic_names=names
                 )
-                answer = await coordinator.ask(beat, timeout_ms=1_000 * TIMEOUT_S)
-                check(answer.error_code, "a share group heartbeat", answer.error_message)
-                epoch = answer.member_epoch
-                if answer.assignment is not None:
-                    assigned = {p for topic in answer.assignment.topic_partitions for p in topic.partitions}
+                response = await coordinator.send(beat, timeout_ms=1_000 * TIMEOUT_S)
+                check(response.error_code, "a share group heartbeat", response.error_message)
+                epoch = response.member_epoch
+                if response.assignment is not None:
+                    assigned = {p for topic in response.assignment.topic_partitions for p in topic.partitions}
                 await self._take(member_id, assigned, sessions)
                 await self.rest()
         finally:
-            coordinator.forget()
+            coordinator.invalidate()
         with suppress(ClientError):
-            await coordinator.ask(ShareGroupHeartbeatRequest(group_id=SHARERS, member_id=member_id, member_epoch=-1))
-        coordinator.forget()
+            await coordinator.send(ShareGroupHeartbeatRequest(group_id=SHARERS, member_id=member_id, member_epoch=-1))
+        coordinator.invalidate()
 
     async def _take(self, member_id: str, assigned: set[int], sessions: dict[int, tuple[list[int], int]]) -> None:
         topic = await self.cluster.topic(ORDERS)
@@ -115,12 +115,12 @@ class Sharer(Client):
                 forgotten_topics_data=[],
             )
             leaders = self.world.leaders_of(partitions)
-            answer: ShareFetchResponse = await self.cluster.broker(leader, fetch)
-            check(answer.error_code, "a share fetch", answer.error_message)
+            response: ShareFetchResponse = await self.cluster.broker(leader, fetch)
+            check(response.error_code, "a share fetch", response.error_message)
             is_sure = leaders == self.world.leaders_of(partitions) == {p: [leader] for p in partitions}
             batches = {
                 part.partition_index: acks
-                for found in answer.responses
+                for found in response.responses
                 for part in found.partitions
                 if not part.error_code and (acks := self._look(part, is_sure=is_sure))
             }
@@ -136,10 +136,10 @@ class Sharer(Client):
         for acquired in part.acquired_records:
             for record in records:
                 if acquired.first_offset <= record.offset <= acquired.last_offset:
-                    place = ORDERS, part.partition_index
-                    self.world.history.is_at(place, record.offset, bytes(record.value or b""), self.name)
+                    topic_partition = ORDERS, part.partition_index
+                    self.world.history.is_at(topic_partition, record.offset, bytes(record.value or b""), self.name)
                     if is_sure:
-                        self.world.history.is_taken(place, record.offset, acquired.delivery_count, self.name)
+                        self.world.history.is_taken(topic_partition, record.offset, acquired.delivery_count, self.name)
                     back = acquired.delivery_count == 1 and self.world.random.random() < 0.1
                     got.append((record.offset, acquired.delivery_count, RELEASE if back else ACCEPT))
         return got
@@ -164,9 +164,9 @@ class Sharer(Client):
             share_session_epoch=epoch,
             topics=[ShareAcknowledgeRequest.Topic(topic_id=topic_id, partitions=parts)],
         )
-        answer = await self.cluster.broker(leader, request)
-        check(answer.error_code, "a share acknowledgement", answer.error_message)
-        for topic in answer.responses:
+        response = await self.cluster.broker(leader, request)
+        check(response.error_code, "a share acknowledgement", response.error_message)
+        for topic in response.responses:
             for part in topic.partitions:
                 if not part.error_code:
                     self.world.count("shared records acknowledged")

@@ -15,8 +15,8 @@ from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.vote import VoteRequest
-from blumfeld.rpc.node_client import Link
-from tests.sim.universe.clients import TROUBLE
+from blumfeld.rpc.node_client import NodeClient
+from tests.sim.universe.clients import TRANSIENT_ERRORS
 from tests.sim.universe.history import Violation
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 async def _send(world: World, node: SimulatedNode, request: Request, *, to_controller: bool) -> Any:
     port = node.planned.controller_port if to_controller else node.planned.port
-    link = Link(world.client.env, node.planned.host, port, connect_timeout_ms=1000)
+    link = NodeClient(world.client.env, node.planned.host, port, connect_timeout_ms=1000)
     try:
         return await link.send(request, timeout_ms=1000)
     finally:
@@ -52,7 +52,7 @@ async def send_stale_requests(world: World) -> None:
         if registration.leader < 0 or controller is None or topic is None:
             continue
         send = world.random.choice((_alter_partition, _alter_partition, _fetch, _heartbeat))
-        with suppress(*TROUBLE), world.watching():
+        with suppress(*TRANSIENT_ERRORS), world.watching():
             await send(world, controller, topic.id, index, registration)
 
 
@@ -160,7 +160,7 @@ async def compete_for_vote(world: World, node: SimulatedNode) -> None:
             last_offset=last_offset,
         )
         topics = [VoteRequest.Topic(topic_name="__cluster_metadata", partitions=[partition])]
-        with suppress(*TROUBLE):
+        with suppress(*TRANSIENT_ERRORS):
             await _send(world, node, VoteRequest(voter_id=node.id, topics=topics), to_controller=True)
 
     await ask(0, end.epoch, max(end.offset - 1, 0))

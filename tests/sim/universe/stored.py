@@ -109,7 +109,7 @@ def without_faults(disk: SimulatedDisk) -> Iterator[None]:
     """Suspend injected faults and delays while a check calls the product's own read path."""
     call_s, disk.call_s = disk.call_s, 0.0
     try:
-        with disk.calm():
+        with disk.faults_suspended():
             yield
     finally:
         disk.call_s = call_s

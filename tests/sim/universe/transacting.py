@@ -26,7 +26,7 @@ from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
-from tests.sim.universe.clients import ORDERS, PAYMENT_PARTITIONS, PAYMENTS, TROUBLE, positions_of
+from tests.sim.universe.clients import ORDERS, PAYMENT_PARTITIONS, PAYMENTS, TRANSIENT_ERRORS, positions_of
 from tests.sim.universe.coordinator_checks import OFFSETS_LOG
 from tests.sim.universe.history import Partition, Violation
 from tests.sim.universe.probing import Identity, Probe
@@ -49,7 +49,7 @@ class _Transaction:
     is_commit_acknowledged: bool = False
 
 
-class Transactor(Probe):
+class TransactionProbe(Probe):
     """Uses one transactional ID and one group, both named after it."""
 
     def __init__(self, world: World, name: str) -> None:
@@ -62,15 +62,17 @@ class Transactor(Probe):
 
     async def live(self) -> None:
         while not self.world.is_ending:
-            await self.trying(self._run_producer)
-        while not await self.trying(self._initialize):
+            await self.attempt_once(self._run_producer)
+        while not await self.attempt_once(self._initialize):
             pass
 
     def check_outcomes(self) -> None:
         """Check every transaction after the last one has finished."""
         ledgers = self.world.monitor.replicas.ledgers
         for transaction in self._transactions:
-            outcomes = {ledgers[place].outcomes.get(offset) for place, offset in transaction.records}
+            outcomes = {
+                ledgers[topic_partition].outcomes.get(offset) for topic_partition, offset in transaction.records
+            }
             allowed = {transaction.is_commit_requested, transaction.is_commit_acknowledged}
             if len(outcomes) > 1 or not outcomes <= allowed:
                 raise Violation(f"{self.name}: {transaction} has the outcomes {outcomes}")
@@ -138,22 +140,22 @@ class Transactor(Probe):
 
     async def _write(self, transaction: _Transaction) -> None:
         identity, is_old = self._identity, self._is_old_protocol
-        for place in self.random.sample(PLACES, self.random.randint(1, len(PLACES))):
-            if is_old and all(place != written for written, _ in transaction.records):
-                await self._succeed(partial(self._add_partition, identity, place), "AddPartitionsToTxn")
+        for topic_partition in self.random.sample(PLACES, self.random.randint(1, len(PLACES))):
+            if is_old and all(topic_partition != written for written, _ in transaction.records):
+                await self._succeed(partial(self._add_partition, identity, topic_partition), "AddPartitionsToTxn")
             values = self.new_values(self.random.choice((1, 2, 10)))
-            sequence = self._sequences.get(place, 0)
+            sequence = self._sequences.get(topic_partition, 0)
             batch = self.batch(values, identity, sequence, transactional=True)
 
-            async def attempt(place: Partition = place, batch: bytes = batch) -> int:
-                error, offset = await self._produce(place, batch, is_old)
+            async def attempt(topic_partition: Partition = topic_partition, batch: bytes = batch) -> int:
+                error, offset = await self._produce(topic_partition, batch, is_old)
                 check(error, "Produce")
                 return offset
 
             offset = await self.cluster.retry(attempt)
-            self.acknowledged(place, offset, values)
-            transaction.records += [(place, offset + index) for index in range(len(values))]
-            self._sequences[place] = sequence + len(values)
+            self.acknowledged(topic_partition, offset, values)
+            transaction.records += [(topic_partition, offset + index) for index in range(len(values))]
+            self._sequences[topic_partition] = sequence + len(values)
         if not transaction.has_offset and self.random.random() < 0.5:
             if is_old:
                 await self._succeed(partial(self._add_offsets, identity), "AddOffsetsToTxn")
@@ -191,23 +193,23 @@ class Transactor(Probe):
     ) -> None:
         """Write for a transaction whose markers are committed. The write would open one that never ends."""
         await asyncio.sleep(0.1)
-        place, offset = self.random.choice(transaction.records)
-        if offset in self.world.monitor.replicas.ledgers[place].outcomes:
-            batch = self.batch(self.new_values(3), identity, sequences[place], transactional=True)
-            error, _ = await self._produce(place, batch, is_old)
+        topic_partition, offset = self.random.choice(transaction.records)
+        if offset in self.world.monitor.replicas.ledgers[topic_partition].outcomes:
+            batch = self.batch(self.new_values(3), identity, sequences[topic_partition], transactional=True)
+            error, _ = await self._produce(topic_partition, batch, is_old)
             self.expect_error(error, "a write after the end of its transaction")
 
     async def _act_as_zombie(self, zombie: Identity, sequences: dict[Partition, int], is_old: bool) -> None:
         """Send one request with an identity from before the last InitProducerId, while a transaction is open."""
-        place = self.random.choice(PLACES)
+        topic_partition = self.random.choice(PLACES)
         kind = self.random.choice(("Produce", "TxnOffsetCommit", "AddPartitionsToTxn", "EndTxn", "Init", "marker"))
         if kind == "Produce":
-            batch = self.batch(self.new_values(3), zombie, sequences.get(place, 0), transactional=True)
-            error: int = (await self._produce(place, batch, is_old))[0]
+            batch = self.batch(self.new_values(3), zombie, sequences.get(topic_partition, 0), transactional=True)
+            error: int = (await self._produce(topic_partition, batch, is_old))[0]
         elif kind == "TxnOffsetCommit":
             error = await self._commit_offset(zombie, 0, is_old)
         elif kind == "AddPartitionsToTxn":
-            error = await self._add_partition(zombie, place)
+            error = await self._add_partition(zombie, topic_partition)
         elif kind == "EndTxn":
             error = (await self._end_transaction(zombie, self.random.random() < 0.5, is_old)).error_code
         elif kind == "Init" and zombie.epoch + 1 < self._identity.epoch:
@@ -225,9 +227,9 @@ class Transactor(Probe):
             return
         self.expect_error(error, f"{kind} of a fenced producer")
 
-    async def _repeat_old_marker(self, place: Partition) -> None:
+    async def _repeat_old_marker(self, topic_partition: Partition) -> None:
         """Deliver a marker late, as a deposed coordinator would. It must not end the open transaction."""
-        model = self.world.monitor.replicas.ledgers[place].model
+        model = self.world.monitor.replicas.ledgers[topic_partition].model
         producer = model.producers[self._identity.producer_id]
         stale = [
             ended.marker
@@ -235,7 +237,7 @@ class Transactor(Probe):
             if ended.producer_id == self._identity.producer_id and ended.marker.marker is not None
             if ended.marker.producer_epoch < producer.epoch or ended.marker.marker[1] < producer.coordinator_epoch
         ]
-        if not stale or self.world.had_deposed_leader(place):
+        if not stale or self.world.had_deposed_leader(topic_partition):
             return
         batch = stale[-1]
         assert batch.marker is not None
@@ -244,17 +246,19 @@ class Transactor(Probe):
             producer_epoch=batch.producer_epoch,
             transaction_result=batch.marker[0],
             coordinator_epoch=batch.marker[1],
-            topics=[WriteTxnMarkersRequest.Marker.Topic(name=place[0], partition_indexes=[place[1]])],
+            topics=[
+                WriteTxnMarkersRequest.Marker.Topic(name=topic_partition[0], partition_indexes=[topic_partition[1]])
+            ],
         )
         request = WriteTxnMarkersRequest(markers=[marker])
-        response = await self.cluster.broker(await self.leader_of(place), request, timeout_ms=2000)
+        response = await self.cluster.broker(await self.leader_of(topic_partition), request, timeout_ms=2000)
         self.expect_error(response.markers[0].topics[0].partitions[0].error_code, "a stale transaction marker")
 
     async def _check_unstable_offset(self) -> None:
         """Ask for a stable offset while this producer's transaction has a pending one."""
         try:
             found = await positions_of(self.cluster, self.name, 1)
-        except TROUBLE:
+        except TRANSIENT_ERRORS:
             self.world.count("rejected: OffsetFetch with a pending offset")
             return
         committed = self.world.monitor.coordinators.committed_state(self.name)
@@ -271,15 +275,15 @@ class Transactor(Probe):
         if is_outdated or found not in (-1, *possible):
             raise Violation(f"{self.name}: the stable offset is {found}, but the committed ones are {committed}")
 
-    async def _produce(self, place: Partition, batch: bytes, is_old: bool) -> tuple[ErrorCode, int]:
-        return await self.produce(place, batch, transactional_id=self.name, version=11 if is_old else 12)
+    async def _produce(self, topic_partition: Partition, batch: bytes, is_old: bool) -> tuple[ErrorCode, int]:
+        return await self.produce(topic_partition, batch, transactional_id=self.name, version=11 if is_old else 12)
 
-    async def _add_partition(self, identity: Identity, place: Partition) -> int:
+    async def _add_partition(self, identity: Identity, topic_partition: Partition) -> int:
         request = AddPartitionsToTxnRequest(
             v3_and_below_transactional_id=self.name,
             v3_and_below_producer_id=identity.producer_id,
             v3_and_below_producer_epoch=identity.epoch,
-            v3_and_below_topics=[AddPartitionsToTxnTopic(name=place[0], partitions=[place[1]])],
+            v3_and_below_topics=[AddPartitionsToTxnTopic(name=topic_partition[0], partitions=[topic_partition[1]])],
         )
         response = await self._send(request, 3)
         error: int = response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code

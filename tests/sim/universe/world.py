@@ -29,28 +29,28 @@ from tests.sim.universe.clients import (
     PAYMENT_PARTITIONS,
     PAYMENTS,
     READERS,
-    TROUBLE,
+    TRANSIENT_ERRORS,
     Auditor,
     Client,
     Copier,
-    Orderer,
+    OrderProducer,
     ReadingMember,
     positions_of,
 )
 from tests.sim.universe.coordinator_checks import OFFSETS_LOG, TRANSACTIONS_LOG
 from tests.sim.universe.coverage import Coverage
-from tests.sim.universe.faults import AIMED, ENDING, FAULTS, move_logs, pause
+from tests.sim.universe.faults import FAULTS, TARGETED_FAULTS, UNCLEAN_SHUTDOWNS, move_logs, pause
 from tests.sim.universe.flooding import Flooder
 from tests.sim.universe.history import History, Partition, Violation
 from tests.sim.universe.inspecting import Inspector
 from tests.sim.universe.monitor import Monitor
 from tests.sim.universe.operating import Operator
 from tests.sim.universe.probing import Probe
-from tests.sim.universe.retrying import Retrier
+from tests.sim.universe.retrying import RetryingProducer
 from tests.sim.universe.sharing import PROPERTIES as SHARING
-from tests.sim.universe.sharing import SHARERS, Sharer, begin_at_the_start
+from tests.sim.universe.sharing import SHARERS, ShareConsumer, reset_to_earliest
 from tests.sim.universe.stale_requests import send_stale_requests
-from tests.sim.universe.transacting import Transactor
+from tests.sim.universe.transacting import TransactionProbe
 from tests.sim.universe.zombie_members import ZombieMember
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ if TYPE_CHECKING:
 
 SECONDS = 60.0
 """The duration of the fault phase."""
-FEWEST_FAULTS = 4
+MIN_FAULTS = 4
 """The minimum number of faults. More are injected only while the seed is within its event budget."""
 LAST_FAULT_S = 5.0
 """The minimum time between the start of the last fault and healing."""
@@ -98,7 +98,7 @@ PROPERTIES = {
 }
 OFFSETS = "__consumer_offsets"
 DEFECT = "Closing connection from %s: unexpected error while handling a request"
-MOST_EVENTS = 500_000
+MAX_EVENTS = 500_000
 """The event limit of one seed. A typical seed has 55,000 events."""
 SMALL = {
     "log.roll.ms": "5000",
@@ -120,7 +120,7 @@ PARTITIONS = {3: 3, 4: 3, 5: 1, 6: 2}
 """The maximum partition count by cluster size, which limits the cost of follower fetches."""
 PACES_S = (2.0, 3.0, 4.0)
 """The choices for a client's maximum sleep, given three nodes and five clients."""
-EVENTS_TO_BEGIN, EVENTS_PER_S, MOST_EVENTS_PER_S = 8000, 620, 900
+EVENTS_TO_BEGIN, EVENTS_PER_S, MAX_EVENTS_PER_S = 8000, 620, 900
 """The event budget for about 2 s of CPU time. Above the first rate clients slow down, and above the second faults stop.
 """
 
@@ -165,7 +165,7 @@ class World:
         self.protocol = Random(f"protocol {seed}").choice(("classic", "consumer", "streams"))
         """The group protocol of the consuming group."""
         self._pace_s = self.random.choice(PACES_S)
-        self.history = History(lambda place, offset: self.monitor.committed_value(place, offset))
+        self.history = History(lambda topic_partition, offset: self.monitor.committed_value(topic_partition, offset))
         self.monitor = Monitor(self, min(2, brokers))
         self.counts: Counter[str] = Counter()
         self._ends_s = 0.0
@@ -178,19 +178,19 @@ class World:
         self.voters_change = False
         """Whether a fault that affects the voter set is in progress."""
         self.clients: list[Client] = [
-            *(Orderer(self, f"orderer-{number}") for number in range(self.random.choice((1, 2)))),
+            *(OrderProducer(self, f"orderer-{number}") for number in range(self.random.choice((1, 2)))),
             *(ReadingMember(self, f"reader-{number}") for number in range(self.random.choice((1, 2)))),
             *(Copier(self, f"copier-{number}") for number in range(self.random.choice((1, 2)))),
             Auditor(self, "auditor"),
-            *(Sharer(self, f"sharer-{number}") for number in range(2 * self.shares)),
+            *(ShareConsumer(self, f"sharer-{number}") for number in range(2 * self.shares)),
             *([Operator(self, "operator")] if brokers > 1 and Random(f"operator {seed}").random() < 0.4 else []),
         ]
         self.slowness = min(max(1.0, len(self.cluster.nodes) * len(self.clients) / 15), 3.0)
         """The factor by which clients slow down in larger setups, so that all seeds cost about the same."""
         self._pace_s *= self.slowness
         self.clients += [
-            Retrier(self, "retrier"),
-            *(Transactor(self, f"transactor-{number}") for number in range(variant.choice((1, 2)))),
+            RetryingProducer(self, "retrier"),
+            *(TransactionProbe(self, f"transactor-{number}") for number in range(variant.choice((1, 2)))),
             ZombieMember(self, "zombie"),
             Inspector(self, "inspector"),
             *[Flooder(self, "flooder")] * (variant.random() < 0.5),
@@ -199,7 +199,7 @@ class World:
         self._coverage = Coverage(self, brokers, controllers)
         self._failure: asyncio.Future[None]
         self._busy: set[int] = set()
-        self._weakest: int | None = None
+        self._recovering_node: int | None = None
         """The node that last lost its page cache, until all replicas are in sync again."""
         self._missing = ""
 
@@ -227,7 +227,7 @@ class World:
         """Return the time until the next burst: 0 during one, infinity if none begins by `until_s`."""
         now_s = self.universe.elapsed_s
         for fault_s in self._faults_at_s:
-            if self._costs_over(MOST_EVENTS_PER_S):
+            if self._costs_over(MAX_EVENTS_PER_S):
                 break
             if now_s < fault_s + BURST_AFTER_S and fault_s - BURST_BEFORE_S <= until_s:
                 return max(fault_s - BURST_BEFORE_S - now_s, 0.0)
@@ -242,12 +242,12 @@ class World:
         leaders = [(raft.leader_and_epoch.epoch, node.id) for raft, node in states if raft and raft.state == "leader"]
         return self.cluster.nodes[max(leaders)[1]] if leaders else None
 
-    def had_deposed_leader(self, place: Partition) -> bool:
+    def had_deposed_leader(self, topic_partition: Partition) -> bool:
         """Return whether a broker has recently acted as the leader while a successor was committing records.
 
         Such a broker may respond from outdated state to requests that write nothing.
         """
-        return self.universe.elapsed_s - self.monitor.replicas.deposed_at_s(place) < DEPOSED_MEMORY_S
+        return self.universe.elapsed_s - self.monitor.replicas.deposed_at_s(topic_partition) < DEPOSED_MEMORY_S
 
     def tell(self, text: str) -> None:
         self.universe.tell(text)
@@ -255,7 +255,7 @@ class World:
     def count(self, what: str) -> None:
         self.counts[what] += 1
 
-    def has_failed(self, error: Exception) -> None:
+    def report_failure(self, error: Exception) -> None:
         """Fail the run with a violation or an unexpected client error."""
         self.tell(f"{type(error).__name__}: {error}")
         loop = self._failure.get_loop()
@@ -267,7 +267,7 @@ class World:
         try:
             yield
         except Violation as error:
-            self.has_failed(error)
+            self.report_failure(error)
 
     def revive(self, node: SimulatedNode) -> None:
         """Start a node if it is not running."""
@@ -300,15 +300,19 @@ class World:
         """Return whether all replicas are in sync. If so, register that the node is about to lose its page cache."""
         if not (await self.is_whole() and self.may_die() and self._is_at_full_strength()):
             return False
-        self._weakest = node.id
+        self._recovering_node = node.id
         self.monitor.replicas.expect_loss(node, of_flushed_data=False)
         return True
 
     def may_die(self) -> bool:
         """Return whether a node may crash, which requires any node that lost its page cache to be in sync again."""
-        if self._weakest is not None and self._weakest not in self._busy and self._is_at_full_strength():
-            self._weakest = None
-        return self._weakest is None
+        if (
+            self._recovering_node is not None
+            and self._recovering_node not in self._busy
+            and self._is_at_full_strength()
+        ):
+            self._recovering_node = None
+        return self._recovering_node is None
 
     def _is_at_full_strength(self) -> bool:
         """Return whether all nodes are up and all replicas are in sync, according to the newest metadata image."""
@@ -322,7 +326,7 @@ class World:
         """Return whether a Metadata response shows all replicas in sync."""
         try:
             found = await asyncio.wait_for(self.client.metadata(None), 2.0)
-        except TROUBLE:
+        except TRANSIENT_ERRORS:
             return False
         partitions = [(topic.name, partition) for topic in found.topics for partition in topic.partitions]
         behind = [
@@ -337,7 +341,7 @@ class World:
 
     def run(self) -> World:
         """Run the simulation. Raise Violation or the unexpected error on a failure."""
-        counting = _Counting(self.counts)
+        counting = _LogCounter(self.counts)
         logger = logging.getLogger("blumfeld")
         logger.addHandler(counting)
         try:
@@ -363,9 +367,9 @@ class World:
     def _watch(self) -> None:
         """Sample coverage every second, and fail if the event count indicates a busy loop."""
         self._coverage.look(self.cluster.nodes)
-        if self.universe.events > MOST_EVENTS:
-            self.has_failed(
-                Violation(f"{MOST_EVENTS} events after {self.universe.elapsed_s:.0f} s, probably a busy loop")
+        if self.universe.events > MAX_EVENTS:
+            self.report_failure(
+                Violation(f"{MAX_EVENTS} events after {self.universe.elapsed_s:.0f} s, probably a busy loop")
             )
         else:
             asyncio.get_running_loop().call_later(1.0, self._watch)
@@ -380,7 +384,7 @@ class World:
                 configs["cleanup.policy"] = "compact"
             await self.client.create_topic(topic, partitions, self.replicas, configs)
         if self.shares:
-            await begin_at_the_start(self.client)
+            await reset_to_earliest(self.client)
         self._ends_s = self.universe.elapsed_s + self._seconds
         fault_s = self.universe.elapsed_s
         while fault_s < self._ends_s - LAST_FAULT_S:
@@ -388,33 +392,39 @@ class World:
             self._faults_at_s.append(fault_s)
         for client in self.clients:
             client.start()
-        await asyncio.gather(self._disturb(), send_stale_requests(self))
+        await asyncio.gather(self._inject_faults(), send_stale_requests(self))
         await self._heal()
         await self._settle()
         await self._check()
 
-    async def _disturb(self) -> None:
-        under_way: list[asyncio.Task[None]] = []
+    async def _inject_faults(self) -> None:
+        active_faults: list[asyncio.Task[None]] = []
         faults = 0
         for fault_s in self._faults_at_s:
             await asyncio.sleep(fault_s - self.universe.elapsed_s)
-            under_way = [fault for fault in under_way if not fault.done()]
-            if len(under_way) < 2 and (faults < FEWEST_FAULTS or not self._costs_over(MOST_EVENTS_PER_S)):
+            active_faults = [fault for fault in active_faults if not fault.done()]
+            if len(active_faults) < 2 and (faults < MIN_FAULTS or not self._costs_over(MAX_EVENTS_PER_S)):
                 faults += 1
-                under_way.append(asyncio.create_task(self._befall()))
-        await asyncio.gather(*under_way)
+                active_faults.append(asyncio.create_task(self._inject_fault()))
+        await asyncio.gather(*active_faults)
         await asyncio.sleep(self.left_s)
 
-    async def _befall(self) -> None:
+    async def _inject_fault(self) -> None:
         """Inject one fault on a healthy node, usually one that leads a partition that clients use."""
         nodes = [n for n in self.cluster.nodes.values() if n.id not in self._busy and n.is_up]
         if not nodes:
             return
-        place = self.random.choice([OFFSETS_LOG, TRANSACTIONS_LOG, (ORDERS, 0), (EVENTS, 0), (PAYMENTS, 0), None, None])
-        preferred = [node for node in nodes if (_leads(node, place) if place else node is self.active_controller())]
+        topic_partition = self.random.choice(
+            [OFFSETS_LOG, TRANSACTIONS_LOG, (ORDERS, 0), (EVENTS, 0), (PAYMENTS, 0), None, None]
+        )
+        preferred = [
+            node
+            for node in nodes
+            if (_leads(node, topic_partition) if topic_partition else node is self.active_controller())
+        ]
         node = self.random.choice(preferred if preferred and self.random.random() < 0.85 else nodes)
-        fault = self.random.choice(FAULTS + AIMED + (move_logs,) * 4 * (len(self.directories) - 1))
-        if fault in ENDING and not self.may_die():
+        fault = self.random.choice(FAULTS + TARGETED_FAULTS + (move_logs,) * 4 * (len(self.directories) - 1))
+        if fault in UNCLEAN_SHUTDOWNS and not self.may_die():
             fault = pause
         self._busy.add(node.id)
         self.count(f"fault: {fault.__name__}")
@@ -453,9 +463,9 @@ class World:
         await self._until("no transaction is open", self._none_open)
         await self._until("all replicas are identical", self._all_same)
 
-    async def _until(self, what: str, is_so: object) -> None:
+    async def _until(self, what: str, condition: object) -> None:
         ends = self.universe.elapsed_s + SETTLE_S
-        while not await is_so():  # type: ignore[operator]
+        while not await condition():  # type: ignore[operator]
             if self.universe.elapsed_s > ends:
                 raise Violation(f"Timed out {SETTLE_S:g} s after healing while waiting until {what} ({self._missing})")
             await asyncio.sleep(0.5)
@@ -471,28 +481,31 @@ class World:
         return self.replicas == 1 or await self.is_whole()
 
     async def _producers_done(self) -> bool:
-        return all(client.is_done for client in self.clients if isinstance(client, Orderer | Probe))
+        return all(client.is_done for client in self.clients if isinstance(client, OrderProducer | Probe))
 
     async def _all_read(self) -> bool:
-        places = [(ORDERS, p) for p in range(self.partitions)]
-        if not all(any(replica.is_leader for replica in self._replicas_of(place)) for place in places):
+        topic_partitions = [(ORDERS, p) for p in range(self.partitions)]
+        if not all(
+            any(replica.is_leader for replica in self._replicas_of(topic_partition))
+            for topic_partition in topic_partitions
+        ):
             self._missing = "a leader election is in progress"
             return False
-        ends = {place: self._end_of(place) for place in places}
+        ends = {topic_partition: self._end_of(topic_partition) for topic_partition in topic_partitions}
         try:
             done = {group: await positions_of(self.client, group, self.partitions) for group in (READERS, COPIERS)}
-        except TROUBLE:
+        except TRANSIENT_ERRORS:
             return False
-        copied, orders = len(self.history.copied), sum(len(self._log_of(place)) for place in ends)
+        copied, orders = len(self.history.copied), sum(len(self._log_of(topic_partition)) for topic_partition in ends)
         self._missing = f"ends {ends}, positions {done}, {copied} of {orders} copied"
         return copied == orders and all(
-            found.get(place, 0) >= end for found in done.values() for place, end in ends.items()
+            found.get(topic_partition, 0) >= end for found in done.values() for topic_partition, end in ends.items()
         )
 
     async def _all_shared(self) -> bool:
         try:
             found = await positions(self.client, SHARERS)
-        except TROUBLE:
+        except TRANSIENT_ERRORS:
             return False
         self._missing = f"{found}"
         return sum(position.lag == 0 for position in found) == self.partitions
@@ -501,7 +514,7 @@ class World:
         return all(client.is_done for client in self.clients)
 
     async def _none_open(self) -> bool:
-        with suppress(*TROUBLE):
+        with suppress(*TRANSIENT_ERRORS):
             return not await Transactions(self.client).open()
         return False
 
@@ -514,23 +527,23 @@ class World:
                     return False
         return True
 
-    def _replicas_of(self, place: Partition) -> Iterator[ClusterPartition]:
+    def _replicas_of(self, topic_partition: Partition) -> Iterator[ClusterPartition]:
         for node in self.cluster.nodes.values():
-            partition = _replica_on(node, place)
+            partition = _replica_on(node, topic_partition)
             if partition is not None:
                 yield partition
 
-    def _leader_log(self, place: Partition) -> Log:
-        for partition in self._replicas_of(place):
+    def _leader_log(self, topic_partition: Partition) -> Log:
+        for partition in self._replicas_of(topic_partition):
             if partition.is_leader:
                 return partition.log
-        raise Violation(f"{place} has no leader")
+        raise Violation(f"{topic_partition} has no leader")
 
-    def _end_of(self, place: Partition) -> int:
-        return self._leader_log(place).high_watermark
+    def _end_of(self, topic_partition: Partition) -> int:
+        return self._leader_log(topic_partition).high_watermark
 
-    def _log_of(self, place: Partition) -> dict[int, bytes]:
-        return contents(self._leader_log(place))
+    def _log_of(self, topic_partition: Partition) -> dict[int, bytes]:
+        return contents(self._leader_log(topic_partition))
 
     async def _check(self) -> None:
         """Check the final logs and transactions, and that the nodes stop without leaking resources."""
@@ -538,7 +551,7 @@ class World:
             self.history.check_log((ORDERS, partition), self._log_of((ORDERS, partition)))
         self.monitor.check_settled()
         for client in self.clients:
-            if isinstance(client, Transactor):
+            if isinstance(client, TransactionProbe):
                 client.check_outcomes()
         await self.client.close()
         for node in self.cluster.nodes.values():
@@ -548,14 +561,14 @@ class World:
                 raise Violation(f"{node.host.name} leaked {node.left}")
 
 
-def _replica_on(node: SimulatedNode, place: Partition) -> ClusterPartition | None:
+def _replica_on(node: SimulatedNode, topic_partition: Partition) -> ClusterPartition | None:
     if node.node is None or node.node.broker is None:
         return None
-    return node.node.broker.broker.replicas.partitions_of(place[0]).get(place[1])
+    return node.node.broker.broker.replicas.partitions_of(topic_partition[0]).get(topic_partition[1])
 
 
-def _leads(node: SimulatedNode, place: Partition) -> bool:
-    replica = _replica_on(node, place)
+def _leads(node: SimulatedNode, topic_partition: Partition) -> bool:
+    replica = _replica_on(node, topic_partition)
     return replica is not None and replica.is_leader
 
 
@@ -565,7 +578,7 @@ def contents(log: Log) -> dict[int, bytes]:
     position = log.log_start_offset
     while position < log.log_end_offset:
         result = log.read(position, 1 << 20)
-        data = bytes((result if result.cold is None else result.cold()).records)
+        data = bytes((result if result.blocking_read is None else result.blocking_read()).records)
         if not data:
             raise Violation(f"{log} has nothing to read at {position}")
         for batch in iterate_batches(data):
@@ -575,7 +588,7 @@ def contents(log: Log) -> dict[int, bytes]:
     return found
 
 
-class _Counting(logging.Handler):
+class _LogCounter(logging.Handler):
     """A log handler that counts the broker's log messages as a measure of coverage."""
 
     def __init__(self, counts: Counter[str]) -> None:

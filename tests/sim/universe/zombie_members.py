@@ -25,7 +25,7 @@ from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest
 from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
-from tests.sim.universe.clients import PAYMENTS, SESSION_MS, TROUBLE
+from tests.sim.universe.clients import PAYMENTS, SESSION_MS, TRANSIENT_ERRORS
 from tests.sim.universe.coordinator_checks import OFFSETS_LOG
 from tests.sim.universe.history import Violation
 from tests.sim.universe.probing import Probe
@@ -45,20 +45,22 @@ class ZombieMember(Probe):
         while not self.world.is_ending:
             self._group = self.new_values(1)[0].decode().replace(" ", "-")
             self._links = [GroupCoordinator(self.cluster, self._group) for _ in range(2)]
-            await self.trying(self.random.choice((self._classic, self._static, self._consumer, self._commit_and_fetch)))
+            await self.attempt_once(
+                self.random.choice((self._classic, self._static, self._consumer, self._commit_and_fetch))
+            )
             for link in self._links:
-                link.forget()
+                link.invalidate()
             for _ in range(3):
                 await self.rest()
 
     async def _ask(self, request: Request, link: int = 0, version: int | None = None) -> Any:
-        return await self._links[link].ask(request, timeout_ms=TIMEOUT_MS, max_version=version)
+        return await self._links[link].send(request, timeout_ms=TIMEOUT_MS, max_version=version)
 
     async def _maybe_wait(self) -> None:
         """Leave time for the coordinator to move, so that its successor has to reject the zombie."""
         if self.random.random() < 0.4:
             await asyncio.sleep(self.random.uniform(0.0, 2.5))
-            self._links[0].forget()
+            self._links[0].invalidate()
 
     # --- classic groups -----------------------------------------------------------------------------------------
 
@@ -144,8 +146,8 @@ class ZombieMember(Probe):
         await self._assignment(leader, assignments)
         return leader
 
-    async def _expect_fenced(self, zombie: Member, who: str) -> None:
-        await self._expect_commits_rejected(zombie, 0, who)
+    async def _expect_fenced(self, zombie: Member, label: str) -> None:
+        await self._expect_commits_rejected(zombie, 0, label)
         heartbeat = HeartbeatRequest(
             group_id=self._group,
             generation_id=zombie.generation,
@@ -155,7 +157,7 @@ class ZombieMember(Probe):
         for name, request in (("Heartbeat", heartbeat), ("SyncGroup", self._sync_request(zombie, []))):
             response = await self._ask(request)
             if not self.world.had_deposed_leader(OFFSETS_LOG):
-                self.expect_error(response.error_code, f"{name} of {who}")
+                self.expect_error(response.error_code, f"{name} of {label}")
 
     # --- consumer groups (KIP-848) ------------------------------------------------------------------------------
 
@@ -231,7 +233,7 @@ class ZombieMember(Probe):
             return int(response.topics[0].partitions[0].committed_offset)
 
         async def reveal(request: Awaitable[int]) -> None:
-            with suppress(*TROUBLE):
+            with suppress(*TRANSIENT_ERRORS):
                 offset = await request
                 if offset >= 0 and (self._group, offset) not in committed:
                     raise Violation(f"{self.name}: offset {offset} was returned before it was committed in the log")
@@ -239,7 +241,7 @@ class ZombieMember(Probe):
         for offset in range(4):
             await asyncio.gather(reveal(commit(offset)), reveal(fetch()))
 
-    async def _expect_commits_rejected(self, zombie: Member, partition: int, who: str) -> None:
+    async def _expect_commits_rejected(self, zombie: Member, partition: int, label: str) -> None:
         fields: dict[str, Any] = {
             "group_id": self._group,
             "generation_id_or_member_epoch": zombie.generation,
@@ -249,7 +251,7 @@ class ZombieMember(Probe):
         offset: dict[str, Any] = {"partition_index": partition, "committed_offset": 1, "committed_metadata": ""}
         topics = [OffsetCommitRequest.Topic(name=PAYMENTS, partitions=[OffsetCommitRequest.Topic.Partition(**offset)])]
         response = await self._ask(OffsetCommitRequest(topics=topics, **fields), version=9)
-        self.expect_error(response.topics[0].partitions[0].error_code, f"OffsetCommit of {who}")
+        self.expect_error(response.topics[0].partitions[0].error_code, f"OffsetCommit of {label}")
         if self.world.transaction_version < 2 or self.random.random() < 0.6:
             return
         coordinator = await self.cluster.coordinator(self._group, of_transactions=True)
@@ -265,4 +267,4 @@ class ZombieMember(Probe):
             **fields,
         )
         response = await self._ask(request, version=5)
-        self.expect_error(response.topics[0].partitions[0].error_code, f"TxnOffsetCommit of {who}")
+        self.expect_error(response.topics[0].partitions[0].error_code, f"TxnOffsetCommit of {label}")

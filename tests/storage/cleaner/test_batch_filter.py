@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch
 from blumfeld.protocol.records import Header, Record, build_batch, read_records
-from blumfeld.storage.cleaner.batch_filter import Cleaning, fill, read_slices, timestamp_delta
+from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map, read_slices, timestamp_delta
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 
@@ -18,13 +18,13 @@ _NOW_MS = 1_000_000
 _RETENTION_MS = 500
 
 
-def cleaning(newest: dict[bytes, int], latest: int = 1_000, **changes: int) -> Cleaning:
+def cleaning(newest: dict[bytes, int], latest: int = 1_000, **changes: int) -> BatchFilter:
     """Return a batch filter whose offset map has these offsets and ends at `latest`."""
     offsets = OffsetMap(1 << 20)
     for key, offset in newest.items():
         offsets.put(key, offset)
     offsets.latest_offset = latest
-    return Cleaning(
+    return BatchFilter(
         offsets,
         CleanedTransactions([]),
         {},
@@ -34,7 +34,7 @@ def cleaning(newest: dict[bytes, int], latest: int = 1_000, **changes: int) -> C
     )
 
 
-def clean(round_: Cleaning, data: bytes) -> RecordBatch | None:
+def clean(round_: BatchFilter, data: bytes) -> RecordBatch | None:
     left = round_.clean(RecordBatch(data))
     return None if left is None else RecordBatch(left)
 
@@ -125,10 +125,10 @@ def test_empty_batch_is_kept_only_at_the_end_or_for_an_active_producer() -> None
 def test_offset_map_is_filled_from_the_first_dirty_offset() -> None:
     offsets, none = OffsetMap(1 << 20), CleanedTransactions([])
     data = build_batch([Record(3, 0, b"a", b""), Record(4, 0, b"b", b""), Record(5, 0, None, b"")], base_offset=3)
-    assert fill(offsets, RecordBatch(data), 4, none)
+    assert add_to_offset_map(offsets, RecordBatch(data), 4, none)
     assert (offsets.get(b"a"), offsets.get(b"b"), offsets.latest_offset) == (-1, 4, 5)
     tiny = OffsetMap(200)
-    assert not fill(tiny, RecordBatch(data), 0, none)
+    assert not add_to_offset_map(tiny, RecordBatch(data), 0, none)
     assert tiny.latest_offset == -1
 
 

@@ -38,46 +38,46 @@ def marker(offset: int, producer_id: int, *, commit: bool) -> RecordBatch:
 def test_an_aborted_transaction_among_others() -> None:
     aborted = AbortedTransaction(1, 0, 5, 6)
     transactions = CleanedTransactions([aborted])
-    assert transactions.meet_data(data(0, 1))
-    assert not transactions.meet_data(data(1, 2))
-    assert not transactions.meet_data(data(2, 1, transactional=False))
-    assert transactions.meet_data(data(3, 1))
-    assert not transactions.meet_control(marker(4, 2, commit=True)), "the transaction still has data"
-    assert not transactions.meet_control(marker(5, 1, commit=False)), "the transaction still has data"
+    assert transactions.on_data_batch(data(0, 1))
+    assert not transactions.on_data_batch(data(1, 2))
+    assert not transactions.on_data_batch(data(2, 1, transactional=False))
+    assert transactions.on_data_batch(data(3, 1))
+    assert not transactions.on_control_batch(marker(4, 2, commit=True)), "the transaction still has data"
+    assert not transactions.on_control_batch(marker(5, 1, commit=False)), "the transaction still has data"
     assert transactions.kept == [aborted]
 
 
 def test_markers_without_data_are_removable() -> None:
     transactions = CleanedTransactions([AbortedTransaction(1, 0, 5, 6)])
-    assert transactions.meet_control(marker(4, 2, commit=True))
-    assert transactions.meet_control(marker(5, 1, commit=False))
+    assert transactions.on_control_batch(marker(4, 2, commit=True))
+    assert transactions.on_control_batch(marker(5, 1, commit=False))
     assert transactions.kept == []
 
 
 def test_consecutive_transactions_of_one_producer() -> None:
     second = AbortedTransaction(1, 2, 3, 4)
     transactions = CleanedTransactions([second])
-    assert not transactions.meet_data(data(0, 1))
-    assert not transactions.meet_control(marker(1, 1, commit=True))
-    assert transactions.meet_data(data(2, 1))
-    assert not transactions.meet_control(marker(3, 1, commit=False))
-    assert not transactions.meet_data(data(4, 1))
-    assert not transactions.meet_control(marker(5, 1, commit=True))
+    assert not transactions.on_data_batch(data(0, 1))
+    assert not transactions.on_control_batch(marker(1, 1, commit=True))
+    assert transactions.on_data_batch(data(2, 1))
+    assert not transactions.on_control_batch(marker(3, 1, commit=False))
+    assert not transactions.on_data_batch(data(4, 1))
+    assert not transactions.on_control_batch(marker(5, 1, commit=True))
     assert transactions.kept == [second]
 
 
 def test_empty_marker_batch_is_removable() -> None:
     batch = marker(5, 1, commit=True)
     batch.record_count = 0
-    assert CleanedTransactions([]).meet_control(batch)
+    assert CleanedTransactions([]).on_control_batch(batch)
 
 
 def test_aborted_transaction_ends_even_if_its_marker_is_missing() -> None:
     later = AbortedTransaction(1, 8, 9, 10)
     transactions = CleanedTransactions([AbortedTransaction(1, 0, 3, 4), later])
-    assert transactions.meet_data(data(2, 1))
-    assert not transactions.meet_data(data(5, 1)), "this batch belongs to a committed transaction"
-    assert not transactions.meet_control(marker(6, 1, commit=True))
-    assert transactions.meet_data(data(8, 1))
-    assert not transactions.meet_control(marker(9, 1, commit=False))
+    assert transactions.on_data_batch(data(2, 1))
+    assert not transactions.on_data_batch(data(5, 1)), "this batch belongs to a committed transaction"
+    assert not transactions.on_control_batch(marker(6, 1, commit=True))
+    assert transactions.on_data_batch(data(8, 1))
+    assert not transactions.on_control_batch(marker(9, 1, commit=False))
     assert transactions.kept == [later]

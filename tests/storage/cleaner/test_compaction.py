@@ -12,7 +12,13 @@ from hypothesis import strategies as st
 
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import RecordBatch
-from blumfeld.storage.cleaner.compaction import Interrupted, Limits, Round, assess, is_due
+from blumfeld.storage.cleaner.compaction import (
+    CompactionAborted,
+    CompactionLimits,
+    CompactionRound,
+    find_cleanable_range,
+    needs_compaction,
+)
 from tests.storage.history import DIRECTORY, History, assert_indexes_agree
 
 _DAY_MS = 86_400_000
@@ -31,9 +37,9 @@ def test_the_active_segment_is_never_cleaned() -> None:
     history = History()
     history.put("a", "1")
     history.put("a", "2")
-    assert assess(history.log, 0, history.clock.time_ms()) is None
+    assert find_cleanable_range(history.log, 0, history.clock.time_ms()) is None
     history.roll()
-    due = assess(history.log, 0, history.clock.time_ms())
+    due = find_cleanable_range(history.log, 0, history.clock.time_ms())
     assert due is not None
     assert (due.upper, due.dirty_bytes, due.ratio) == (2, history.log.size, 1.0)
 
@@ -42,7 +48,7 @@ def test_cleaning_stops_at_the_high_watermark_and_last_stable_offset() -> None:
     history = full_history()
     third = history.log.segments[2].base_offset
     history.log.high_watermark = third + 1
-    due = assess(history.log, 0, history.clock.time_ms())
+    due = find_cleanable_range(history.log, 0, history.clock.time_ms())
     assert due is not None
     assert due.upper == third
     history.log.high_watermark = history.log.log_end_offset
@@ -50,7 +56,7 @@ def test_cleaning_stops_at_the_high_watermark_and_last_stable_offset() -> None:
     first_unstable = history.log.last_stable_offset
     for number in range(100):
         history.put("y", str(number))
-    due = assess(history.log, 0, history.clock.time_ms())
+    due = find_cleanable_range(history.log, 0, history.clock.time_ms())
     assert due is not None
     assert due.upper <= first_unstable
 
@@ -59,16 +65,16 @@ def test_log_is_cleanable_above_the_min_dirty_ratio() -> None:
     history = full_history(min_cleanable_dirty_ratio=0.5)
     segments = history.log.segments
     for first_dirty, dirty in [(0, True), (segments[1].base_offset, True), (segments[-2].base_offset, False)]:
-        due = assess(history.log, first_dirty, history.clock.time_ms())
+        due = find_cleanable_range(history.log, first_dirty, history.clock.time_ms())
         assert due is not None
-        assert is_due(due) is dirty
-    assert assess(history.log, segments[-1].base_offset, history.clock.time_ms()) is None
+        assert needs_compaction(due) is dirty
+    assert find_cleanable_range(history.log, segments[-1].base_offset, history.clock.time_ms()) is None
 
 
 def test_out_of_range_checkpoint_makes_the_whole_log_dirty() -> None:
     history = full_history()
     for first_dirty in (-1, 10_000):
-        due = assess(history.log, first_dirty, history.clock.time_ms())
+        due = find_cleanable_range(history.log, first_dirty, history.clock.time_ms())
         assert due is not None
         assert due.first_dirty == 0
 
@@ -78,7 +84,7 @@ def test_min_compaction_lag_protects_recent_segments() -> None:
     for number in range(100):
         history.put("k", str(number))
         history.clock.advance(ms=50)
-    due = assess(history.log, 0, history.clock.time_ms())
+    due = find_cleanable_range(history.log, 0, history.clock.time_ms())
     assert due is not None
     now_ms = history.clock.time_ms()
     for segment in history.log.segments[:-1]:
@@ -90,9 +96,9 @@ def test_max_compaction_lag_makes_the_log_cleanable() -> None:
     history = full_history(max_compaction_lag_ms=5_000, min_cleanable_dirty_ratio=1.0)
     for wait_ms, expected in [(5_000, False), (1, True)]:
         history.clock.advance(ms=wait_ms)
-        due = assess(history.log, 0, history.clock.time_ms())
+        due = find_cleanable_range(history.log, 0, history.clock.time_ms())
         assert due is not None
-        assert (due.overdue, is_due(due)) == (expected, expected)
+        assert (due.overdue, needs_compaction(due)) == (expected, expected)
 
 
 # Retained records.
@@ -299,14 +305,14 @@ def test_full_offset_map_leaves_the_rest_for_the_next_round() -> None:
 
 def test_a_truncated_log_interrupts_the_round_and_leaves_nothing_behind() -> None:
     history = full_history()
-    due = assess(history.log, 0, history.clock.time_ms())
+    due = find_cleanable_range(history.log, 0, history.clock.time_ms())
     assert due is not None
-    steps = Round(due, history.clock.time_ms(), Limits()).steps()
+    steps = CompactionRound(due, history.clock.time_ms(), CompactionLimits()).steps()
     next(steps)()
     rewrite = next(steps)
     rewrite()
     history.log.truncate_to(history.log.segments[1].base_offset + 1)
-    with pytest.raises(Interrupted):
+    with pytest.raises(CompactionAborted):
         next(steps)
     assert not [name for name in history.disk.list(DIRECTORY) if "cleaned" in name or "swap" in name]
     assert history.offsets() == list(range(history.log.log_end_offset))
@@ -315,9 +321,9 @@ def test_a_truncated_log_interrupts_the_round_and_leaves_nothing_behind() -> Non
 def test_cancelled_round_leaves_no_files() -> None:
     history = full_history()
     before = history.offsets()
-    due = assess(history.log, 0, history.clock.time_ms())
+    due = find_cleanable_range(history.log, 0, history.clock.time_ms())
     assert due is not None
-    steps = Round(due, history.clock.time_ms(), Limits()).steps()
+    steps = CompactionRound(due, history.clock.time_ms(), CompactionLimits()).steps()
     next(steps)()
     next(steps)()
     steps.close()
@@ -327,9 +333,9 @@ def test_cancelled_round_leaves_no_files() -> None:
 
 def test_appends_and_reads_continue_between_steps() -> None:
     history = full_history()
-    due = assess(history.log, 0, history.clock.time_ms())
+    due = find_cleanable_range(history.log, 0, history.clock.time_ms())
     assert due is not None
-    steps = Round(due, history.clock.time_ms(), Limits()).steps()
+    steps = CompactionRound(due, history.clock.time_ms(), CompactionLimits()).steps()
     for number, step in enumerate(steps):
         step()
         history.put(f"k{number % 10}", "written meanwhile")
@@ -346,10 +352,10 @@ def test_between_the_steps_no_file_is_touched() -> None:
         history.end(producer, commit=False)
     history.roll()
     history.reopen()
-    due = assess(history.log, 0, history.clock.time_ms())
+    due = find_cleanable_range(history.log, 0, history.clock.time_ms())
     assert due is not None
     calls = disk.calls
-    steps = Round(due, history.clock.time_ms(), Limits()).steps()
+    steps = CompactionRound(due, history.clock.time_ms(), CompactionLimits()).steps()
     count = 0
     for step in steps:
         assert disk.calls == calls

@@ -14,13 +14,13 @@ from blumfeld.env.clock import SystemClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
-from blumfeld.storage.cleaner.compaction import Interrupted, Round
-from blumfeld.storage.cleaner.log_cleaner import LogCleaner, Pace
+from blumfeld.storage.cleaner.compaction import CompactionAborted, CompactionRound
+from blumfeld.storage.cleaner.log_cleaner import CleanerThrottle, LogCleaner
 from tests.storage.builders import NOW, far_future
 from tests.storage.history import History
 
 
-class Shop:
+class CleanerHarness:
     """A log cleaner whose background steps the test runs."""
 
     def __init__(self, *histories: History, settings: tuple[str, ...] = ()) -> None:
@@ -35,7 +35,7 @@ class Shop:
         return future
 
     def turn(self) -> None:
-        self.cleaner.turn([history.log for history in self.histories], self.clock.time_ms())
+        self.cleaner.poll([history.log for history in self.histories], self.clock.time_ms())
 
     def work(self) -> None:
         """Run what the cleaner has submitted, as a thread would."""
@@ -65,98 +65,98 @@ def dirty(keys: int = 5, records: int = 200) -> History:
 
 
 def test_a_round_takes_one_step_at_a_time() -> None:
-    shop = Shop(dirty())
-    log = shop.histories[0].log
-    assert shop.run() > 3
-    assert shop.cleaner.checkpoints == {("topic", 0): log.active.base_offset}
-    assert shop.cleaner.changed
-    assert shop.histories[0].offsets() == shop.histories[0].survivors(log.active.base_offset, tombstones=True)
-    assert shop.cleaner.last_result is not None
-    assert shop.cleaner.last_result.bytes_written < shop.cleaner.last_result.bytes_read
+    harness = CleanerHarness(dirty())
+    log = harness.histories[0].log
+    assert harness.run() > 3
+    assert harness.cleaner.checkpoints == {("topic", 0): log.active.base_offset}
+    assert harness.cleaner.changed
+    assert harness.histories[0].offsets() == harness.histories[0].survivors(log.active.base_offset, tombstones=True)
+    assert harness.cleaner.last_result is not None
+    assert harness.cleaner.last_result.bytes_written < harness.cleaner.last_result.bytes_read
 
 
 def test_polling_during_an_unfinished_step_does_nothing() -> None:
-    shop = Shop(dirty())
-    shop.turn()
-    shop.turn()
-    assert len(shop.waiting) == 1
+    harness = CleanerHarness(dirty())
+    harness.turn()
+    harness.turn()
+    assert len(harness.waiting) == 1
 
 
 def test_the_dirtiest_log_goes_first() -> None:
     little, much = dirty(), dirty()
-    shop = Shop(little, much)
+    harness = CleanerHarness(little, much)
     much.log.topic = "much"
-    shop.cleaner.checkpoints = {("topic", 0): little.log.segments[1].base_offset, ("much", 0): 0}
-    shop.run()
-    assert shop.cleaner.checkpoints[("much", 0)] == much.log.active.base_offset
-    assert shop.cleaner.checkpoints[("topic", 0)] == little.log.segments[1].base_offset
-    shop.run()
-    assert shop.cleaner.checkpoints[("topic", 0)] == little.log.active.base_offset
+    harness.cleaner.checkpoints = {("topic", 0): little.log.segments[1].base_offset, ("much", 0): 0}
+    harness.run()
+    assert harness.cleaner.checkpoints[("much", 0)] == much.log.active.base_offset
+    assert harness.cleaner.checkpoints[("topic", 0)] == little.log.segments[1].base_offset
+    harness.run()
+    assert harness.cleaner.checkpoints[("topic", 0)] == little.log.active.base_offset
 
 
 def test_cleaner_backs_off_when_nothing_is_cleanable() -> None:
-    shop = Shop(dirty(), settings=("log.cleaner.backoff.ms=15000",))
-    shop.run()
-    assert shop.run() == 0
+    harness = CleanerHarness(dirty(), settings=("log.cleaner.backoff.ms=15000",))
+    harness.run()
+    assert harness.run() == 0
     for number in range(400):
-        shop.histories[0].put(f"k{number % 5}", "again")
-    assert shop.run() == 0
-    shop.clock.advance(15)
-    assert shop.run() > 0
+        harness.histories[0].put(f"k{number % 5}", "again")
+    assert harness.run() == 0
+    harness.clock.advance(15)
+    assert harness.run() > 0
 
 
 def test_nothing_is_cleaned_without_compaction_or_with_the_cleaner_disabled() -> None:
     history = History(cleanup_policy=("delete",))
     for _ in range(100):
         history.put("k", "v" * 50)
-    assert Shop(history).run() == 0
-    assert Shop(dirty(), settings=("log.cleaner.enable=false",)).run() == 0
+    assert CleanerHarness(history).run() == 0
+    assert CleanerHarness(dirty(), settings=("log.cleaner.enable=false",)).run() == 0
 
 
 def test_a_truncation_lowers_the_checkpoint() -> None:
-    shop = Shop(dirty())
-    shop.run()
-    shop.cleaner.truncated("topic", 0, 1_000)
-    assert shop.cleaner.checkpoints[("topic", 0)] > 17
-    shop.cleaner.truncated("topic", 0, 17)
-    assert shop.cleaner.checkpoints[("topic", 0)] == 17
-    shop.cleaner.forget("topic", 0)
-    assert shop.cleaner.checkpoints == {}
+    harness = CleanerHarness(dirty())
+    harness.run()
+    harness.cleaner.on_truncated("topic", 0, 1_000)
+    assert harness.cleaner.checkpoints[("topic", 0)] > 17
+    harness.cleaner.on_truncated("topic", 0, 17)
+    assert harness.cleaner.checkpoints[("topic", 0)] == 17
+    harness.cleaner.remove("topic", 0)
+    assert harness.cleaner.checkpoints == {}
 
 
 def test_log_truncated_during_a_round_is_retried() -> None:
-    shop = Shop(dirty())
-    log = shop.histories[0].log
-    shop.turn()
+    harness = CleanerHarness(dirty())
+    log = harness.histories[0].log
+    harness.turn()
     log.truncate_to(log.segments[2].base_offset)
-    shop.work()
-    shop.turn()
-    assert not shop.cleaner.busy
-    assert shop.cleaner.checkpoints == {}
-    shop.clock.advance(60)
-    assert shop.run() > 0
+    harness.work()
+    harness.turn()
+    assert not harness.cleaner.busy
+    assert harness.cleaner.checkpoints == {}
+    harness.clock.advance(60)
+    assert harness.run() > 0
 
 
 @pytest.mark.parametrize("steps", [0, 1, 2])
 def test_segment_deleted_by_retention_during_a_round_is_not_a_disk_error(steps: int) -> None:
-    shop = Shop(dirty())
-    log = shop.histories[0].log
-    shop.turn()
+    harness = CleanerHarness(dirty())
+    log = harness.histories[0].log
+    harness.turn()
     for _ in range(steps):
-        shop.work()
-        shop.turn()
+        harness.work()
+        harness.turn()
     log.advance_log_start_offset(log.segments[3].base_offset)
     start = log.log_start_offset
     count = log.delete_old_segments(
         lambda _, following: following is not None and following.base_offset <= start, "test"
     )
     assert count > 0
-    log.home.empty_trash(1 << 60)
-    shop.run()
-    assert log.home.error is None
-    shop.clock.advance(60)
-    shop.run()
-    assert shop.cleaner.checkpoints[("topic", 0)] == log.active.base_offset
+    log.log_dir.delete_due_files(1 << 60)
+    harness.run()
+    assert log.log_dir.error is None
+    harness.clock.advance(60)
+    harness.run()
+    assert harness.cleaner.checkpoints[("topic", 0)] == log.active.base_offset
 
 
 def test_corrupt_log_is_marked_uncleanable_and_others_are_cleaned() -> None:
@@ -164,12 +164,12 @@ def test_corrupt_log_is_marked_uncleanable_and_others_are_cleaned() -> None:
     damaged.log.topic = "damaged"
     segment = damaged.log.segments[0]
     segment.data.use().write_at(segment.size // 2, b"garbage" * 20)
-    shop = Shop(damaged, good)
-    shop.run()
-    shop.run()
-    assert list(shop.cleaner.uncleanable) == [("damaged", 0)]
-    assert list(shop.cleaner.checkpoints) == [("topic", 0)]
-    assert damaged.log.home.error is None
+    harness = CleanerHarness(damaged, good)
+    harness.run()
+    harness.run()
+    assert list(harness.cleaner.uncleanable) == [("damaged", 0)]
+    assert list(harness.cleaner.checkpoints) == [("topic", 0)]
+    assert damaged.log.log_dir.error is None
 
 
 def test_record_with_an_overflowing_timestamp_is_compacted() -> None:
@@ -179,26 +179,26 @@ def test_record_with_an_overflowing_timestamp_is_compacted() -> None:
     strange.log.update_config(dirty().log.config)
     for number in range(400):
         strange.put(f"k{number % 5}", f"value {number}")
-    shop = Shop(strange)
-    shop.run()
-    assert shop.cleaner.checkpoints == {("topic", 0): strange.log.active.base_offset}
+    harness = CleanerHarness(strange)
+    harness.run()
+    assert harness.cleaner.checkpoints == {("topic", 0): strange.log.active.base_offset}
 
 
 def test_exception_in_one_log_does_not_affect_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     strange, sound = dirty(), dirty()
     strange.log.topic = "strange"
-    note = Round._note_keys
+    note = CompactionRound._build_offset_map
 
-    def note_unless_strange(self: Round, transactions: CleanedTransactions) -> None:
+    def note_unless_strange(self: CompactionRound, transactions: CleanedTransactions) -> None:
         assert self.log is not strange.log, "a defect"
         note(self, transactions)
 
-    monkeypatch.setattr(Round, "_note_keys", note_unless_strange)
-    shop = Shop(strange, sound)
+    monkeypatch.setattr(CompactionRound, "_build_offset_map", note_unless_strange)
+    harness = CleanerHarness(strange, sound)
     for _ in range(2):
-        shop.run()
-    assert "a defect" in shop.cleaner.uncleanable[("strange", 0)]
-    assert shop.cleaner.checkpoints == {("topic", 0): sound.log.active.base_offset}
+        harness.run()
+    assert "a defect" in harness.cleaner.uncleanable[("strange", 0)]
+    assert harness.cleaner.checkpoints == {("topic", 0): sound.log.active.base_offset}
 
 
 def test_a_disk_error_takes_the_directory_offline() -> None:
@@ -206,13 +206,13 @@ def test_a_disk_error_takes_the_directory_offline() -> None:
     history = History(disk=disk)
     for number in range(200):
         history.put(f"k{number % 5}", f"value {number}")
-    shop = Shop(history)
+    harness = CleanerHarness(history)
     disk.inject(errno.EIO, "read_at", times=None)
-    shop.run()
-    assert history.log.home.error is not None
-    assert shop.cleaner.checkpoints == {}
+    harness.run()
+    assert history.log.log_dir.error is not None
+    assert harness.cleaner.checkpoints == {}
     disk.recover()
-    assert shop.run() == 0
+    assert harness.run() == 0
 
 
 def test_closing_stops_the_round() -> None:
@@ -220,7 +220,7 @@ def test_closing_stops_the_round() -> None:
     with ThreadPoolExecutor(1) as threads:
         settings = ("log.cleaner.io.max.bytes.per.second=1000",)
         cleaner = LogCleaner(load(settings=settings), SystemClock(), threads.submit)
-        cleaner.turn([history.log], history.clock.time_ms())
+        cleaner.poll([history.log], history.clock.time_ms())
         started = monotonic()
         cleaner.close()
         assert monotonic() - started < 10
@@ -229,7 +229,7 @@ def test_closing_stops_the_round() -> None:
 
 
 def test_throttler_limits_the_rate() -> None:
-    pace = Pace(SystemClock(), 100_000.0, dirty().log.home)
+    pace = CleanerThrottle(SystemClock(), 100_000.0, dirty().log.log_dir)
     started = monotonic()
     for _ in range(10):
         pace.throttle(1_000)
@@ -237,13 +237,13 @@ def test_throttler_limits_the_rate() -> None:
 
 
 def test_throttler_yields_to_appends_and_can_be_stopped() -> None:
-    home = dirty().log.home
-    pace = Pace(SystemClock(), float("inf"), home)
+    home = dirty().log.log_dir
+    pace = CleanerThrottle(SystemClock(), float("inf"), home)
     home.appending = True
     started = monotonic()
-    pace.breathe()
+    pace.yield_cpu()
     assert monotonic() - started >= 0.0001
     pace.stop()
     for home.appending in (True, False):
-        with pytest.raises(Interrupted):
-            pace.breathe()
+        with pytest.raises(CompactionAborted):
+            pace.yield_cpu()

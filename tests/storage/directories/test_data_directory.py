@@ -20,24 +20,24 @@ from blumfeld.storage.directories.data_directory import DataDirectory
 from blumfeld.storage.directories.loading import load_directory
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log.log_config import LogConfig
-from tests.storage.office import CLUSTER, ID_A, ID_B, Office, everything, fill
+from tests.storage.office import CLUSTER, ID_A, ID_B, LogManagerHarness, all_offsets, fill
 
 
 @pytest.fixture
-def office(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
-    office = Office(disk, clock, f"{tmp_path}/a")
+def office(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
+    office = LogManagerHarness(disk, clock, f"{tmp_path}/a")
     yield office
     office.release()
 
 
 @pytest.fixture
-def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
-    office = Office(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
+def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
+    office = LogManagerHarness(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
     yield office
     office.release()
 
 
-def test_new_directory_gets_meta_properties(office: Office) -> None:
+def test_new_directory_gets_meta_properties(office: LogManagerHarness) -> None:
     office.open()
     properties = office.file("meta.properties")
     assert f"cluster.id={CLUSTER}\n" in properties
@@ -49,10 +49,10 @@ def test_new_directory_gets_meta_properties(office: Office) -> None:
     assert office.kill().directory_ids() == [directory_id]
 
 
-def test_locked_directory_is_rejected_with_a_hint(office: Office) -> None:
+def test_locked_directory_is_rejected_with_a_hint(office: LogManagerHarness) -> None:
     office.open()
     before = office.disk.list(office.roots[0])
-    other = Office(office.disk, office.clock, *office.roots)
+    other = LogManagerHarness(office.disk, office.clock, *office.roots)
     with pytest.raises(StorageError, match=r"in use by another process.*log\.dirs"):
         other.open()
     assert office.disk.list(office.roots[0]) == before
@@ -65,7 +65,9 @@ def test_locked_directory_is_rejected_with_a_hint(office: Office) -> None:
     ("identity", "text"),
     [({"cluster_id": "another"}, f"belongs to cluster.id {CLUSTER}"), ({"node_id": 2}, "belongs to node.id 1")],
 )
-def test_directory_of_another_cluster_or_node_is_rejected(office: Office, identity: dict[str, Any], text: str) -> None:
+def test_directory_of_another_cluster_or_node_is_rejected(
+    office: LogManagerHarness, identity: dict[str, Any], text: str
+) -> None:
     fill(office.manager.create("t", 0, ID_A), clock=office.clock)
     office.release()
     before = office.file("meta.properties")
@@ -77,7 +79,7 @@ def test_directory_of_another_cluster_or_node_is_rejected(office: Office, identi
     assert log.log_end_offset == 3
 
 
-def test_meta_properties_version_0_is_upgraded(office: Office) -> None:
+def test_meta_properties_version_0_is_upgraded(office: LogManagerHarness) -> None:
     office.disk.make_directories(office.roots[0])
     text = f"#\n#Mon Nov 23 09:50:09 UTC 2026\nversion=0\nbroker.id=1\ncluster.id={CLUSTER}\n"
     office.disk.write_file_atomically(f"{office.roots[0]}/meta.properties", text.encode())
@@ -93,7 +95,7 @@ def test_a_read_only_directory(clock: ManualClock, tmp_path: Path) -> None:
     root.chmod(0o555)
     try:
         with pytest.raises(StorageError, match="cannot be used"):
-            Office(RealDisk(), clock, str(root)).open()
+            LogManagerHarness(RealDisk(), clock, str(root)).open()
     finally:
         root.chmod(0o755)
 
@@ -101,10 +103,10 @@ def test_a_read_only_directory(clock: ManualClock, tmp_path: Path) -> None:
 def test_failed_directory_goes_offline_if_another_one_works(clock: ManualClock) -> None:
     disk = FaultyDisk(1)
     disk.inject(30, operation="lock", path="/a", times=None)  # EROFS
-    alone = Office(disk, clock, "/a")
+    alone = LogManagerHarness(disk, clock, "/a")
     with pytest.raises(StorageError, match=r"cannot be used.*log\.dirs"):
         alone.open()
-    both = Office(disk, clock, "/a", "/b")
+    both = LogManagerHarness(disk, clock, "/a", "/b")
     both.open()
     assert len(both.manager.directory_ids()) == 1
     assert both.manager.create("t", 0, ID_A).directory == "/b/t-0"
@@ -114,7 +116,7 @@ def test_failed_directory_goes_offline_if_another_one_works(clock: ManualClock) 
 
 def test_log_in_an_offline_directory_is_not_replaced_by_an_empty_one(clock: ManualClock) -> None:
     disk = FaultyDisk(1)
-    both = Office(disk, clock, "/a", "/b")
+    both = LogManagerHarness(disk, clock, "/a", "/b")
     _, second = both.manager.directory_ids()
     fill(both.manager.create("t", 0, ID_A, directory_id=second), clock=clock)
     both.manager.close(7)
@@ -129,18 +131,18 @@ def test_log_in_an_offline_directory_is_not_replaced_by_an_empty_one(clock: Manu
     assert both.manager.create("new", 0, ID_B).directory == "/a/new-0"
     both.manager.close(8)
     both.open()
-    assert everything(both.manager.create("t", 0, ID_A, directory_id=second, holds_data=True)) == [0, 1, 2]
+    assert all_offsets(both.manager.create("t", 0, ID_A, directory_id=second, holds_data=True)) == [0, 1, 2]
     both.release()
 
 
-def test_log_in_an_unconfigured_directory_is_not_recreated(two: Office) -> None:
+def test_log_in_an_unconfigured_directory_is_not_recreated(two: LogManagerHarness) -> None:
     elsewhere = bytes([9]) * 16
     with pytest.raises(StorageError, match=r"not in log\.dirs"):
         two.manager.create("t", 0, ID_A, directory_id=elsewhere, holds_data=True)
     assert two.manager.create("t", 0, ID_A, directory_id=elsewhere).log_end_offset == 0  # other replicas have the data
 
 
-def test_duplicate_directory_ids_are_rejected(two: Office) -> None:
+def test_duplicate_directory_ids_are_rejected(two: LogManagerHarness) -> None:
     two.open()
     two.release()
     properties = two.disk.read_file(f"{two.roots[0]}/meta.properties")
@@ -178,17 +180,17 @@ class _SlowFile:
 def test_parallel_loading_works_with_more_threads_than_open_files(
     clock: ManualClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loading, "_HEAD_START", 0)
-    office = Office(RealDisk(), clock, f"{tmp_path}/a")
+    monkeypatch.setattr(loading, "_GRACE_LOGS", 0)
+    office = LogManagerHarness(RealDisk(), clock, f"{tmp_path}/a")
     for partition in range(8):
         fill(office.manager.create("t", partition, ID_A), clock=clock)
     office.release()
     home = DataDirectory(f"{tmp_path}/a", SlowDisk(RealDisk()), SystemClock(), max_open_files=2)
-    home.take(CLUSTER, 1, SeededEntropy(1))
+    home.open(CLUSTER, 1, SeededEntropy(1))
     logs = load_directory(home, LogConfig(), RealThreads(), 8)
     assert [log.log_end_offset for log in logs] == [3] * 8
     assert (home.error, len(home.open_files)) == (None, 0)
-    home.leave()
+    home.unlock()
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -198,7 +200,7 @@ def test_checkpoint_read_at_startup_survives_a_power_loss(clock: ManualClock, se
 
     def start() -> DataDirectory:
         home = DataDirectory("/a", disk, clock)
-        home.take(CLUSTER, 1, SeededEntropy(seed))
+        home.open(CLUSTER, 1, SeededEntropy(seed))
         return home
 
     home = start()

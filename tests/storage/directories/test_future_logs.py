@@ -16,35 +16,35 @@ from blumfeld.env.disk import Disk
 from blumfeld.storage.directories import future_logs
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log.unified_log import Log
-from tests.storage.office import ID_A, ID_B, MINUTE_MS, Office, everything, fill
+from tests.storage.office import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill
 
 
 @pytest.fixture
-def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
-    office = Office(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
+def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
+    office = LogManagerHarness(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
     yield office
     office.release()
 
 
-def moving(two: Office, count: int = 5, copied: int = 3) -> tuple[Log, Log]:
+def moving(two: LogManagerHarness, count: int = 5, copied: int = 3) -> tuple[Log, Log]:
     """Return a log in the first directory and its partial copy in the second."""
     first, second = two.manager.directories
     log = two.manager.create("t", 0, ID_A, directory_id=first.id)
     fill(log, copied, clock=two.clock)
-    future = two.manager.make_future(log, second)
-    future_logs.add(future, log, log.read(0, 1 << 20).records)
+    future = two.manager.create_future(log, second)
+    future_logs.append_from(future, log, log.read(0, 1 << 20).records)
     fill(log, count - copied, clock=two.clock)
     return log, future
 
 
-def names(two: Office, root: int) -> list[str]:
+def names(two: LogManagerHarness, root: int) -> list[str]:
     """List the partition directories that are not marked for deletion."""
     found = two.disk.list(two.roots[root])
     return sorted(name for name in found if name.startswith("t-") and not name.endswith("-delete"))
 
 
 @pytest.mark.parametrize("end", ["restart", "kill"])
-def test_future_log_survives_a_restart_and_has_kafkas_directory_name(two: Office, end: str) -> None:
+def test_future_log_survives_a_restart_and_has_kafkas_directory_name(two: LogManagerHarness, end: str) -> None:
     moving(two)
     (name,) = names(two, 1)
     assert (name[:4], len(name), name[-7:]) == ("t-0.", 4 + 32 + 7, "-future")
@@ -52,11 +52,11 @@ def test_future_log_survives_a_restart_and_has_kafkas_directory_name(two: Office
     log, future = two.manager.get("t", 0), two.manager.futures.get("t", 0)
     assert log is not None
     assert future is not None
-    assert (everything(log), everything(future)) == ([*range(5)], [*range(3)])
+    assert (all_offsets(log), all_offsets(future)) == ([*range(5)], [*range(3)])
     assert list(two.manager.logs()) == [log]
 
 
-def test_corrupt_future_log_restarts_empty(two: Office) -> None:
+def test_corrupt_future_log_restarts_empty(two: LogManagerHarness) -> None:
     _, future = moving(two)
     two.manager.close(1)
     path = future.segments[0].data.path
@@ -66,10 +66,10 @@ def test_corrupt_future_log_restarts_empty(two: Office) -> None:
     two.open()
     again = two.manager.futures.get("t", 0)
     assert again is not None
-    assert everything(again) == []
+    assert all_offsets(again) == []
 
 
-def test_longest_of_duplicate_logs_becomes_current(two: Office) -> None:
+def test_longest_of_duplicate_logs_becomes_current(two: LogManagerHarness) -> None:
     log, future = moving(two, copied=5)
     future_logs.prepare(future)
     assert (names(two, 0), names(two, 1)) == (["t-0"], ["t-0"])
@@ -77,13 +77,13 @@ def test_longest_of_duplicate_logs_becomes_current(two: Office) -> None:
     second = two.kill().directories[1]
     two.manager.futures.choose("t", 0, ID_A, second.id)
     chosen = two.manager.create("t", 0, ID_A, directory_id=second.id, holds_data=True)
-    assert everything(chosen) == [*range(6)]
+    assert all_offsets(chosen) == [*range(6)]
     other = two.manager.futures.get("t", 0)
     assert other is not None, "the other log must become the future log"
-    assert everything(other) == [*range(5)]
+    assert all_offsets(other) == [*range(5)]
 
 
-def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: Office) -> None:
+def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: LogManagerHarness) -> None:
     """Its directory was offline when the earlier topic was deleted."""
     first, second = two.manager.directories
     fill(two.manager.create("t", 0, ID_B, directory_id=first.id), 9, clock=two.clock)
@@ -95,12 +95,12 @@ def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: Office) -> 
     two.manager.close(1)
     two.disk.rename(f"{two.roots[0]}/aside", f"{two.roots[0]}/t-0")
     two.open().futures.choose("t", 0, ID_A, second.id)
-    assert everything(two.manager.create("t", 0, ID_A, directory_id=second.id)) == [0, 1]
+    assert all_offsets(two.manager.create("t", 0, ID_A, directory_id=second.id)) == [0, 1]
     assert [name.rpartition("-")[2] for name in names(two, 0)] == ([] if first.disk_is_memory else ["stray"])
 
 
 @pytest.mark.parametrize("holds_data", [True, False])
-def test_future_log_does_not_replace_a_log_in_an_offline_directory(two: Office, holds_data: bool) -> None:
+def test_future_log_does_not_replace_a_log_in_an_offline_directory(two: LogManagerHarness, holds_data: bool) -> None:
     moving(two)
     first, second = two.kill().directories
     first.fail(OSError(errno.EIO, "Input/output error"), "reading")
@@ -110,11 +110,11 @@ def test_future_log_does_not_replace_a_log_in_an_offline_directory(two: Office, 
             two.manager.create("t", 0, ID_A, directory_id=second.id, holds_data=True)
     else:
         log = two.manager.create("t", 0, ID_A, directory_id=second.id)
-        assert everything(log) == [*range(3)]
+        assert all_offsets(log) == [*range(3)]
         assert names(two, 1) == ["t-0"]
 
 
-def test_source_log_does_not_replace_a_moved_log_in_an_offline_directory(two: Office) -> None:
+def test_source_log_does_not_replace_a_moved_log_in_an_offline_directory(two: LogManagerHarness) -> None:
     log, _ = moving(two)
     second = two.manager.directories[1]
     second.fail(OSError(errno.EIO, "Input/output error"), "reading")
@@ -123,22 +123,22 @@ def test_source_log_does_not_replace_a_moved_log_in_an_offline_directory(two: Of
     assert two.manager.create("t", 0, ID_A, directory_id=second.id) is log
 
 
-def test_deleting_a_partition_deletes_its_future_log(two: Office) -> None:
+def test_deleting_a_partition_deletes_its_future_log(two: LogManagerHarness) -> None:
     moving(two)
     two.manager.delete("t", 0)
     assert (names(two, 0), names(two, 1)) == ([], [])
-    two.turn(MINUTE_MS)
+    two.advance(MINUTE_MS)
     assert not [name for root in two.roots for name in two.disk.list(root) if name.startswith("t-")]
 
 
-def test_new_logs_use_the_preferred_directory_and_avoid_cordoned_ones(two: Office) -> None:
+def test_new_logs_use_the_preferred_directory_and_avoid_cordoned_ones(two: LogManagerHarness) -> None:
     first, second = two.manager.directories
     two.manager.prefer("t", 0, second)
-    assert two.manager.create("t", 0, ID_A, directory_id=bytes(16)).home is second
+    assert two.manager.create("t", 0, ID_A, directory_id=bytes(16)).log_dir is second
     two.properties["cordoned.log.dirs"] = first.path
     first, second = two.restart().directories
-    assert {two.manager.create("t", number, ID_A).home for number in range(1, 5)} == {second}
+    assert {two.manager.create("t", number, ID_A).log_dir for number in range(1, 5)} == {second}
     two.properties["cordoned.log.dirs"] = "*"
-    assert {log.home.path for log in (two.restart().create("t", 9, ID_A),)} == {first.path}, (
+    assert {log.log_dir.path for log in (two.restart().create("t", 9, ID_A),)} == {first.path}, (
         "all directories are cordoned"
     )

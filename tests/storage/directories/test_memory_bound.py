@@ -10,18 +10,18 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.directories.memory_bound import MemoryBound
-from tests.storage.builders import NOW, LogBench, sized_batch
+from tests.storage.builders import NOW, LogHarness, sized_batch
 
 KIB = 1024
 
 
-def bounded(room: int) -> tuple[LogBench, MemoryDisk]:
+def bounded(room: int) -> tuple[LogHarness, MemoryDisk]:
     """Return a log on a memory disk that has `room` free bytes."""
     disk = MemoryDisk(clock=ManualClock(time_ms=NOW))
     disk.make_directories("/data")
-    bench = LogBench(disk, ManualClock(time_ms=NOW), "/data").configure(index_interval_bytes=1 << 20)
+    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data").configure(index_interval_bytes=1 << 20)
     log = bench.log
-    log.home.memory = MemoryBound(disk.used_bytes + room, lambda: disk.used_bytes)
+    log.log_dir.memory = MemoryBound(disk.used_bytes + room, lambda: disk.used_bytes)
     return bench, disk
 
 
@@ -41,7 +41,7 @@ def test_append_is_rejected_one_byte_over_the_limit(compact: bool) -> None:
 
 def test_warning_is_logged_once_until_memory_is_free_again(caplog: pytest.LogCaptureFixture) -> None:
     bench, disk = bounded(2 * KIB)
-    assert bench.log.home.memory is not None
+    assert bench.log.log_dir.memory is not None
     with caplog.at_level(logging.WARNING):
         bench.append(sized_batch(2 * KIB))
         for _ in range(3):
@@ -49,24 +49,24 @@ def test_warning_is_logged_once_until_memory_is_free_again(caplog: pytest.LogCap
         assert len(caplog.records) == 1
         assert "--data DIR" in caplog.text
         assert "blumfeld.memory.max.bytes" in caplog.text
-        bench.log.home.memory.max_bytes = disk.used_bytes * 2
+        bench.log.log_dir.memory.max_bytes = disk.used_bytes * 2
         bench.append(sized_batch(100))
-        bench.log.home.memory.max_bytes = disk.used_bytes
+        bench.log.log_dir.memory.max_bytes = disk.used_bytes
         assert bench.try_append(sized_batch(KIB)).error is ErrorCode.KAFKA_STORAGE_ERROR
     assert len(caplog.records) == 2
 
 
 def test_coordinators_have_a_reserve_and_the_metadata_log_has_no_limit() -> None:
     bench, _ = bounded(0)
-    bound = bench.log.home.memory
+    bound = bench.log.log_dir.memory
     assert bound is not None
     bound.max_bytes = 8 * KIB
     used = bound._used_bytes()
     room = 8 * KIB - used
-    assert not bound.refuses(room)
-    assert bound.refuses(room + 1)
-    assert not bound.refuses(room + KIB, reserve=True)
-    assert bound.refuses(room + KIB + 1, reserve=True)
+    assert not bound.rejects(room)
+    assert bound.rejects(room + 1)
+    assert not bound.rejects(room + KIB, reserve=True)
+    assert bound.rejects(room + KIB + 1, reserve=True)
     log = bench.log
     bound.max_bytes = used
     batch = sized_batch(2 * KIB, leader_epoch=1)
@@ -75,9 +75,9 @@ def test_coordinators_have_a_reserve_and_the_metadata_log_has_no_limit() -> None
 
 def test_deleted_files_in_memory_are_freed_without_delay() -> None:
     bench, disk = bounded(0)
-    home = bench.log.home
+    home = bench.log.log_dir
     before = disk.used_bytes
     disk.write_file_atomically("/data/old", bytes(5000))
-    home.throw_away("/data/old", NOW + 60_000)
-    assert home.empty_trash(NOW) == 1
+    home.schedule_deletion("/data/old", NOW + 60_000)
+    assert home.delete_due_files(NOW) == 1
     assert disk.used_bytes == before

@@ -15,22 +15,22 @@ from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.storage.log.flushing import GroupCommit
 from blumfeld.storage.producer_state.snapshots import Snapshots
 from blumfeld.storage.segment.log_segment import Segment
-from tests.storage.builders import NOW, LogBench, batch, sized_batch
+from tests.storage.builders import NOW, LogHarness, batch, sized_batch
 
 TOPIC_ID = bytes(range(16))
-PATIENCE_S = 60
+TIMEOUT_S = 60
 """The time allowed for a sync on a busy disk."""
 
 
-def faulty(seed: int) -> LogBench:
+def faulty(seed: int) -> LogHarness:
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogBench(disk, ManualClock(time_ms=NOW), "/data")
+    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
     return bench.configure(segment_bytes=4000, index_interval_bytes=500)
 
 
-def power_cut(bench: LogBench) -> None:
+def power_cut(bench: LogHarness) -> None:
     assert isinstance(bench.disk, FaultyDisk)
     bench.kill()
     bench.disk.crash()
@@ -68,7 +68,7 @@ def test_power_loss_after_a_clean_shutdown_changes_nothing(seed: int) -> None:
     end = bench.log.log_end_offset
     epochs = bench.log.epochs.entries
     bench.log.close()
-    assert bench.log.home.error is None
+    assert bench.log.log_dir.error is None
     power_cut(bench)
     log = bench.open(clean=True)
     assert log.log_end_offset == end
@@ -87,7 +87,7 @@ def test_partial_flush_persists_records_below_its_offset(seed: int) -> None:
     assert bench.read_all()[:8] == list(range(8))
 
 
-def test_flushing_twice_syncs_once(bench: LogBench) -> None:
+def test_flushing_twice_syncs_once(bench: LogHarness) -> None:
     bench.fill(3)
     assert bench.log.flush() == 3
     before = bench.log.epochs_written
@@ -109,7 +109,7 @@ def test_a_failed_flush_takes_the_directory_offline() -> None:
         bench.log.flush()
 
 
-def test_truncation_during_a_flush_is_not_a_disk_error(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncation_during_a_flush_is_not_a_disk_error(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """The truncation deletes the producer snapshot that the flush is about to sync."""
     bench.configure(segment_bytes=4000)
     bench.fill(10)
@@ -123,12 +123,12 @@ def test_truncation_during_a_flush_is_not_a_disk_error(bench: LogBench, monkeypa
     monkeypatch.setattr(Snapshots, "path", cut_first)
     bench.log.flush()
     assert not cuts
-    assert bench.log.home.error is None
+    assert bench.log.log_dir.error is None
     assert bench.log.flush() == bench.log.recovery_point == 3
     bench.append()
 
 
-def test_close_writes_a_snapshot_and_trims_the_indexes(bench: LogBench) -> None:
+def test_close_writes_a_snapshot_and_trims_the_indexes(bench: LogHarness) -> None:
     bench.configure(segment_bytes=4000)
     bench.fill(10)
     bench.log.close()
@@ -151,7 +151,7 @@ def test_close_writes_a_snapshot_and_trims_the_indexes(bench: LogBench) -> None:
     assert bench.disk.size(f"{bench.directory}/00000000000000000008.timeindex") == 12
 
 
-def test_empty_log_has_only_a_segment_and_partition_metadata(bench: LogBench) -> None:
+def test_empty_log_has_only_a_segment_and_partition_metadata(bench: LogHarness) -> None:
     bench.open(topic_id=TOPIC_ID)
     bench.restart(topic_id=TOPIC_ID)
     assert bench.names() == ["00000000000000000000.log", "partition.metadata"]
@@ -187,7 +187,7 @@ class _GatedFile:
 
     def sync(self) -> None:
         self._disk.waiting.set()
-        assert self._disk.gate.acquire(timeout=PATIENCE_S)
+        assert self._disk.gate.acquire(timeout=TIMEOUT_S)
         self._disk.syncs += 1
         self._file.sync()
 
@@ -203,19 +203,19 @@ def test_concurrent_waiters_share_one_sync(
 ) -> None:
     gated = GatedDisk(disk)
     disk.make_directories(str(tmp_path))
-    bench = LogBench(gated, clock, str(tmp_path))
+    bench = LogHarness(gated, clock, str(tmp_path))
     commit = GroupCommit(executor)
     bench.fill(1)
     first = commit.request(bench.log, 1)
-    assert gated.waiting.wait(PATIENCE_S)
+    assert gated.waiting.wait(TIMEOUT_S)
     later = []
     for number in range(2, 12):
         bench.fill(1)
         later.append(commit.request(bench.log, number))
     assert not first.done()
     gated.gate.release(2)
-    assert first.result(PATIENCE_S) == 1, "a running sync must not cover later appends"
-    assert [future.result(PATIENCE_S) for future in later] == [11] * 10
+    assert first.result(TIMEOUT_S) == 1, "a running sync must not cover later appends"
+    assert [future.result(TIMEOUT_S) for future in later] == [11] * 10
     assert gated.syncs == 2
     assert commit.request(bench.log, 11).done()
     bench.stop()
@@ -228,7 +228,7 @@ def test_sync_failure_is_raised_to_waiters(executor: ThreadPoolExecutor) -> None
     assert isinstance(bench.disk, FaultyDisk)
     bench.disk.inject(5, operation="sync", times=None)
     with pytest.raises(OSError, match="Input/output"):
-        commit.request(bench.log, 1).result(PATIENCE_S)
+        commit.request(bench.log, 1).result(TIMEOUT_S)
 
 
 def test_cancelled_waiter_does_not_block_the_others(
@@ -236,19 +236,19 @@ def test_cancelled_waiter_does_not_block_the_others(
 ) -> None:
     gated = GatedDisk(disk)
     disk.make_directories(str(tmp_path))
-    bench = LogBench(gated, clock, str(tmp_path))
+    bench = LogHarness(gated, clock, str(tmp_path))
     commit = GroupCommit(executor)
     bench.fill(1)
     first = commit.request(bench.log, 1)
-    assert gated.waiting.wait(PATIENCE_S)
+    assert gated.waiting.wait(TIMEOUT_S)
     assert not first.cancel(), "a running flush cannot be cancelled"
     bench.fill(2)
     given_up, patient = commit.request(bench.log, 2), commit.request(bench.log, 3)
     assert given_up.cancel()
     gated.gate.release(3)
-    assert (first.result(PATIENCE_S), patient.result(PATIENCE_S)) == (1, 3)
+    assert (first.result(TIMEOUT_S), patient.result(TIMEOUT_S)) == (1, 3)
     bench.fill(1)
-    assert commit.request(bench.log, 4).result(PATIENCE_S) == 4
+    assert commit.request(bench.log, 4).result(TIMEOUT_S) == 4
     bench.stop()
 
 
@@ -258,7 +258,7 @@ def test_flush_started_during_a_truncation_does_not_cover_later_appends(
     """The flush saw the old log end offset, but records appended up to that offset later are not flushed."""
     gated = GatedDisk(disk)
     disk.make_directories(str(tmp_path))
-    bench = LogBench(gated, clock, str(tmp_path))
+    bench = LogHarness(gated, clock, str(tmp_path))
     gated.gate.release()
     bench.fill(10)
     bench.log.flush()
@@ -268,13 +268,13 @@ def test_flush_started_during_a_truncation_does_not_cover_later_appends(
 
     def flush_first(self: Segment, offset: int) -> int:
         flushes.append(executor.submit(bench.log.flush))
-        assert gated.waiting.wait(PATIENCE_S)
+        assert gated.waiting.wait(TIMEOUT_S)
         return cut(self, offset)
 
     monkeypatch.setattr(Segment, "truncate_to", flush_first)
     bench.log.truncate_to(4)
     gated.gate.release(2)
-    flushes[0].result(PATIENCE_S)
+    flushes[0].result(TIMEOUT_S)
     assert bench.log.recovery_point == bench.log.log_end_offset == 4
     bench.fill(8)
     assert bench.log.recovery_point == 4
@@ -282,7 +282,7 @@ def test_flush_started_during_a_truncation_does_not_cover_later_appends(
     bench.stop()
 
 
-def test_appends_continue_during_a_flush(bench: LogBench, executor: ThreadPoolExecutor) -> None:
+def test_appends_continue_during_a_flush(bench: LogHarness, executor: ThreadPoolExecutor) -> None:
     commit = GroupCommit(executor)
     bench.configure(segment_bytes=20_000)
     futures = []
@@ -290,5 +290,5 @@ def test_appends_continue_during_a_flush(bench: LogBench, executor: ThreadPoolEx
         bench.append(sized_batch(500))
         futures.append((number + 1, commit.request(bench.log, number + 1)))
     for offset, future in futures:
-        assert future.result(PATIENCE_S) >= offset
+        assert future.result(TIMEOUT_S) >= offset
     assert bench.read_all() == list(range(200))

@@ -10,7 +10,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.log import max_timestamps, retention
 from tests.storage.builders import NOW, look_up
-from tests.storage.office import ID_A, Office
+from tests.storage.office import ID_A, LogManagerHarness
 
 DAY_MS = 86_400_000
 IDEMPOTENT = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
@@ -68,7 +68,7 @@ def test_a_follower_indexes_replicated_batches_by_their_records(bench, then):
 
 @pytest.mark.parametrize("stop", ["restart", "kill"])
 def test_time_indexes_of_an_earlier_release_are_rebuilt(disk, clock, tmp_path, monkeypatch, stop):
-    office = Office(disk, clock, str(tmp_path))
+    office = LogManagerHarness(disk, clock, str(tmp_path))
     now = clock.time_ms()
     with monkeypatch.context() as earlier_release:
         earlier_release.setattr(max_timestamps, "is_unset", lambda *_: False)

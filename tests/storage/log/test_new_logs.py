@@ -10,7 +10,7 @@ import pytest
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
-from tests.storage.builders import NOW, LogBench, batch
+from tests.storage.builders import NOW, LogHarness, batch
 from tests.storage.office import ID_A
 
 FAR = 2**31 + 5
@@ -28,11 +28,11 @@ FAR = 2**31 + 5
         lambda log: log.close(),
     ],
 )
-def test_nothing_is_on_disk_before_the_first_record(bench: LogBench, use: Callable[..., object]) -> None:
+def test_nothing_is_on_disk_before_the_first_record(bench: LogHarness, use: Callable[..., object]) -> None:
     log = bench.begin(ID_A)
     use(log)
     assert not bench.disk.exists(bench.directory)
-    assert log.home.error is None
+    assert log.log_dir.error is None
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_nothing_is_on_disk_before_the_first_record(bench: LogBench, use: Callab
 )
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
 def test_first_write_creates_the_log(
-    bench: LogBench, write: Callable[[LogBench], object], expected: list[int], stop: str
+    bench: LogHarness, write: Callable[[LogHarness], object], expected: list[int], stop: str
 ) -> None:
     log = bench.begin(ID_A)
     write(bench)
@@ -64,7 +64,7 @@ def test_the_first_flush_makes_the_directory_durable_too(seed: int) -> None:
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogBench(disk, ManualClock(time_ms=NOW), "/data")
+    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
     bench.begin(ID_A).flush()
     bench.fill(3, epoch=2)
     assert bench.log.flush() == 3
@@ -78,7 +78,7 @@ def test_the_first_flush_makes_the_directory_durable_too(seed: int) -> None:
 @pytest.mark.parametrize("after", range(4))
 def test_full_disk_during_log_creation_takes_the_directory_offline(after: int) -> None:
     disk = FaultyDisk(1)
-    bench = LogBench(disk, ManualClock(time_ms=NOW), "/data")
+    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
     log = bench.begin(ID_A)
     disk.inject(errno.ENOSPC, after=after, times=None)
     assert bench.try_append(batch()).error is ErrorCode.KAFKA_STORAGE_ERROR

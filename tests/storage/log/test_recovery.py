@@ -10,14 +10,14 @@ import pytest
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.log import recovery
 from blumfeld.storage.segment.scan import scan
-from tests.storage.builders import LogBench, batch, sized_batch
+from tests.storage.builders import LogHarness, batch, sized_batch
 
 FIRST = "00000000000000000000.log"
 TOPIC_ID = bytes(range(16))
 
 
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
-def test_reopened_log_has_all_its_state(bench: LogBench, stop: str) -> None:
+def test_reopened_log_has_all_its_state(bench: LogHarness, stop: str) -> None:
     bench.configure(segment_bytes=20_000)
     bench.fill(50, epoch=3)
     bench.append(batch(b"a", b"b", b"c"), epoch=4)
@@ -32,7 +32,7 @@ def test_reopened_log_has_all_its_state(bench: LogBench, stop: str) -> None:
     assert bench.append().base_offset == 53
 
 
-def test_after_a_clean_stop_nothing_is_scanned(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_after_a_clean_stop_nothing_is_scanned(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     bench.fill(50)
     bench.log.close()
     monkeypatch.setattr(recovery, "scan", lambda *_: pytest.fail("scanned"))
@@ -42,7 +42,7 @@ def test_after_a_clean_stop_nothing_is_scanned(bench: LogBench, monkeypatch: pyt
 
 
 @pytest.mark.parametrize("missing", [1, 500, 939, 940, 999])
-def test_torn_last_batch_is_truncated(bench: LogBench, missing: int) -> None:
+def test_torn_last_batch_is_truncated(bench: LogHarness, missing: int) -> None:
     bench.fill(10)
     bench.kill()
     bench.cut(FIRST, 10_000 - missing)
@@ -53,7 +53,7 @@ def test_torn_last_batch_is_truncated(bench: LogBench, missing: int) -> None:
 
 
 @pytest.mark.parametrize("position", [8, 16, 17, 21, 30, 61, 900])
-def test_log_is_truncated_at_a_corrupt_unflushed_batch(bench: LogBench, position: int) -> None:
+def test_log_is_truncated_at_a_corrupt_unflushed_batch(bench: LogHarness, position: int) -> None:
     bench.fill(10)
     bench.kill()
     bench.overwrite(FIRST, 4000 + position, b"\x81\x82")
@@ -61,7 +61,7 @@ def test_log_is_truncated_at_a_corrupt_unflushed_batch(bench: LogBench, position
     assert bench.read_all() == list(range(4))
 
 
-def test_preallocated_zeros_are_ignored(bench: LogBench) -> None:
+def test_preallocated_zeros_are_ignored(bench: LogHarness) -> None:
     bench.fill(3)
     bench.kill()
     bench.overwrite(FIRST, 3000, bytes(5000))
@@ -69,7 +69,7 @@ def test_preallocated_zeros_are_ignored(bench: LogBench) -> None:
     assert bench.log.size == 3000
 
 
-def test_segments_after_the_corruption_are_removed(bench: LogBench) -> None:
+def test_segments_after_the_corruption_are_removed(bench: LogHarness) -> None:
     bench.configure(segment_bytes=3000)
     bench.fill(12)
     bench.kill()
@@ -81,7 +81,7 @@ def test_segments_after_the_corruption_are_removed(bench: LogBench) -> None:
     assert bench.read_all() == list(range(4))
 
 
-def test_a_segment_that_repeats_offsets_ends_the_log(bench: LogBench) -> None:
+def test_a_segment_that_repeats_offsets_ends_the_log(bench: LogHarness) -> None:
     bench.configure(segment_bytes=3000)
     bench.fill(6)
     bench.kill()
@@ -90,7 +90,7 @@ def test_a_segment_that_repeats_offsets_ends_the_log(bench: LogBench) -> None:
     assert bench.log.active.size == 0
 
 
-def test_overlapping_segment_is_removed(bench: LogBench) -> None:
+def test_overlapping_segment_is_removed(bench: LogHarness) -> None:
     bench.configure(segment_bytes=6000)
     bench.fill(6)
     bench.kill()
@@ -101,7 +101,7 @@ def test_overlapping_segment_is_removed(bench: LogBench) -> None:
     assert bench.read_all() == list(range(7))
 
 
-def test_corruption_below_the_recovery_point_is_an_error_with_a_hint(bench: LogBench) -> None:
+def test_corruption_below_the_recovery_point_is_an_error_with_a_hint(bench: LogHarness) -> None:
     bench.fill(10)
     bench.log.flush()
     bench.kill()
@@ -112,7 +112,7 @@ def test_corruption_below_the_recovery_point_is_an_error_with_a_hint(bench: LogB
     assert bench.open(recovery_point=4).log_end_offset == 4
 
 
-def test_missing_flushed_records_are_an_error(bench: LogBench) -> None:
+def test_missing_flushed_records_are_an_error(bench: LogHarness) -> None:
     bench.fill(10)
     bench.log.flush()
     bench.kill()
@@ -121,7 +121,7 @@ def test_missing_flushed_records_are_an_error(bench: LogBench) -> None:
         bench.open(recovery_point=10)
 
 
-def test_only_segments_from_the_recovery_point_on_are_scanned(bench: LogBench) -> None:
+def test_only_segments_from_the_recovery_point_on_are_scanned(bench: LogHarness) -> None:
     bench.configure(segment_bytes=3000)
     bench.fill(12)
     bench.kill()
@@ -132,7 +132,7 @@ def test_only_segments_from_the_recovery_point_on_are_scanned(bench: LogBench) -
     assert bench.read_all(3) == list(range(3, 12))
 
 
-def test_the_recovery_point_never_exceeds_the_end(bench: LogBench) -> None:
+def test_the_recovery_point_never_exceeds_the_end(bench: LogHarness) -> None:
     assert bench.open(recovery_point=0).recovery_point == 0
     bench.fill(3)
     assert bench.reopen().recovery_point == 0
@@ -143,7 +143,7 @@ def test_the_recovery_point_never_exceeds_the_end(bench: LogBench) -> None:
 @pytest.mark.parametrize("name", [".index", ".timeindex"])
 @pytest.mark.parametrize("damage", ["missing", "garbage", "empty"])
 @pytest.mark.parametrize("stop", ["clean", "unclean"])
-def test_missing_and_corrupt_indexes_are_rebuilt(bench: LogBench, name: str, damage: str, stop: str) -> None:
+def test_missing_and_corrupt_indexes_are_rebuilt(bench: LogHarness, name: str, damage: str, stop: str) -> None:
     bench.configure(segment_bytes=30_000, index_interval_bytes=500)
     for number in range(40):
         bench.append(sized_batch(1000, timestamp=1_700_000_000_000 + number))
@@ -163,7 +163,7 @@ def test_missing_and_corrupt_indexes_are_rebuilt(bench: LogBench, name: str, dam
         assert [segment.max_timestamp for segment in log.segments] == times
 
 
-def test_orphaned_index_files_are_removed(bench: LogBench) -> None:
+def test_orphaned_index_files_are_removed(bench: LogHarness) -> None:
     bench.fill(3)
     bench.kill()
     bench.write("00000000000000000099.index", b"")
@@ -175,7 +175,7 @@ def test_orphaned_index_files_are_removed(bench: LogBench) -> None:
     assert "notes.txt" in bench.names()
 
 
-def test_deleted_files_are_removed_except_raft_checkpoints(bench: LogBench) -> None:
+def test_deleted_files_are_removed_except_raft_checkpoints(bench: LogHarness) -> None:
     bench.fill(3)
     bench.kill()
     bench.write("00000000000000000099.log.deleted", b"x")
@@ -186,7 +186,7 @@ def test_deleted_files_are_removed_except_raft_checkpoints(bench: LogBench) -> N
 
 
 @pytest.mark.parametrize("damage", [None, b"", b"garbage", b"0\n1\n9 "])
-def test_epoch_cache_is_rebuilt_from_the_batches(bench: LogBench, damage: bytes | None) -> None:
+def test_epoch_cache_is_rebuilt_from_the_batches(bench: LogHarness, damage: bytes | None) -> None:
     bench.configure(segment_bytes=3000)
     for epoch in (1, 1, 2, 2, 5, 5, 5, 9):
         bench.append(sized_batch(1000), epoch=epoch)
@@ -203,7 +203,7 @@ def test_epoch_cache_is_rebuilt_from_the_batches(bench: LogBench, damage: bytes 
     assert bench.log.epochs.entries == expected
 
 
-def test_stale_epoch_checkpoint_is_corrected_from_the_batches(bench: LogBench) -> None:
+def test_stale_epoch_checkpoint_is_corrected_from_the_batches(bench: LogHarness) -> None:
     for epoch in (1, 1, 3, 3):
         bench.append(epoch=epoch)
     bench.kill()
@@ -214,7 +214,7 @@ def test_stale_epoch_checkpoint_is_corrected_from_the_batches(bench: LogBench) -
     assert bench.log.epochs.entries == [(1, 0), (3, 2)]
 
 
-def test_log_that_ends_below_its_start_offset_is_reset(bench: LogBench) -> None:
+def test_log_that_ends_below_its_start_offset_is_reset(bench: LogHarness) -> None:
     bench.fill(5)
     bench.kill()
     log = bench.open(log_start_offset=100)
@@ -222,7 +222,7 @@ def test_log_that_ends_below_its_start_offset_is_reset(bench: LogBench) -> None:
     assert bench.append().base_offset == 100
 
 
-def test_records_missing_below_the_start_offset_are_not_an_error(bench: LogBench) -> None:
+def test_records_missing_below_the_start_offset_are_not_an_error(bench: LogHarness) -> None:
     """The log had been reset to its start offset, and a second power loss partly undid that."""
     bench.fill(5)
     bench.kill()
@@ -230,7 +230,7 @@ def test_records_missing_below_the_start_offset_are_not_an_error(bench: LogBench
     assert (log.log_start_offset, log.log_end_offset) == (10, 10)
 
 
-def test_corruption_below_the_start_offset_is_ignored(bench: LogBench) -> None:
+def test_corruption_below_the_start_offset_is_ignored(bench: LogHarness) -> None:
     bench.fill(10)
     bench.kill()
     bench.overwrite(FIRST, 4500, b"\xff")
@@ -238,19 +238,19 @@ def test_corruption_below_the_start_offset_is_ignored(bench: LogBench) -> None:
     assert (log.log_start_offset, log.log_end_offset) == (8, 8)
 
 
-def test_a_directory_without_segments_begins_at_its_start(bench: LogBench) -> None:
+def test_a_directory_without_segments_begins_at_its_start(bench: LogHarness) -> None:
     bench.disk.make_directories(bench.directory)
     log = bench.open(log_start_offset=7, clean=True)
     assert (log.log_start_offset, log.log_end_offset, log.high_watermark) == (7, 7, 7)
 
 
-def test_the_high_watermark_is_within_the_log(bench: LogBench) -> None:
+def test_the_high_watermark_is_within_the_log(bench: LogHarness) -> None:
     bench.fill(5)
     assert bench.reopen(high_watermark=3).high_watermark == 3
     assert bench.reopen(high_watermark=99).high_watermark == 5
 
 
-def test_the_topic_id_is_kept(bench: LogBench) -> None:
+def test_the_topic_id_is_kept(bench: LogHarness) -> None:
     bench.open(topic_id=TOPIC_ID)
     bench.fill(1)
     assert bench.reopen().topic_id == TOPIC_ID
@@ -258,14 +258,14 @@ def test_the_topic_id_is_kept(bench: LogBench) -> None:
         bench.reopen(topic_id=bytes(16))
 
 
-def test_corrupt_topic_id_is_rewritten(bench: LogBench) -> None:
+def test_corrupt_topic_id_is_rewritten(bench: LogHarness) -> None:
     bench.open(topic_id=TOPIC_ID)
     bench.write("partition.metadata", b"\0\0\0\0")
     assert bench.reopen(topic_id=TOPIC_ID).topic_id == TOPIC_ID
     assert bench.reopen().topic_id == TOPIC_ID
 
 
-def test_truncation_is_logged(bench: LogBench, caplog: pytest.LogCaptureFixture) -> None:
+def test_truncation_is_logged(bench: LogHarness, caplog: pytest.LogCaptureFixture) -> None:
     bench.fill(10)
     bench.kill()
     bench.cut(FIRST, 9500)
@@ -275,7 +275,7 @@ def test_truncation_is_logged(bench: LogBench, caplog: pytest.LogCaptureFixture)
 
 
 def test_long_recovery_logs_its_progress(
-    bench: LogBench, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    bench: LogHarness, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bench.configure(segment_bytes=3000)
     bench.fill(30)
@@ -295,7 +295,7 @@ def test_long_recovery_logs_its_progress(
     ]
 
 
-def test_opening_twice_gives_the_same_log(bench: LogBench) -> None:
+def test_opening_twice_gives_the_same_log(bench: LogHarness) -> None:
     bench.configure(segment_bytes=5000)
     for sequence in range(20):
         bench.append(

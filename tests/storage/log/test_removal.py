@@ -16,16 +16,16 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.recovery import CLEANED
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.segment.log_segment import Segment
-from tests.storage.builders import NOW, LogBench, batch, keeps_deleted_files, sized_batch
+from tests.storage.builders import NOW, LogHarness, batch, keeps_deleted_files, sized_batch
 
 
 @pytest.fixture
-def segmented(bench: LogBench) -> LogBench:
+def segmented(bench: LogHarness) -> LogHarness:
     """Ten records in segments of three."""
     return fill(bench)
 
 
-def fill(bench: LogBench) -> LogBench:
+def fill(bench: LogHarness) -> LogHarness:
     bench.configure(segment_bytes=3000, index_interval_bytes=500)
     bench.fill(10, epoch=1)
     bench.commit()
@@ -43,11 +43,11 @@ def first(count: int) -> object:
     return deletable
 
 
-def delete(bench: LogBench, count: int) -> int:
+def delete(bench: LogHarness, count: int) -> int:
     return bench.log.delete_old_segments(first(count), "test")  # type: ignore[arg-type]  # a callable
 
 
-def test_log_start_offset_advances_at_most_to_the_high_watermark(bench: LogBench) -> None:
+def test_log_start_offset_advances_at_most_to_the_high_watermark(bench: LogHarness) -> None:
     bench.fill(5)
     bench.log.update_high_watermark(3)
     assert bench.log.advance_log_start_offset(4) is ErrorCode.OFFSET_OUT_OF_RANGE
@@ -57,7 +57,7 @@ def test_log_start_offset_advances_at_most_to_the_high_watermark(bench: LogBench
     assert bench.read_all() == [3, 4]
 
 
-def test_epoch_cache_is_truncated_to_the_log_start_offset(bench: LogBench) -> None:
+def test_epoch_cache_is_truncated_to_the_log_start_offset(bench: LogHarness) -> None:
     for epoch in (1, 2, 3):
         bench.append(epoch=epoch)
     bench.commit()
@@ -66,7 +66,7 @@ def test_epoch_cache_is_truncated_to_the_log_start_offset(bench: LogBench) -> No
     assert bench.log.end_offset_for_epoch(1) == (1, 2)
 
 
-def test_oldest_segments_are_deleted_first(segmented: LogBench) -> None:
+def test_oldest_segments_are_deleted_first(segmented: LogHarness) -> None:
     assert delete(segmented, 2) == 2
     log = segmented.log
     assert log.log_start_offset == 6
@@ -76,22 +76,22 @@ def test_oldest_segments_are_deleted_first(segmented: LogBench) -> None:
     assert log.snapshots.offsets == [6, 9]
 
 
-def test_files_are_removed_after_the_delete_delay(segmented: LogBench) -> None:
+def test_files_are_removed_after_the_delete_delay(segmented: LogHarness) -> None:
     delete(segmented, 2)
-    home = segmented.log.home
+    home = segmented.log.log_dir
     assert [name for name in segmented.names() if name.endswith(".log")] == [
         "00000000000000000006.log",
         "00000000000000000009.log",
     ]
     if keeps_deleted_files(segmented.disk):
         assert home.next_due_ms() == NOW + 60_000
-        assert home.empty_trash(NOW + 59_999) == 0
-    assert home.empty_trash(NOW + 60_000) == 6
+        assert home.delete_due_files(NOW + 59_999) == 0
+    assert home.delete_due_files(NOW + 60_000) == 6
     assert home.next_due_ms() is None
     assert not [name for name in segmented.names() if name.endswith(".deleted")]
 
 
-def test_nothing_at_or_above_the_high_watermark_is_deleted(bench: LogBench) -> None:
+def test_nothing_at_or_above_the_high_watermark_is_deleted(bench: LogHarness) -> None:
     bench.configure(segment_bytes=3000)
     bench.fill(10)
     bench.log.update_high_watermark(5)
@@ -99,7 +99,7 @@ def test_nothing_at_or_above_the_high_watermark_is_deleted(bench: LogBench) -> N
     assert bench.log.log_start_offset == 3
 
 
-def test_deleting_all_segments_leaves_an_empty_one(segmented: LogBench) -> None:
+def test_deleting_all_segments_leaves_an_empty_one(segmented: LogHarness) -> None:
     assert delete(segmented, 10) == 4
     log = segmented.log
     assert [(segment.base_offset, segment.size) for segment in log.segments] == [(10, 0)]
@@ -110,7 +110,7 @@ def test_deleting_all_segments_leaves_an_empty_one(segmented: LogBench) -> None:
     assert segmented.read_all() == [10]
 
 
-def test_log_start_offset_survives_a_restart(segmented: LogBench) -> None:
+def test_log_start_offset_survives_a_restart(segmented: LogHarness) -> None:
     delete(segmented, 1)
     segmented.log.advance_log_start_offset(5)
     segmented.restart(log_start_offset=5)
@@ -119,7 +119,7 @@ def test_log_start_offset_survives_a_restart(segmented: LogBench) -> None:
     assert segmented.log.log_start_offset == 3, "the first segment's base offset is the minimum"
 
 
-def test_read_from_a_deleted_segment_is_out_of_range(segmented: LogBench) -> None:
+def test_read_from_a_deleted_segment_is_out_of_range(segmented: LogHarness) -> None:
     result = segmented.read(0, 1000)
     delete(segmented, 1)
     assert segmented.read(result.next_offset).error is ErrorCode.OFFSET_OUT_OF_RANGE
@@ -128,7 +128,7 @@ def test_read_from_a_deleted_segment_is_out_of_range(segmented: LogBench) -> Non
 # Replacing.
 def rewrite(log: Log, old: list[Segment], keep: set[int]) -> Segment:
     """Write a `.cleaned` segment with the given offsets, as compaction does."""
-    new = Segment(log.home, log.directory, old[0].base_offset, log.config, suffix=CLEANED)
+    new = Segment(log.log_dir, log.directory, old[0].base_offset, log.config, suffix=CLEANED)
     new.create()
     for segment in old:
         for _, header, data in segment.batches():
@@ -139,13 +139,13 @@ def rewrite(log: Log, old: list[Segment], keep: set[int]) -> Segment:
     return new
 
 
-def replace(bench: LogBench, keep: set[int]) -> None:
+def replace(bench: LogHarness, keep: set[int]) -> None:
     log = bench.log
     old = log.segments[:2]
     log.replace_segments([rewrite(log, old, keep)], old)
 
 
-def test_cleaned_segment_replaces_the_old_ones(segmented: LogBench) -> None:
+def test_cleaned_segment_replaces_the_old_ones(segmented: LogHarness) -> None:
     replace(segmented, {1, 5})
     assert segmented.read_all() == [1, 5, 6, 7, 8, 9]
     assert [segment.base_offset for segment in segmented.log.segments] == [0, 6, 9]
@@ -155,7 +155,7 @@ def test_cleaned_segment_replaces_the_old_ones(segmented: LogBench) -> None:
     assert not [name for name in segmented.names() if name.endswith(".deleted")]
 
 
-def test_append_and_truncate_work_after_a_replacement(segmented: LogBench) -> None:
+def test_append_and_truncate_work_after_a_replacement(segmented: LogHarness) -> None:
     replace(segmented, {0, 4})
     segmented.fill(2)
     segmented.log.truncate_to(5)
@@ -163,21 +163,21 @@ def test_append_and_truncate_work_after_a_replacement(segmented: LogBench) -> No
     assert segmented.append().base_offset == 5
 
 
-def test_reader_continues_in_a_replaced_segment(segmented: LogBench) -> None:
+def test_reader_continues_in_a_replaced_segment(segmented: LogHarness) -> None:
     result = segmented.read(0, 1000)
     assert result.next_offset == 1
     replace(segmented, {0, 4})
     assert [b.base_offset for b in iterate_batches(segmented.read(1).records)] == [4]
 
 
-def test_cleaned_files_of_an_unfinished_compaction_are_removed(segmented: LogBench) -> None:
+def test_cleaned_files_of_an_unfinished_compaction_are_removed(segmented: LogHarness) -> None:
     rewrite(segmented.log, segmented.log.segments[:2], {1})
     segmented.reopen()
     assert segmented.read_all() == list(range(10))
     assert not [name for name in segmented.names() if name.endswith(".cleaned")]
 
 
-def test_interrupted_swap_is_completed(segmented: LogBench) -> None:
+def test_interrupted_swap_is_completed(segmented: LogHarness) -> None:
     log = segmented.log
     new = rewrite(log, log.segments[:2], {1, 5})
     new.rename(CLEANED, ".swap")
@@ -186,7 +186,7 @@ def test_interrupted_swap_is_completed(segmented: LogBench) -> None:
     assert not [name for name in segmented.names() if name.endswith((".swap", ".deleted"))]
 
 
-def test_a_swap_beside_a_cleaned_file_is_rolled_back(segmented: LogBench) -> None:
+def test_a_swap_beside_a_cleaned_file_is_rolled_back(segmented: LogHarness) -> None:
     log = segmented.log
     first_new, second_new = (rewrite(log, [segment], {segment.base_offset}) for segment in log.segments[:2])
     second_new.rename(CLEANED, ".swap")
@@ -200,7 +200,7 @@ def test_a_crash_within_a_replacement_leaves_the_old_or_the_new(seed: int) -> No
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogBench(disk, ManualClock(time_ms=NOW), "/data")
+    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
     fill(bench)
     bench.log.flush()
     recovery_point = bench.log.recovery_point
@@ -221,7 +221,7 @@ def test_a_crash_within_a_replacement_leaves_the_old_or_the_new(seed: int) -> No
 
 
 # Races between the cleaner thread and the event loop.
-def test_snapshot_written_during_the_removal_of_another_is_kept(segmented: LogBench) -> None:
+def test_snapshot_written_during_the_removal_of_another_is_kept(segmented: LogHarness) -> None:
     log = segmented.log
     rolling = threading.Thread(target=log.roll)
 
@@ -240,7 +240,7 @@ def test_snapshot_written_during_the_removal_of_another_is_kept(segmented: LogBe
     assert log.snapshots.offsets == [6, 9, 10]
 
 
-def test_segment_age_is_available_during_a_rename(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_segment_age_is_available_during_a_rename(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """For records without timestamps, the file's modification time is used."""
     bench.append(batch(timestamp=-1))
     segment, disk = bench.log.active, bench.disk
@@ -257,7 +257,7 @@ def test_segment_age_is_available_during_a_rename(bench: LogBench, monkeypatch: 
                 asking.start()
                 asking.join(0.05)  # the thread may block on our lock
 
-    monkeypatch.setattr(bench.log.home, "disk", Renaming())
+    monkeypatch.setattr(bench.log.log_dir, "disk", Renaming())
     segment.rename("", ".swap")
     asking.join()
     assert ages == [disk.modified_ms(segment.data.path)]

@@ -92,13 +92,13 @@ def test_nothing_at_or_above_the_high_watermark_is_deleted() -> None:
 
 def test_deleted_files_are_renamed_until_the_delay_passes() -> None:
     history = history_of(3, retention_ms=1, file_delete_delay_ms=60_000)
-    history.log.home.disk_is_memory = False  # behave like a real disk
+    history.log.log_dir.disk_is_memory = False  # behave like a real disk
     history.clock.advance(100)
     first = f"{bases(history)[0]:020}.log"
     retention.apply(history.log, history.clock.time_ms())
     assert first + ".deleted" in history.disk.list(DIRECTORY)
-    assert history.log.home.empty_trash(history.clock.time_ms() + 59_999) == 0
-    assert history.log.home.empty_trash(history.clock.time_ms() + 60_000) > 0
+    assert history.log.log_dir.delete_due_files(history.clock.time_ms() + 59_999) == 0
+    assert history.log.log_dir.delete_due_files(history.clock.time_ms() + 60_000) > 0
     assert not [name for name in history.disk.list(DIRECTORY) if name.endswith(".deleted")]
 
 

@@ -14,12 +14,12 @@ from blumfeld.env.faulty_disk import FaultyDisk, FaultyFile
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch
-from blumfeld.storage.cleaner.compaction import Limits, Round, assess
+from blumfeld.storage.cleaner.compaction import CompactionLimits, CompactionRound, find_cleanable_range
 from blumfeld.storage.log import timestamp_lookup
-from blumfeld.storage.log.results import LookUpResult
+from blumfeld.storage.log.results import LookupResult
 from blumfeld.storage.segment import log_segment as segment
 from blumfeld.storage.segment.scan import scan
-from tests.storage.builders import NOW, LogBench, sized_batch
+from tests.storage.builders import NOW, LogHarness, sized_batch
 
 
 def timed(*timestamps: int, key: bytes = b"k", **options: Any) -> bytearray:
@@ -28,16 +28,16 @@ def timed(*timestamps: int, key: bytes = b"k", **options: Any) -> bytearray:
     return bytearray(build_batch(records, **options))
 
 
-def on_a_disk(cold: float) -> LogBench:
+def on_a_disk(cold: float) -> LogHarness:
     """Return a log whose reads miss the page cache with probability `cold`."""
     clock = ManualClock(time_ms=NOW)
     disk = FaultyDisk(1, cold=cold, clock=clock)
     disk.make_directories("/data")
-    return LogBench(disk, clock, "/data")
+    return LogHarness(disk, clock, "/data")
 
 
 @pytest.fixture
-def cold() -> Iterator[LogBench]:
+def cold() -> Iterator[LogHarness]:
     """Offsets 0 to 8 in four segments, reopened after a clean shutdown. Every read misses the page cache."""
     bench = on_a_disk(1.0)
     bench.configure(segment_bytes=1000, file_delete_delay_ms=1000)
@@ -49,20 +49,20 @@ def cold() -> Iterator[LogBench]:
     bench.stop()
 
 
-def work(result: LookUpResult) -> Callable[[], LookUpResult]:
-    assert result.cold is not None
-    return result.cold
+def work(result: LookupResult) -> Callable[[], LookupResult]:
+    assert result.blocking_read is not None
+    return result.blocking_read
 
 
-def offset_of(result: LookUpResult) -> int | None:
-    assert result.cold is None
+def offset_of(result: LookupResult) -> int | None:
+    assert result.blocking_read is None
     assert result.error is ErrorCode.NONE, result
     return None if result.found is None else result.found.offset
 
 
 @pytest.mark.parametrize("wanted", [0, 31, 61, None])
 def test_cold_lookup_does_not_read_on_the_event_loop(
-    cold: LogBench, monkeypatch: pytest.MonkeyPatch, wanted: int | None
+    cold: LogHarness, monkeypatch: pytest.MonkeyPatch, wanted: int | None
 ) -> None:
     log = cold.log
 
@@ -75,7 +75,7 @@ def test_cold_lookup_does_not_read_on_the_event_loop(
     assert offset_of(work(result)()) == {0: 0, 31: 5, 61: None, None: 7}[wanted]
 
 
-def test_max_timestamps_found_by_the_thread_are_cached(cold: LogBench) -> None:
+def test_max_timestamps_found_by_the_thread_are_cached(cold: LogHarness) -> None:
     assert [segment.known_max_timestamp for segment in cold.log.segments] == [None] * 4
     work(cold.log.offset_of_max_timestamp())()
     assert [segment.known_max_timestamp for segment in cold.log.segments[:3]] == [NOW + 20, NOW + 30, NOW + 40]
@@ -100,50 +100,50 @@ def test_inline_and_threaded_lookups_match_the_model() -> None:
         wanted = rng.randrange(101_000)
         first = next((offset for offset, time in enumerate(times) if time >= wanted), None)
         result = mixed.log.offset_for_timestamp(NOW + wanted)
-        threads += result.cold is not None
-        assert offset_of(result if result.cold is None else result.cold()) == first
+        threads += result.blocking_read is not None
+        assert offset_of(result if result.blocking_read is None else result.blocking_read()) == first
     assert 20 < threads < 280
     mixed.stop()
 
 
 # Small lookups in cached data.
 @pytest.fixture
-def warm() -> Iterator[LogBench]:
+def warm() -> Iterator[LogHarness]:
     """A log whose reads always hit the page cache."""
     bench = on_a_disk(0.0)
     yield bench
     bench.stop()
 
 
-def test_cached_lookup_runs_inline_after_a_restart(warm: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cached_lookup_runs_inline_after_a_restart(warm: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     warm.configure(segment_bytes=1000)
     for time in (10, 20, 30):
         warm.append(timed(time, time))
     warm.restart()
     with monkeypatch.context() as patched:
-        patched.setattr(timestamp_lookup, "_AT_ONCE_INDEX_BYTES", 11)  # less than an entry
-        assert warm.log.offset_for_timestamp(NOW + 11).cold is not None
+        patched.setattr(timestamp_lookup, "_MAX_INLINE_INDEX_BYTES", 11)  # less than an entry
+        assert warm.log.offset_for_timestamp(NOW + 11).blocking_read is not None
     assert offset_of(warm.log.offset_for_timestamp(NOW + 11)) == 2
     assert offset_of(warm.log.offset_of_max_timestamp()) == 4
 
 
 @pytest.mark.parametrize("codec", [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD], ids=lambda codec: codec.name)
-def test_compressed_batch_is_decompressed_in_a_thread(warm: LogBench, codec: Codec) -> None:
+def test_compressed_batch_is_decompressed_in_a_thread(warm: LogHarness, codec: Codec) -> None:
     warm.append(timed(10, 20, codec=codec))
     warm.append(timed(30))
     assert offset_of(work(warm.log.offset_for_timestamp(NOW + 11))()) == 1
     assert offset_of(warm.log.offset_for_timestamp(NOW + 21)) == 2, "the compressed batch must be skipped by its header"
 
 
-def test_batch_with_many_records_is_decoded_in_a_thread(warm: LogBench) -> None:
-    few, many = timestamp_lookup._AT_ONCE_RECORDS, timestamp_lookup._AT_ONCE_RECORDS + 1
+def test_batch_with_many_records_is_decoded_in_a_thread(warm: LogHarness) -> None:
+    few, many = timestamp_lookup._MAX_INLINE_RECORDS, timestamp_lookup._MAX_INLINE_RECORDS + 1
     for count in (few, many):
         warm.append(build_batch([Record(i, NOW + count, None, b"") for i in range(count)]))
     assert offset_of(warm.log.offset_for_timestamp(NOW + few)) == 0
     assert offset_of(work(warm.log.offset_for_timestamp(NOW + many))()) == few
 
 
-def test_long_scan_runs_in_a_thread(warm: LogBench) -> None:
+def test_long_scan_runs_in_a_thread(warm: LogHarness) -> None:
     """The time index gets no entries while timestamps stay below an earlier maximum."""
     warm.configure(segment_bytes=1 << 20)
     warm.append(timed(50))
@@ -154,13 +154,13 @@ def test_long_scan_runs_in_a_thread(warm: LogBench) -> None:
     assert offset_of(work(warm.log.offset_for_timestamp(NOW + 51))()) == 101
 
 
-def test_large_batch_is_read_in_a_thread(warm: LogBench) -> None:
-    warm.append(sized_batch(timestamp_lookup._AT_ONCE_BYTES + 1, timestamp=NOW))
+def test_large_batch_is_read_in_a_thread(warm: LogHarness) -> None:
+    warm.append(sized_batch(timestamp_lookup._MAX_INLINE_BYTES + 1, timestamp=NOW))
     assert offset_of(work(warm.log.offset_for_timestamp(NOW))()) == 0
 
 
 # Concurrent log changes.
-def test_concurrent_appends_and_rolls_do_not_change_the_result(cold: LogBench) -> None:
+def test_concurrent_appends_and_rolls_do_not_change_the_result(cold: LogHarness) -> None:
     first, later, largest = (
         cold.log.offset_for_timestamp(NOW + 41),
         cold.log.offset_for_timestamp(NOW + 61),
@@ -176,7 +176,7 @@ def test_concurrent_appends_and_rolls_do_not_change_the_result(cold: LogBench) -
     assert cold.log.segments[3].known_max_timestamp == NOW + 70
 
 
-def test_concurrent_truncation_gives_offset_not_available(cold: LogBench) -> None:
+def test_concurrent_truncation_gives_offset_not_available(cold: LogHarness) -> None:
     results = [cold.log.offset_for_timestamp(NOW + time) for time in (0, 31, 41)]
     cold.log.truncate_to(3)
     for result in results:
@@ -187,20 +187,20 @@ def test_concurrent_truncation_gives_offset_not_available(cold: LogBench) -> Non
     assert not cold.log.offline
 
 
-def test_concurrent_log_reset_gives_offset_not_available(cold: LogBench) -> None:
+def test_concurrent_log_reset_gives_offset_not_available(cold: LogHarness) -> None:
     result = cold.log.offset_of_max_timestamp()
     cold.log.truncate_and_start_at(100)
-    cold.log.home.empty_trash(NOW + 5000)
+    cold.log.log_dir.delete_due_files(NOW + 5000)
     assert work(result)().error is ErrorCode.OFFSET_NOT_AVAILABLE
     assert not cold.log.offline
 
 
 @pytest.mark.parametrize("files", ["kept", "gone"])
-def test_concurrent_retention_gives_offset_not_available(cold: LogBench, files: str) -> None:
+def test_concurrent_retention_gives_offset_not_available(cold: LogHarness, files: str) -> None:
     taken, left = cold.log.offset_for_timestamp(NOW), cold.log.offset_for_timestamp(NOW + 41)
     cold.log.delete_old_segments(lambda segment, _: segment.base_offset < 4, "test")
     if files == "gone":
-        cold.log.home.empty_trash(NOW + 5000)
+        cold.log.log_dir.delete_due_files(NOW + 5000)
     assert work(taken)().error is ErrorCode.OFFSET_NOT_AVAILABLE
     assert work(left)().error is ErrorCode.OFFSET_NOT_AVAILABLE, "the lookup depends on all segments"
     assert not cold.log.offline
@@ -209,7 +209,7 @@ def test_concurrent_retention_gives_offset_not_available(cold: LogBench, files: 
     assert found.offset == 4
 
 
-def test_concurrently_deleted_records_are_not_returned(cold: LogBench) -> None:
+def test_concurrently_deleted_records_are_not_returned(cold: LogHarness) -> None:
     below, above = cold.log.offset_for_timestamp(NOW), cold.log.offset_for_timestamp(NOW + 31)
     cold.log.advance_log_start_offset(1)
     assert work(below)().error is ErrorCode.OFFSET_NOT_AVAILABLE
@@ -218,26 +218,26 @@ def test_concurrently_deleted_records_are_not_returned(cold: LogBench) -> None:
 
 @pytest.mark.parametrize("rounds", [1, 2])
 @pytest.mark.parametrize("files", ["kept", "gone"])
-def test_concurrent_compaction_gives_offset_not_available(cold: LogBench, files: str, rounds: int) -> None:
+def test_concurrent_compaction_gives_offset_not_available(cold: LogHarness, files: str, rounds: int) -> None:
     """After a second round, a file from the first round has the name that the thread would open for the segment."""
     cold.configure(cleanup_policy=("compact",))
     result, read = cold.log.offset_for_timestamp(NOW + 11), cold.log.read(1, 1000)
     for _ in range(rounds):
-        due = assess(cold.log, 0, NOW)
+        due = find_cleanable_range(cold.log, 0, NOW)
         assert due is not None
-        for step in Round(due, NOW, Limits(1 << 20, 600)).steps():
+        for step in CompactionRound(due, NOW, CompactionLimits(1 << 20, 600)).steps():
             step()
     if files == "gone":
-        cold.log.home.empty_trash(NOW + 5000)
+        cold.log.log_dir.delete_due_files(NOW + 5000)
     assert work(result)().error is ErrorCode.OFFSET_NOT_AVAILABLE
-    assert read.cold is not None
-    again = read.cold()
+    assert read.blocking_read is not None
+    again = read.blocking_read()
     assert (again.error, again.records, again.next_offset) == (ErrorCode.NONE, b"", 1)
     assert not cold.log.offline
     assert cold.look_up(NOW + 11) is not None
 
 
-def test_concurrent_log_deletion_gives_offset_not_available(cold: LogBench) -> None:
+def test_concurrent_log_deletion_gives_offset_not_available(cold: LogHarness) -> None:
     result = cold.log.offset_for_timestamp(NOW)
     cold.log.deleted = True
     cold.log.abandon()
@@ -246,15 +246,15 @@ def test_concurrent_log_deletion_gives_offset_not_available(cold: LogBench) -> N
     assert not cold.log.offline
 
 
-def test_abandoned_lookup_pins_no_file(cold: LogBench) -> None:
-    assert cold.log.offset_for_timestamp(NOW).cold is not None
-    assert cold.log.offset_for_timestamp(NOW + 41).cold is not None
+def test_abandoned_lookup_pins_no_file(cold: LogHarness) -> None:
+    assert cold.log.offset_for_timestamp(NOW).blocking_read is not None
+    assert cold.log.offset_for_timestamp(NOW + 41).blocking_read is not None
     assert [segment.data.pins for segment in cold.log.segments] == [0] * 4
 
 
 # Disk errors and corruption.
 @pytest.mark.parametrize("where", ["the loop", "a thread"])
-def test_a_disk_error_takes_the_directory_offline(cold: LogBench, where: str) -> None:
+def test_a_disk_error_takes_the_directory_offline(cold: LogHarness, where: str) -> None:
     assert isinstance(cold.disk, FaultyDisk)
     result = cold.log.offset_for_timestamp(NOW)
     cold.disk.inject(errno.EIO, "open" if where == "the loop" else "read_at")
@@ -266,7 +266,7 @@ def test_a_disk_error_takes_the_directory_offline(cold: LogBench, where: str) ->
 
 
 @pytest.mark.parametrize("where", ["the loop", "a thread"])
-def test_a_damaged_batch_is_an_error(cold: LogBench, warm: LogBench, where: str) -> None:
+def test_a_damaged_batch_is_an_error(cold: LogHarness, warm: LogHarness, where: str) -> None:
     bench = cold
     if where == "the loop":
         bench = warm
@@ -274,14 +274,14 @@ def test_a_damaged_batch_is_an_error(cold: LogBench, warm: LogBench, where: str)
         bench.restart()
     bench.overwrite("00000000000000000000.log", 8, b"\xff\xff\xff\xf4")
     result = bench.log.offset_for_timestamp(NOW)
-    assert (result.cold is None) == (where == "the loop")
-    result = result if result.cold is None else result.cold()
+    assert (result.blocking_read is None) == (where == "the loop")
+    result = result if result.blocking_read is None else result.blocking_read()
     assert result.error is ErrorCode.CORRUPT_MESSAGE
     assert not bench.log.offline
 
 
 @pytest.mark.parametrize("name", ["timeindex", "index"])
-def test_threaded_lookup_works_without_a_corrupt_index(cold: LogBench, name: str) -> None:
+def test_threaded_lookup_works_without_a_corrupt_index(cold: LogHarness, name: str) -> None:
     cold.overwrite(f"00000000000000000004.{name}", 0, b"\xff" * 24)
     for wanted, offset in ((31, 5), (36, 5), (41, 7), (61, None)):
         assert offset_of(work(cold.log.offset_for_timestamp(NOW + wanted))()) == offset
@@ -289,7 +289,7 @@ def test_threaded_lookup_works_without_a_corrupt_index(cold: LogBench, name: str
 
 @pytest.mark.parametrize("batches", [0, 1, 2])
 def test_lookup_does_not_use_indexes_during_their_rebuild(
-    cold: LogBench, monkeypatch: pytest.MonkeyPatch, batches: int
+    cold: LogHarness, monkeypatch: pytest.MonkeyPatch, batches: int
 ) -> None:
     cold.configure(segment_bytes=4000, index_interval_bytes=100)
     for times in ((100, 110), (130, 120), (150, 140), (200,), (210,), (220,)):
@@ -298,7 +298,7 @@ def test_lookup_does_not_use_indexes_during_their_rebuild(
     cold.restart()
     rebuilt = cold.log.segments[-2]
     look_up = work(cold.log.offset_for_timestamp(NOW + 145))
-    found: list[LookUpResult] = []
+    found: list[LookupResult] = []
 
     def interrupted(*arguments: Any, **options: Any) -> Any:
         for number, item in enumerate(scan(*arguments, **options)):

@@ -6,10 +6,10 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
-from tests.storage.builders import NOW, LogBench, batch, keeps_deleted_files, sized_batch
+from tests.storage.builders import NOW, LogHarness, batch, keeps_deleted_files, sized_batch
 
 
-def test_batches_from_the_offset_on_are_removed(bench: LogBench) -> None:
+def test_batches_from_the_offset_on_are_removed(bench: LogHarness) -> None:
     bench.fill(10)
     bench.commit()
     assert bench.log.truncate_to(6)
@@ -19,7 +19,7 @@ def test_batches_from_the_offset_on_are_removed(bench: LogBench) -> None:
     assert bench.append().base_offset == 6
 
 
-def test_batch_that_contains_the_offset_is_removed_entirely(bench: LogBench) -> None:
+def test_batch_that_contains_the_offset_is_removed_entirely(bench: LogHarness) -> None:
     bench.append(batch(count=5))
     bench.append(batch(count=5))
     bench.log.truncate_to(7)
@@ -27,7 +27,7 @@ def test_batch_that_contains_the_offset_is_removed_entirely(bench: LogBench) -> 
     assert bench.read_all() == list(range(5))
 
 
-def test_truncation_into_an_offset_gap(bench: LogBench) -> None:
+def test_truncation_into_an_offset_gap(bench: LogHarness) -> None:
     bench.follow(batch(b"a", base_offset=0))
     bench.follow(batch(b"b", base_offset=20))
     bench.log.truncate_to(10)
@@ -40,21 +40,21 @@ def test_truncation_into_an_offset_gap(bench: LogBench) -> None:
 @pytest.mark.parametrize(("offset", "end"), [(1, 1), (10, 1), (20, 1), (21, 21), (22, 21), (30, 21), (31, 31)])
 @pytest.mark.parametrize("index_interval_bytes", [0, 4096])
 def test_truncation_after_a_gap_lowers_the_recovery_point_to_the_log_end(
-    bench: LogBench, offset: int, end: int, index_interval_bytes: int
+    bench: LogHarness, offset: int, end: int, index_interval_bytes: int
 ) -> None:
     bench.configure(index_interval_bytes=index_interval_bytes)
     for base, value in ((0, b"a"), (20, b"b"), (30, b"c"), (31, b"d")):
         bench.follow(batch(value, base_offset=base))
     bench.log.flush()
     lowered: list[int] = []
-    bench.log.home.before_truncation = lambda log, offset: lowered.append(offset)
+    bench.log.log_dir.before_truncation = lambda log, offset: lowered.append(offset)
     bench.log.truncate_to(offset)
     assert (bench.log.log_end_offset, bench.log.recovery_point, lowered) == (end, end, [end])
     bench.reopen(recovery_point=lowered[0])
     assert bench.log.log_end_offset == end
 
 
-def test_segments_after_the_offset_are_deleted(bench: LogBench) -> None:
+def test_segments_after_the_offset_are_deleted(bench: LogHarness) -> None:
     bench.configure(segment_bytes=3000, index_interval_bytes=500)
     bench.fill(20)
     bench.log.truncate_to(7)
@@ -63,15 +63,15 @@ def test_segments_after_the_offset_are_deleted(bench: LogBench) -> None:
     assert min(name for name in bench.names() if name.endswith(".log.deleted")) == "00000000000000000009.log.deleted"
     bench.fill(5)
     assert bench.read_all() == list(range(12))
-    bench.log.home.empty_trash(NOW + 59_999)
+    bench.log.log_dir.delete_due_files(NOW + 59_999)
     assert any(name.endswith(".deleted") for name in bench.names()) is keeps_deleted_files(bench.disk)
-    bench.log.home.empty_trash(NOW + 60_000)
+    bench.log.log_dir.delete_due_files(NOW + 60_000)
     assert not any(name.endswith(".deleted") for name in bench.names())
     assert bench.read_all() == list(range(12))
 
 
 @pytest.mark.parametrize("offset", [0, 3, 6])
-def test_truncation_to_a_base_offset_leaves_an_empty_segment(bench: LogBench, offset: int) -> None:
+def test_truncation_to_a_base_offset_leaves_an_empty_segment(bench: LogHarness, offset: int) -> None:
     bench.configure(segment_bytes=3000)
     bench.fill(10)
     bench.log.truncate_to(offset)
@@ -81,7 +81,7 @@ def test_truncation_to_a_base_offset_leaves_an_empty_segment(bench: LogBench, of
     assert bench.read_all() == list(range(offset + 2))
 
 
-def test_truncation_beyond_the_end_changes_only_the_epoch_cache(bench: LogBench) -> None:
+def test_truncation_beyond_the_end_changes_only_the_epoch_cache(bench: LogHarness) -> None:
     bench.append(epoch=1)
     bench.log.assign_epoch(4, 1)
     assert not bench.log.truncate_to(1)
@@ -90,7 +90,7 @@ def test_truncation_beyond_the_end_changes_only_the_epoch_cache(bench: LogBench)
     assert bench.log.latest_epoch == 1
 
 
-def test_epochs_that_start_at_or_after_the_offset_are_removed(bench: LogBench) -> None:
+def test_epochs_that_start_at_or_after_the_offset_are_removed(bench: LogHarness) -> None:
     for epoch in (1, 1, 3, 4):
         bench.append(epoch=epoch)
     bench.log.truncate_to(3)
@@ -98,7 +98,7 @@ def test_epochs_that_start_at_or_after_the_offset_are_removed(bench: LogBench) -
     assert bench.log.latest_epoch == 3
 
 
-def test_producer_state_is_restored_to_the_offset(bench: LogBench) -> None:
+def test_producer_state_is_restored_to_the_offset(bench: LogHarness) -> None:
     bench.configure(segment_bytes=250)
     for sequence in range(10):
         bench.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=sequence))
@@ -111,7 +111,7 @@ def test_producer_state_is_restored_to_the_offset(bench: LogBench) -> None:
     bench.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=77))
 
 
-def test_truncation_below_the_first_segment_resets_the_log(bench: LogBench) -> None:
+def test_truncation_below_the_first_segment_resets_the_log(bench: LogHarness) -> None:
     bench.log.truncate_and_start_at(10)
     bench.fill(3)
     bench.log.truncate_to(5)
@@ -120,7 +120,7 @@ def test_truncation_below_the_first_segment_resets_the_log(bench: LogBench) -> N
     assert bench.append().base_offset == 5
 
 
-def test_truncate_and_start_at_a_new_offset(bench: LogBench) -> None:
+def test_truncate_and_start_at_a_new_offset(bench: LogHarness) -> None:
     bench.configure(segment_bytes=3000)
     bench.fill(10, epoch=2)
     bench.commit()
@@ -135,7 +135,7 @@ def test_truncate_and_start_at_a_new_offset(bench: LogBench) -> None:
     assert bench.read_all() == [1000]
 
 
-def test_truncate_and_start_at_an_existing_base_offset(bench: LogBench) -> None:
+def test_truncate_and_start_at_an_existing_base_offset(bench: LogHarness) -> None:
     bench.fill(3)
     bench.log.truncate_and_start_at(0)
     assert bench.log.size == 0
@@ -144,11 +144,11 @@ def test_truncate_and_start_at_an_existing_base_offset(bench: LogBench) -> None:
     assert bench.read_all() == [0]
 
 
-def test_the_recovery_point_is_lowered_with_the_log(bench: LogBench) -> None:
+def test_the_recovery_point_is_lowered_with_the_log(bench: LogHarness) -> None:
     bench.fill(10)
     bench.log.flush()
     lowered: list[tuple[str, int]] = []
-    bench.log.home.before_truncation = lambda log, offset: lowered.append((log.topic_partition, offset))
+    bench.log.log_dir.before_truncation = lambda log, offset: lowered.append((log.topic_partition, offset))
     bench.log.truncate_to(4)
     assert bench.log.recovery_point == 4
     assert lowered == [("topic-0", 4)]
@@ -158,7 +158,7 @@ def test_the_recovery_point_is_lowered_with_the_log(bench: LogBench) -> None:
     assert bench.log.recovery_point == 7
 
 
-def test_flush_interrupted_by_a_truncation_keeps_the_recovery_point(bench: LogBench) -> None:
+def test_flush_interrupted_by_a_truncation_keeps_the_recovery_point(bench: LogHarness) -> None:
     bench.fill(10)
     log = bench.log
     data = log.active.data
@@ -183,7 +183,7 @@ def test_flush_interrupted_by_a_truncation_keeps_the_recovery_point(bench: LogBe
 
 
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
-def test_truncated_log_reopens_unchanged(bench: LogBench, stop: str) -> None:
+def test_truncated_log_reopens_unchanged(bench: LogHarness, stop: str) -> None:
     bench.configure(segment_bytes=3000, index_interval_bytes=500)
     bench.fill(10, epoch=1)
     bench.log.truncate_to(5)
@@ -200,7 +200,7 @@ def test_a_crash_within_a_truncation_leaves_no_hole(seed: int) -> None:
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogBench(disk, ManualClock(time_ms=NOW), "/data")
+    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
     bench.configure(segment_bytes=3000)
     for number in range(20):
         bench.append(sized_batch(900 + number))
@@ -223,7 +223,7 @@ def test_crash_after_a_reset_does_not_mix_old_and_new_records(seed: int) -> None
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogBench(disk, ManualClock(time_ms=NOW), "/data")
+    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
     bench.fill(3, epoch=1)
     bench.log.flush()
     bench.log.truncate_and_start_at(0)
@@ -238,7 +238,7 @@ def test_crash_after_a_reset_does_not_mix_old_and_new_records(seed: int) -> None
 
 
 @pytest.mark.parametrize("damage", ["gone", "of an odd size", "garbage"])
-def test_truncation_rebuilds_a_corrupt_time_index(bench: LogBench, damage: str) -> None:
+def test_truncation_rebuilds_a_corrupt_time_index(bench: LogHarness, damage: str) -> None:
     bench.configure(segment_bytes=4000, index_interval_bytes=500)
     bench.fill(10)
     bench.log.close()

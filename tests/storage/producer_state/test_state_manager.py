@@ -12,7 +12,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Header, Record, build_batch
 from blumfeld.storage.producer_state import snapshots
 from blumfeld.storage.producer_state.state_manager import MAX_SEQUENCE, read_marker
-from tests.storage.builders import NOW, LogBench, batch
+from tests.storage.builders import NOW, LogHarness, batch
 
 OUT_OF_ORDER = ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
@@ -22,14 +22,14 @@ def sent(sequence: int, count: int = 1, *, producer_id: int = 1, epoch: int = 0,
     return batch(count=count, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence, **options)
 
 
-def test_sequences_follow_each_other(bench: LogBench) -> None:
+def test_sequences_follow_each_other(bench: LogHarness) -> None:
     for sequence, count in ((0, 3), (3, 2), (5, 1)):
         bench.append(sent(sequence, count))
     producer = bench.log.producers.by_id[1]
     assert (producer.last_sequence, producer.last_offset, producer.epoch) == (5, 5, 0)
 
 
-def test_duplicate_returns_its_original_offsets(bench: LogBench) -> None:
+def test_duplicate_returns_its_original_offsets(bench: LogHarness) -> None:
     bench.append()
     for sequence in range(5):
         bench.append(sent(2 * sequence, 2))
@@ -40,20 +40,20 @@ def test_duplicate_returns_its_original_offsets(bench: LogBench) -> None:
     assert bench.log.log_end_offset == 11
 
 
-def test_only_the_last_five_batches_are_remembered(bench: LogBench) -> None:
+def test_only_the_last_five_batches_are_remembered(bench: LogHarness) -> None:
     for sequence in range(6):
         bench.append(sent(sequence))
     assert bench.try_append(sent(0)).error is OUT_OF_ORDER
     assert bench.append(sent(1)).duplicate
 
 
-def test_the_same_first_sequence_with_another_count_is_no_duplicate(bench: LogBench) -> None:
+def test_the_same_first_sequence_with_another_count_is_no_duplicate(bench: LogHarness) -> None:
     bench.append(sent(0, 3))
     assert bench.try_append(sent(0, 2)).error is OUT_OF_ORDER
 
 
 @pytest.mark.parametrize("sequence", [0, 2, 4, 6, 100])
-def test_sequence_gap_of_a_known_producer_is_rejected(bench: LogBench, sequence: int) -> None:
+def test_sequence_gap_of_a_known_producer_is_rejected(bench: LogHarness, sequence: int) -> None:
     bench.append(sent(0, 3))
     result = bench.try_append(sent(sequence))
     assert result.error is OUT_OF_ORDER
@@ -61,12 +61,12 @@ def test_sequence_gap_of_a_known_producer_is_rejected(bench: LogBench, sequence:
     bench.append(sent(3))
 
 
-def test_an_unknown_producer_may_start_anywhere(bench: LogBench) -> None:
+def test_an_unknown_producer_may_start_anywhere(bench: LogHarness) -> None:
     bench.append(sent(77))
     bench.append(sent(78))
 
 
-def test_a_new_epoch_starts_at_zero(bench: LogBench) -> None:
+def test_a_new_epoch_starts_at_zero(bench: LogHarness) -> None:
     bench.append(sent(0, 3))
     assert bench.try_append(sent(3, epoch=1)).error is OUT_OF_ORDER
     bench.append(sent(0, epoch=1))
@@ -74,51 +74,51 @@ def test_a_new_epoch_starts_at_zero(bench: LogBench) -> None:
     assert bench.log.producers.by_id[1].epoch == 1
 
 
-def test_an_old_epoch_is_fenced(bench: LogBench) -> None:
+def test_an_old_epoch_is_fenced(bench: LogHarness) -> None:
     bench.append(sent(0, epoch=4))
     assert bench.try_append(sent(1, epoch=3)).error is ErrorCode.INVALID_PRODUCER_EPOCH
     assert bench.try_append(sent(0, epoch=3)).error is ErrorCode.INVALID_PRODUCER_EPOCH
 
 
-def test_sequences_wrap_round(bench: LogBench) -> None:
+def test_sequences_wrap_round(bench: LogHarness) -> None:
     bench.append(sent(MAX_SEQUENCE - 1, 2))
     bench.append(sent(0, 2))
     assert bench.append(sent(MAX_SEQUENCE - 1, 2)).duplicate
     bench.append(sent(2))
 
 
-def test_a_batch_may_wrap_round_itself(bench: LogBench) -> None:
+def test_a_batch_may_wrap_round_itself(bench: LogHarness) -> None:
     bench.append(sent(MAX_SEQUENCE, 3))
     assert bench.log.producers.by_id[1].last_sequence == 1
     assert bench.append(sent(MAX_SEQUENCE, 3)).duplicate
     bench.append(sent(2))
 
 
-def test_several_batches_of_one_producer_in_one_append(bench: LogBench) -> None:
+def test_several_batches_of_one_producer_in_one_append(bench: LogHarness) -> None:
     bench.append(sent(0, 2) + sent(2, 3) + sent(0, producer_id=2) + sent(5))
     assert bench.log.producers.by_id[1].last_sequence == 5
     assert bench.append(sent(2, 3)).base_offset == 2
-    refused = bench.try_append(sent(6) + sent(8))
-    assert refused.error is OUT_OF_ORDER
+    rejected = bench.try_append(sent(6) + sent(8))
+    assert rejected.error is OUT_OF_ORDER
     assert bench.log.producers.by_id[1].last_sequence == 5
     assert bench.log.log_end_offset == 7
 
 
-def test_one_duplicate_batch_makes_the_whole_append_a_duplicate(bench: LogBench) -> None:
+def test_one_duplicate_batch_makes_the_whole_append_a_duplicate(bench: LogHarness) -> None:
     bench.append(sent(0, 2))
     result = bench.append(sent(0, 2) + sent(2))
     assert result.duplicate
     assert bench.log.log_end_offset == 2
 
 
-def test_coordinators_have_no_sequences(bench: LogBench) -> None:
+def test_coordinators_have_no_sequences(bench: LogHarness) -> None:
     bench.append(sent(-1), origin="coordinator")
     bench.append(sent(-1), origin="coordinator")
     assert bench.log.log_end_offset == 2
     assert bench.try_append(sent(-1, epoch=-2), origin="coordinator").error is ErrorCode.INVALID_PRODUCER_EPOCH
 
 
-def test_producers_expire_unless_a_transaction_is_open(bench: LogBench) -> None:
+def test_producers_expire_unless_a_transaction_is_open(bench: LogHarness) -> None:
     bench.configure(producer_id_expiration_ms=1000)
     bench.append(sent(0))
     bench.append(sent(0, producer_id=2, transactional=True))
@@ -129,7 +129,7 @@ def test_producers_expire_unless_a_transaction_is_open(bench: LogBench) -> None:
 
 
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
-def test_sequences_survive_a_restart(bench: LogBench, stop: str) -> None:
+def test_sequences_survive_a_restart(bench: LogHarness, stop: str) -> None:
     for sequence in range(8):
         bench.append(sent(sequence))
     getattr(bench, stop)()
@@ -141,7 +141,7 @@ def test_sequences_survive_a_restart(bench: LogBench, stop: str) -> None:
     assert bench.try_append(sent(10)).error is OUT_OF_ORDER
 
 
-def test_last_five_batches_are_recovered_across_producers_and_segments(bench: LogBench) -> None:
+def test_last_five_batches_are_recovered_across_producers_and_segments(bench: LogHarness) -> None:
     bench.configure(segment_bytes=400)
     bench.append(sent(0, producer_id=2))
     for sequence in range(9):
@@ -155,7 +155,7 @@ def test_last_five_batches_are_recovered_across_producers_and_segments(bench: Lo
     assert bench.append(sent(9)).duplicate is False
 
 
-def test_only_batches_of_the_current_epoch_are_recovered(bench: LogBench) -> None:
+def test_only_batches_of_the_current_epoch_are_recovered(bench: LogHarness) -> None:
     for epoch in (0, 1):
         for sequence in range(3):
             bench.append(sent(sequence, epoch=epoch))
@@ -165,7 +165,7 @@ def test_only_batches_of_the_current_epoch_are_recovered(bench: LogBench) -> Non
     assert (retried.duplicate, retried.base_offset) == (True, 3)
 
 
-def test_recovery_rebuilds_the_same_producer_state(bench: LogBench) -> None:
+def test_recovery_rebuilds_the_same_producer_state(bench: LogHarness) -> None:
     bench.configure(segment_bytes=250)
     for number in range(8):
         bench.append(sent(number // 3, producer_id=number % 3))
@@ -175,7 +175,7 @@ def test_recovery_rebuilds_the_same_producer_state(bench: LogBench) -> None:
         assert {key: producer.as_tuple() for key, producer in bench.log.producers.by_id.items()} == before
 
 
-def test_corrupt_snapshot_is_skipped(bench: LogBench) -> None:
+def test_corrupt_snapshot_is_skipped(bench: LogHarness) -> None:
     for sequence in range(8):
         bench.append(sent(sequence))
     bench.log.close()
@@ -185,7 +185,7 @@ def test_corrupt_snapshot_is_skipped(bench: LogBench) -> None:
     assert bench.append(sent(5)).duplicate, "the state must be rebuilt from the batches"
 
 
-def test_snapshots_are_written_on_roll_and_close(bench: LogBench) -> None:
+def test_snapshots_are_written_on_roll_and_close(bench: LogHarness) -> None:
     bench.configure(segment_bytes=250)
     for sequence in range(8):
         bench.append(sent(sequence))

@@ -14,14 +14,14 @@ from blumfeld.storage.errors import SliceLost
 from blumfeld.storage.log.reading import IN_FILE_FROM_BYTES
 from blumfeld.storage.log.results import ReadResult
 from blumfeld.storage.segment.file_slice import FileSlice
-from tests.storage.builders import NOW, LogBench, sized_batch
+from tests.storage.builders import NOW, LogHarness, sized_batch
 
 LARGE = 300_000
 
 
 @pytest.fixture
-def on_disk(tmp_path: Path) -> LogBench:
-    return LogBench(RealDisk(), ManualClock(NOW), str(tmp_path))
+def on_disk(tmp_path: Path) -> LogHarness:
+    return LogHarness(RealDisk(), ManualClock(NOW), str(tmp_path))
 
 
 def bytes_of(result: ReadResult) -> bytes:
@@ -34,16 +34,16 @@ def bytes_of(result: ReadResult) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_slice_equals_an_ordinary_read(on_disk: LogBench, seed: int) -> None:
-    chance = random.Random(seed)
+def test_slice_equals_an_ordinary_read(on_disk: LogHarness, seed: int) -> None:
+    rng = random.Random(seed)
     on_disk.configure(segment_bytes=2_000_000)
     for _ in range(400):
-        on_disk.append(sized_batch(chance.choice((100, 500, 3000, 20_000, 90_000))))
+        on_disk.append(sized_batch(rng.choice((100, 500, 3000, 20_000, 90_000))))
     on_disk.commit()
     in_files = 0
     for _ in range(300):
-        offset, limit = chance.randrange(401), chance.choice((0, 1000, 70_000, LARGE, 1 << 30))
-        upper = chance.choice((None, min(offset + chance.randrange(200), 400)))
+        offset, limit = rng.randrange(401), rng.choice((0, 1000, 70_000, LARGE, 1 << 30))
+        upper = rng.choice((None, min(offset + rng.randrange(200), 400)))
         expected = on_disk.read(offset, limit, upper=upper)
         on_disk.log.hints.clear()
         for _ in range(2):  # first through the index, then through the cached position
@@ -54,7 +54,7 @@ def test_slice_equals_an_ordinary_read(on_disk: LogBench, seed: int) -> None:
     assert in_files > 100
 
 
-def test_uncommitted_records_are_not_returned_as_a_slice(on_disk: LogBench) -> None:
+def test_uncommitted_records_are_not_returned_as_a_slice(on_disk: LogHarness) -> None:
     for _ in range(10):
         on_disk.append(sized_batch(50_000))
     assert not isinstance(on_disk.read(0, in_file=True).records, FileSlice)
@@ -63,7 +63,7 @@ def test_uncommitted_records_are_not_returned_as_a_slice(on_disk: LogBench) -> N
 
 
 @pytest.mark.parametrize("change", ["truncated", "deleted", "offline"])
-def test_slice_is_invalid_after_its_log_changes(on_disk: LogBench, change: str) -> None:
+def test_slice_is_invalid_after_its_log_changes(on_disk: LogHarness, change: str) -> None:
     for _ in range(10):
         on_disk.append(sized_batch(50_000))
     on_disk.commit()
@@ -76,13 +76,13 @@ def test_slice_is_invalid_after_its_log_changes(on_disk: LogBench, change: str) 
     elif change == "deleted":
         on_disk.log.delete_old_segments(lambda segment, _: segment.size > 0, "the test says so")
     else:
-        on_disk.log.home.fail(OSError("broken"), "testing")
+        on_disk.log.log_dir.fail(OSError("broken"), "testing")
     for attempt in (records.check, lambda: records.read(0, 10), lambda: records.is_cached(0, 10)):
         with pytest.raises(SliceLost):
             attempt()
 
 
-def test_externally_truncated_file_invalidates_the_slice(on_disk: LogBench) -> None:
+def test_externally_truncated_file_invalidates_the_slice(on_disk: LogHarness) -> None:
     for _ in range(10):
         on_disk.append(sized_batch(50_000))
     on_disk.commit()
@@ -94,7 +94,7 @@ def test_externally_truncated_file_invalidates_the_slice(on_disk: LogBench) -> N
         records.load(90_000, 20_000)
 
 
-def test_checking_a_slice_does_not_open_its_file(on_disk: LogBench) -> None:
+def test_checking_a_slice_does_not_open_its_file(on_disk: LogHarness) -> None:
     for _ in range(10):
         on_disk.append(sized_batch(50_000))
     on_disk.commit()

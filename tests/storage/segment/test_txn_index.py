@@ -107,9 +107,9 @@ def test_reset_removes_the_file(disk: Disk, path: str) -> None:
 def test_warmed_index_is_served_from_memory(disk: Disk, path: str) -> None:
     filled(disk, path)
     index = TransactionIndex(disk, path, exists=True)
-    assert index.is_cold
-    index.warm()
-    assert not index.is_cold
+    assert index.needs_load
+    index.preload()
+    assert not index.needs_load
     assert (index.reaches(41), index.reaches(42)) == (True, False)
     disk.remove(path)
     assert index.all() == ABORTED, "the file must not be read again"
@@ -133,5 +133,5 @@ def test_entry_appended_during_warming_is_kept(disk: Disk, path: str) -> None:
 
     appended: list[int] = []
     index = TransactionIndex(cast(Any, Slow()), path, exists=True)
-    index.warm()
+    index.preload()
     assert [aborted.producer_id for aborted in index.all()] == [1, 2, 3, 4]

@@ -15,7 +15,7 @@ import importlib
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from blumfeld.broker.middleware.authorization.authorized_request import Asking
+from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
 from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.protocol.keys import ApiKey
 
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Handler
     from blumfeld.security.authorizer import Authorizer
 
-Guard: TypeAlias = Callable[[Asking], Any]
+Guard: TypeAlias = Callable[[AuthorizedRequest], Any]
 
-BEFORE_LOGIN = frozenset({ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
+PRE_AUTHENTICATION_APIS = frozenset({ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
 
-FREE = BEFORE_LOGIN | frozenset(
+UNGUARDED_APIS = PRE_AUTHENTICATION_APIS | frozenset(
     {
         ApiKey.GET_TELEMETRY_SUBSCRIPTIONS,
         ApiKey.PUSH_TELEMETRY,
@@ -135,25 +135,25 @@ class Authorization(Middleware):
         self._authorizer = authorizer
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
-        return handler if key in FREE else stand_before(handler, guard_of(key), self._authorizer)
+        return handler if key in UNGUARDED_APIS else with_guard(handler, load_guard(key), self._authorizer)
 
 
-def guard_of(key: ApiKey) -> Guard:
+def load_guard(key: ApiKey) -> Guard:
     """Import and return the guard of an API."""
     module = importlib.import_module(f"blumfeld.broker.middleware.authorization.{_MODULES[key]}")
     guard: Guard = getattr(module, key.name.lower())
     return guard
 
 
-def stand_before(handler: Handler, guard: Guard, authorizer: Authorizer) -> Handler:
+def with_guard(handler: Handler, guard: Guard, authorizer: Authorizer) -> Handler:
     """Wrap a handler so that its guard authorizes each request first."""
-    access_of = authorizer.access_of
+    access_of = authorizer.permissions_for
 
     def handle(subject: Any, context: Context, request: Any) -> Any:
         peer = context.peer
         access = context.access = access_of(peer.principal, peer.host)
         if access is None:
             return handler(subject, context, request)
-        return guard(Asking(access, subject, context, request, handler))
+        return guard(AuthorizedRequest(access, subject, context, request, handler))
 
     return handle

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.network.rate_limited_log import Complaints
+from blumfeld.broker.network.rate_limited_log import RateLimitedLog
 from blumfeld.config.authorizing import authorization
 from blumfeld.security.authorizer import Authorizer
 
@@ -15,9 +15,11 @@ if TYPE_CHECKING:
 
 def make_authorizer(config: Config, clock: Clock) -> Authorizer:
     """Create the authorizer. It has no ACLs until they are loaded from the metadata."""
-    wanted = authorization(config)
-    assert wanted is not None, "no authorizer is configured"
-    complaints = Complaints(clock)
+    settings = authorization(config)
+    assert settings is not None, "no authorizer is configured"
+    log = RateLimitedLog(clock)
     return Authorizer(
-        wanted.super_users, everybody=wanted.everybody, tell=lambda refusal: complaints.add("refused", "%s", refusal)
+        settings.super_users,
+        allow_if_no_acl=settings.allow_everyone,
+        log_denial=lambda message: log.add("refused", "%s", message),
     )

@@ -13,28 +13,28 @@ from blumfeld.security.acls import Operation, ResourceType
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from blumfeld.broker.middleware.authorization.authorized_request import Asking
+    from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
 
-_REFUSED = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
-_CONFIGS_REFUSED = {
+_DENIED = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+_CONFIGS_DENIED = {
     ConfigResourceType.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     ConfigResourceType.GROUP: ErrorCode.GROUP_AUTHORIZATION_FAILED,
 }
 
 
-def _answered_for_each(asking: Asking) -> Any:
+def _pass_through(call: AuthorizedRequest) -> Any:
     """Pass the request through. The handler filters by permissions, or the controller authorizes the change."""
-    return asking.handle()
+    return call.handle()
 
 
-metadata = describe_topic_partitions = describe_cluster = alter_configs = _answered_for_each
+metadata = describe_topic_partitions = describe_cluster = alter_configs = _pass_through
 
 
-def _cluster(operation: Operation) -> Callable[[Asking], Any]:
+def _cluster(operation: Operation) -> Callable[[AuthorizedRequest], Any]:
     """Return a guard that requires one operation on the cluster."""
 
-    def guard(asking: Asking) -> Any:
-        return asking.handle() if asking.may_with_cluster(operation) else asking.refuse(_REFUSED)
+    def guard(call: AuthorizedRequest) -> Any:
+        return call.handle() if call.may_on_cluster(operation) else call.deny(_DENIED)
 
     return guard
 
@@ -43,11 +43,11 @@ describe_log_dirs = _cluster(Operation.DESCRIBE)
 list_config_resources = _cluster(Operation.DESCRIBE_CONFIGS)
 
 
-def _with_message(operation: Operation) -> Callable[[Asking], Any]:
-    def guard(asking: Asking) -> Any:
-        if asking.may_with_cluster(operation):
-            return asking.handle()
-        return asking.refuse(_REFUSED, error_message=_REFUSED.text)
+def _with_message(operation: Operation) -> Callable[[AuthorizedRequest], Any]:
+    def guard(call: AuthorizedRequest) -> Any:
+        if call.may_on_cluster(operation):
+            return call.handle()
+        return call.deny(_DENIED, error_message=_DENIED.text)
 
     return guard
 
@@ -56,8 +56,12 @@ describe_acls = describe_user_scram_credentials = _with_message(Operation.DESCRI
 describe_client_quotas = _with_message(Operation.DESCRIBE_CONFIGS)
 
 
-def configs(
-    asking: Asking, answered: str, answer: Any, operation_on: Callable[[int], Operation | None], **fields: Any
+def authorize_config_resources(
+    call: AuthorizedRequest,
+    response_field: str,
+    result_type: Any,
+    operation_on: Callable[[int], Operation | None],
+    **fields: Any,
 ) -> Any:
     """Authorize each resource of a config request and pass the authorized ones to the handler.
 
@@ -67,13 +71,13 @@ def configs(
         operation_on: A function that returns the operation required for a resource type, or None for no check.
     """
 
-    def may(resource: Any) -> bool:
+    def is_allowed(resource: Any) -> bool:
         operation = operation_on(resource.resource_type)
-        return operation is None or _may_with_configs(asking, operation, resource)
+        return operation is None or _may_with_configs(call, operation, resource)
 
-    def refuse(resource: Any) -> Any:
-        error = _CONFIGS_REFUSED.get(resource.resource_type, _REFUSED)
-        return answer(
+    def deny(resource: Any) -> Any:
+        error = _CONFIGS_DENIED.get(resource.resource_type, _DENIED)
+        return result_type(
             error_code=error,
             error_message=error.text,
             resource_type=resource.resource_type,
@@ -81,69 +85,69 @@ def configs(
             **fields,
         )
 
-    return asking.part_by_part("resources", answered, may, refuse)
+    return call.handle_authorized_parts("resources", response_field, is_allowed, deny)
 
 
-def _may_with_configs(asking: Asking, operation: Operation, resource: Any) -> bool:
+def _may_with_configs(call: AuthorizedRequest, operation: Operation, resource: Any) -> bool:
     match resource.resource_type:
         case ConfigResourceType.TOPIC:
-            return asking.may_with_topic(operation, resource.resource_name)
+            return call.may_on_topic(operation, resource.resource_name)
         case ConfigResourceType.GROUP:
-            return asking.may(operation, ResourceType.GROUP, resource.resource_name)
+            return call.may(operation, ResourceType.GROUP, resource.resource_name)
         case ConfigResourceType.BROKER | ConfigResourceType.BROKER_LOGGER | ConfigResourceType.CLIENT_METRICS:
-            return asking.may_with_cluster(operation)
+            return call.may_on_cluster(operation)
         case _:
             return True  # the handler rejects unknown resource types
 
 
-def describe_configs(asking: Asking) -> Any:
+def describe_configs(call: AuthorizedRequest) -> Any:
     """Require DESCRIBE_CONFIGS on each topic and group, and on the cluster for other resources."""
-    answer = DescribeConfigsResponse.Result
-    return configs(asking, "results", answer, lambda _: Operation.DESCRIBE_CONFIGS, configs=[])
+    result_type = DescribeConfigsResponse.Result
+    return authorize_config_resources(call, "results", result_type, lambda _: Operation.DESCRIBE_CONFIGS, configs=[])
 
 
-def incremental_alter_configs(asking: Asking) -> Any:
+def incremental_alter_configs(call: AuthorizedRequest) -> Any:
     """Require ALTER_CONFIGS on the cluster for log levels. The controller authorizes all other resources."""
 
     def operation_on(resource_type: int) -> Operation | None:
         return Operation.ALTER_CONFIGS if resource_type == ConfigResourceType.BROKER_LOGGER else None
 
-    return configs(asking, "responses", IncrementalAlterConfigsResponse.Resource, operation_on)
+    return authorize_config_resources(call, "responses", IncrementalAlterConfigsResponse.Resource, operation_on)
 
 
-def describe_delegation_token(asking: Asking) -> Any:
+def describe_delegation_token(call: AuthorizedRequest) -> Any:
     """Show the tokens that the client owns, may renew or may DESCRIBE, or on whose owner it has DESCRIBE_TOKENS."""
-    rules, asker = asking.access.rules, asking.context.principal[:2]
+    rules, principal = call.access.rules, call.context.principal[:2]
 
     def may_see(token: Any) -> bool:
         owner = (token.principal_type, token.principal_name)
         return (
-            asker == owner
-            or any(asker == (renewer.principal_type, renewer.principal_name) for renewer in token.renewers)
-            or rules.allow(Operation.DESCRIBE, ResourceType.DELEGATION_TOKEN, token.token_id)
-            or rules.allow(Operation.DESCRIBE_TOKENS, ResourceType.USER, ":".join(owner))
+            principal == owner
+            or any(principal == (renewer.principal_type, renewer.principal_name) for renewer in token.renewers)
+            or rules.allows(Operation.DESCRIBE, ResourceType.DELEGATION_TOKEN, token.token_id)
+            or rules.allows(Operation.DESCRIBE_TOKENS, ResourceType.USER, ":".join(owner))
         )
 
-    def visible(response: Any) -> Any:
+    def filter_visible(response: Any) -> Any:
         response.tokens = list(filter(may_see, response.tokens))
         return response
 
-    return asking.changed(asking.handle(), visible)
+    return call.map_response(call.handle(), filter_visible)
 
 
-def alter_replica_log_dirs(asking: Asking) -> Any:
+def alter_replica_log_dirs(call: AuthorizedRequest) -> Any:
     """Require ALTER on the cluster."""
-    if asking.may_with_cluster(Operation.ALTER):
-        return asking.handle()
-    answer: Any = type(asking.request).RESPONSE
-    part = answer.Result
-    return answer(
+    if call.may_on_cluster(Operation.ALTER):
+        return call.handle()
+    result_type: Any = type(call.request).RESPONSE
+    part = result_type.Result
+    return result_type(
         results=[
             part(
                 topic_name=topic.name,
-                partitions=[part.Partition(partition_index=index, error_code=_REFUSED) for index in topic.partitions],
+                partitions=[part.Partition(partition_index=index, error_code=_DENIED) for index in topic.partitions],
             )
-            for directory in asking.request.dirs
+            for directory in call.request.dirs
             for topic in directory.topics
         ]
     )

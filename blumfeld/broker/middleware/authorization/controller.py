@@ -15,14 +15,18 @@ from collections.abc import Awaitable, Callable, Mapping
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.broker.middleware.authorization import BEFORE_LOGIN, Guard, guard_of, stand_before
-from blumfeld.broker.middleware.authorization.authorized_request import Asking, sorted_out, woven
-from blumfeld.broker.middleware.authorization.cluster import configs
+from blumfeld.broker.middleware.authorization import PRE_AUTHENTICATION_APIS, Guard, load_guard, with_guard
+from blumfeld.broker.middleware.authorization.authorized_request import (
+    AuthorizedRequest,
+    merge_in_order,
+    split_authorized,
+)
+from blumfeld.broker.middleware.authorization.cluster import authorize_config_resources
 from blumfeld.broker.middleware.chain import Middleware
-from blumfeld.cluster.controller.api_table import SERVED, Answers
-from blumfeld.cluster.controller.error_responses import refusal
+from blumfeld.cluster.controller.api_table import CONTROLLER_APIS, HandlerKind
+from blumfeld.cluster.controller.error_responses import error_response
 from blumfeld.cluster.controller.topic_names import CLUSTER_METADATA_TOPIC
-from blumfeld.cluster.membership.controller_channel import says_not_controller
+from blumfeld.cluster.membership.controller_channel import is_not_controller_error
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
@@ -40,7 +44,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
     from blumfeld.security.authorizer import Authorizer
 
-ON_THE_CLUSTER: Final[Mapping[ApiKey, Operation]] = {
+CLUSTER_OPERATION_BY_API: Final[Mapping[ApiKey, Operation]] = {
     ApiKey.FETCH: Operation.CLUSTER_ACTION,
     ApiKey.FETCH_SNAPSHOT: Operation.CLUSTER_ACTION,
     ApiKey.VOTE: Operation.CLUSTER_ACTION,
@@ -71,8 +75,8 @@ ON_THE_CLUSTER: Final[Mapping[ApiKey, Operation]] = {
 }
 """The cluster operation that each controller API requires."""
 
-_TOPIC_REFUSED: Final = ErrorCode.TOPIC_AUTHORIZATION_FAILED
-_CLUSTER_REFUSED: Final = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+_TOPIC_DENIED: Final = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+_CLUSTER_DENIED: Final = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
 
 class GuardedController:
@@ -80,7 +84,7 @@ class GuardedController:
 
     def __init__(self, controller: QuorumController, authorizer: Authorizer) -> None:
         self._controller = controller
-        self._access_of = authorizer.access_of
+        self._access_of = authorizer.permissions_for
 
     @property
     def is_active(self) -> bool:
@@ -95,126 +99,128 @@ class GuardedController:
         if access is None:
             return await handle(request, context)
         key = type(request).KEY
-        operation = ON_THE_CLUSTER.get(key)
+        operation = CLUSTER_OPERATION_BY_API.get(key)
         if operation is not None:
             if access.may_cluster(operation):
                 return await handle(request, context)
-            return refusal(request, _CLUSTER_REFUSED, _CLUSTER_REFUSED.text)
-        asking = Asking(access, self._controller, context, copy(request), self._handle)
+            return error_response(request, _CLUSTER_DENIED, _CLUSTER_DENIED.text)
+        call = AuthorizedRequest(access, self._controller, context, copy(request), self._handle)
         try:
             if not self.is_active:
                 raise _NotController
-            answer = _GUARDS[key](asking)
-            return await answer if isinstance(answer, Awaitable) else answer
+            reply = _GUARDS[key](call)
+            return await reply if isinstance(reply, Awaitable) else reply
         except _NotController:
-            return refusal(request, ErrorCode.NOT_CONTROLLER)
+            return error_response(request, ErrorCode.NOT_CONTROLLER)
 
     async def _handle(self, _: object, context: ControllerContext, request: Request) -> Any:
         """Call the controller. Raise on NOT_CONTROLLER, which merging with authorization errors would hide."""
-        answer = await self._controller.handle(request, context)
-        if says_not_controller(answer):
+        response = await self._controller.handle(request, context)
+        if is_not_controller_error(response):
             raise _NotController
-        return answer
+        return response
 
 
 class _NotController(Exception):
     """This node is not the active controller."""
 
 
-def _create_topics(asking: Asking) -> Any:
+def _create_topics(call: AuthorizedRequest) -> Any:
     """Require CREATE on the cluster or on each topic. Return a topic's configs only with DESCRIBE_CONFIGS."""
-    rules = asking.access.rules
-    may_all = rules.allow(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
-    counts = Counter(topic.name for topic in asking.request.topics)
+    rules = call.access.rules
+    may_all = rules.allows(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
+    counts = Counter(topic.name for topic in call.request.topics)
 
-    def may(topic: Any) -> bool:
-        wrong = counts[topic.name] > 1 or topic.name == CLUSTER_METADATA_TOPIC  # the controller rejects these
-        return may_all or wrong or asking.may_with_topic(Operation.CREATE, topic.name)
+    def is_allowed(topic: Any) -> bool:
+        is_invalid = counts[topic.name] > 1 or topic.name == CLUSTER_METADATA_TOPIC  # the controller rejects these
+        return may_all or is_invalid or call.may_on_topic(Operation.CREATE, topic.name)
 
-    def discreet(response: Any) -> Any:
+    def hide_configs(response: Any) -> Any:
         for topic in response.topics:
-            told = topic.error_code or rules.allow(Operation.DESCRIBE_CONFIGS, ResourceType.TOPIC, topic.name)
-            if not told:
-                topic.topic_config_error_code = _TOPIC_REFUSED
+            show_configs = topic.error_code or rules.allows(Operation.DESCRIBE_CONFIGS, ResourceType.TOPIC, topic.name)
+            if not show_configs:
+                topic.topic_config_error_code = _TOPIC_DENIED
                 topic.num_partitions = topic.replication_factor = -1
                 topic.configs = []
         return response
 
-    reply = asking.part_by_part(
+    reply = call.handle_authorized_parts(
         "topics",
         "topics",
-        may,
+        is_allowed,
         lambda topic: CreateTopicsResponse.Topic(
-            name=topic.name, error_code=_TOPIC_REFUSED, error_message="Authorization failed."
+            name=topic.name, error_code=_TOPIC_DENIED, error_message="Authorization failed."
         ),
     )
-    return asking.changed(reply, discreet)
+    return call.map_response(reply, hide_configs)
 
 
-def _delete_topics(asking: Asking) -> Any:
+def _delete_topics(call: AuthorizedRequest) -> Any:
     """Require DELETE on the cluster or on each topic. Reveal that a topic exists only to clients with DESCRIBE."""
-    request, rules = asking.request, asking.access.rules
-    if rules.allow(Operation.DELETE, ResourceType.CLUSTER, CLUSTER_NAME):
-        return asking.handle()
-    topics = asking.broker.image.topics
+    request, rules = call.request, call.access.rules
+    if rules.allows(Operation.DELETE, ResourceType.CLUSTER, CLUSTER_NAME):
+        return call.handle()
+    topics = call.broker.image.topics
 
-    def may(name: str | None) -> bool:
-        if name is None or (topics.get(name) is None and asking.sees_topic(name)):
+    def is_allowed(name: str | None) -> bool:
+        if name is None or (topics.get(name) is None and call.is_topic_visible(name)):
             return True
-        return asking.may_with_topic(Operation.DELETE, name)
+        return call.may_on_topic(Operation.DELETE, name)
 
-    def refuse(name: str | None, topic_id: bytes = ZERO_UUID) -> DeleteTopicsResponse.Topic:
+    def deny(name: str | None, topic_id: bytes = ZERO_UUID) -> DeleteTopicsResponse.Topic:
         return DeleteTopicsResponse.Topic(
-            name=name, topic_id=topic_id, error_code=_TOPIC_REFUSED, error_message=_TOPIC_REFUSED.text
+            name=name, topic_id=topic_id, error_code=_TOPIC_DENIED, error_message=_TOPIC_DENIED.text
         )
 
-    def refuse_topic(topic: Any) -> DeleteTopicsResponse.Topic:
-        name = asking.name_of(topic)
-        return refuse(name if topic.name or (name and asking.sees_topic(name)) else None, topic.topic_id)
+    def deny_topic(topic: Any) -> DeleteTopicsResponse.Topic:
+        name = call.topic_name(topic)
+        return deny(name if topic.name or (name and call.is_topic_visible(name)) else None, topic.topic_id)
 
-    request.topic_names, by_name = sorted_out(request.topic_names, may, refuse)
-    request.topics, by_topic = sorted_out(request.topics, lambda topic: may(asking.name_of(topic)), refuse_topic)
-    refused = by_name or by_topic  # a request uses only one of the two fields
+    request.topic_names, by_name = split_authorized(request.topic_names, is_allowed, deny)
+    request.topics, by_topic = split_authorized(
+        request.topics, lambda topic: is_allowed(call.topic_name(topic)), deny_topic
+    )
+    denied = by_name or by_topic  # a request uses only one of the two fields
     if not request.topic_names and not request.topics:
-        return DeleteTopicsResponse(responses=list(refused.values()))
+        return DeleteTopicsResponse(responses=list(denied.values()))
 
-    def whole(response: Any) -> Any:
-        response.responses = woven(response.responses, refused)
+    def merge(response: Any) -> Any:
+        response.responses = merge_in_order(response.responses, denied)
         return response
 
-    return asking.changed(asking.handle(), whole)
+    return call.map_response(call.handle(), merge)
 
 
-def _create_partitions(asking: Asking) -> Any:
+def _create_partitions(call: AuthorizedRequest) -> Any:
     """Require ALTER on each topic."""
-    return asking.part_by_part(
+    return call.handle_authorized_parts(
         "topics",
         "results",
-        lambda topic: asking.may_with_topic(Operation.ALTER, topic.name),
-        lambda topic: CreatePartitionsResponse.Result(name=topic.name, error_code=_TOPIC_REFUSED, error_message=None),
+        lambda topic: call.may_on_topic(Operation.ALTER, topic.name),
+        lambda topic: CreatePartitionsResponse.Result(name=topic.name, error_code=_TOPIC_DENIED, error_message=None),
     )
 
 
-def _alter_configs(asking: Asking) -> Any:
+def _alter_configs(call: AuthorizedRequest) -> Any:
     """Require ALTER_CONFIGS on each topic or group, or on the cluster. Log levels require CLUSTER_ACTION."""
 
     def operation_on(resource_type: int) -> Operation:
         is_logger = resource_type == ConfigResourceType.BROKER_LOGGER
         return Operation.CLUSTER_ACTION if is_logger else Operation.ALTER_CONFIGS
 
-    answer: Any = type(asking.request).RESPONSE
-    return configs(asking, "responses", answer.Resource, operation_on)
+    result_type: Any = type(call.request).RESPONSE
+    return authorize_config_resources(call, "responses", result_type.Resource, operation_on)
 
 
-def _create_delegation_token(asking: Asking) -> Any:
+def _create_delegation_token(call: AuthorizedRequest) -> Any:
     """Require CREATE_TOKENS on the owner, unless the client is the owner or cannot request tokens at all."""
-    request, principal = asking.request, asking.context.principal
+    request, principal = call.request, call.context.principal
     kind, name = request.owner_principal_type, request.owner_principal_name
     if not name or (kind, name) == (principal.kind, principal.name) or principal.by_token or principal == ANONYMOUS:
-        return asking.handle()
-    if asking.may(Operation.CREATE_TOKENS, ResourceType.USER, f"{kind}:{name}"):
-        return asking.handle()
-    return asking.refuse(
+        return call.handle()
+    if call.may(Operation.CREATE_TOKENS, ResourceType.USER, f"{kind}:{name}"):
+        return call.handle()
+    return call.deny(
         ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,
         principal_type=kind,
         principal_name=name,
@@ -236,30 +242,33 @@ class ControllerAuthorization(Middleware):
         self._authorizer = authorizer
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
-        if key in BEFORE_LOGIN or SERVED[key].answers in (Answers.DECIDER, Answers.RAFT):
+        if key in PRE_AUTHENTICATION_APIS or CONTROLLER_APIS[key].handler_kind in (
+            HandlerKind.DECIDER,
+            HandlerKind.RAFT,
+        ):
             return handler
-        return stand_before(handler, guard_of_reading(key), self._authorizer)
+        return with_guard(handler, local_api_guard(key), self._authorizer)
 
 
-def guard_of_reading(key: ApiKey) -> Guard:
+def local_api_guard(key: ApiKey) -> Guard:
     """Return the guard for an API that a controller node serves without the quorum controller."""
-    operation = ON_THE_CLUSTER.get(key)
+    operation = CLUSTER_OPERATION_BY_API.get(key)
     if operation is None:
-        return guard_of(key)
-    return lambda asking: (
-        asking.handle()
-        if asking.may_with_cluster(operation)
-        else refusal(asking.request, _CLUSTER_REFUSED, _CLUSTER_REFUSED.text)
+        return load_guard(key)
+    return lambda call: (
+        call.handle()
+        if call.may_on_cluster(operation)
+        else error_response(call.request, _CLUSTER_DENIED, _CLUSTER_DENIED.text)
     )
 
 
-_GUARDS: Final[Mapping[ApiKey, Callable[[Asking], Any]]] = {
+_GUARDS: Final[Mapping[ApiKey, Callable[[AuthorizedRequest], Any]]] = {
     ApiKey.CREATE_TOPICS: _create_topics,
     ApiKey.DELETE_TOPICS: _delete_topics,
     ApiKey.CREATE_PARTITIONS: _create_partitions,
     ApiKey.ALTER_CONFIGS: _alter_configs,
     ApiKey.INCREMENTAL_ALTER_CONFIGS: _alter_configs,
     ApiKey.CREATE_DELEGATION_TOKEN: _create_delegation_token,
-    ApiKey.RENEW_DELEGATION_TOKEN: Asking.handle,  # the controller checks the owner and renewers
-    ApiKey.EXPIRE_DELEGATION_TOKEN: Asking.handle,
+    ApiKey.RENEW_DELEGATION_TOKEN: AuthorizedRequest.handle,  # the controller checks the owner and renewers
+    ApiKey.EXPIRE_DELEGATION_TOKEN: AuthorizedRequest.handle,
 }

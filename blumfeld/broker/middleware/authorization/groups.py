@@ -17,103 +17,103 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorResponse
 from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 
 if TYPE_CHECKING:
-    from blumfeld.broker.middleware.authorization.authorized_request import Asking
+    from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
 
 _GROUP = ResourceType.GROUP
-_REFUSED = ErrorCode.GROUP_AUTHORIZATION_FAILED
+_DENIED = ErrorCode.GROUP_AUTHORIZATION_FAILED
 _HIDDEN = "The group uses topics that you may not describe."
 
 
-def find_coordinator(asking: Asking) -> Any:
+def find_coordinator(call: AuthorizedRequest) -> Any:
     """Require DESCRIBE on the group or transactional ID, or CLUSTER_ACTION for a share coordinator."""
-    request = asking.request
-    key_type, error = request.key_type, _REFUSED
+    request = call.request
+    key_type, error = request.key_type, _DENIED
     if key_type == CoordinatorType.GROUP:
 
-        def may(key: str) -> bool:
-            return asking.may(Operation.DESCRIBE, _GROUP, key)
+        def is_allowed(key: str) -> bool:
+            return call.may(Operation.DESCRIBE, _GROUP, key)
 
     elif key_type == CoordinatorType.TRANSACTION:
         error = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 
-        def may(key: str) -> bool:
-            return asking.may(Operation.DESCRIBE, ResourceType.TRANSACTIONAL_ID, key)
+        def is_allowed(key: str) -> bool:
+            return call.may(Operation.DESCRIBE, ResourceType.TRANSACTIONAL_ID, key)
 
     else:
         error = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
-        may_all = key_type != CoordinatorType.SHARE or asking.may_with_cluster(Operation.CLUSTER_ACTION)
+        may_all = key_type != CoordinatorType.SHARE or call.may_on_cluster(Operation.CLUSTER_ACTION)
 
-        def may(key: str) -> bool:
+        def is_allowed(key: str) -> bool:
             return may_all
 
-    if asking.context.api_version < FIRST_VERSION_WITH_SEVERAL_KEYS:
-        if may(request.key):
-            return asking.handle()
-        return asking.refuse(error, error_message=error.text, node_id=-1, port=-1)
-    answer = FindCoordinatorResponse.Coordinator
-    return asking.part_by_part(
+    if call.context.api_version < FIRST_VERSION_WITH_SEVERAL_KEYS:
+        if is_allowed(request.key):
+            return call.handle()
+        return call.deny(error, error_message=error.text, node_id=-1, port=-1)
+    result_type = FindCoordinatorResponse.Coordinator
+    return call.handle_authorized_parts(
         "coordinator_keys",
         "coordinators",
-        may,
-        lambda key: answer(key=key, node_id=-1, host="", port=-1, error_code=error, error_message=error.text),
+        is_allowed,
+        lambda key: result_type(key=key, node_id=-1, host="", port=-1, error_code=error, error_message=error.text),
     )
 
 
 # Group membership.
 
 
-def join_group(asking: Asking) -> Any:
+def join_group(call: AuthorizedRequest) -> Any:
     """Require READ on the group."""
-    if asking.may(Operation.READ, _GROUP, asking.request.group_id):
-        return asking.handle()
-    has_null = asking.context.api_version >= FIRST_VERSION_WITH_NULL_PROTOCOL
-    return asking.refuse(_REFUSED, protocol_name=None if has_null else "")
+    if call.may(Operation.READ, _GROUP, call.request.group_id):
+        return call.handle()
+    has_null = call.context.api_version >= FIRST_VERSION_WITH_NULL_PROTOCOL
+    return call.deny(_DENIED, protocol_name=None if has_null else "")
 
 
-def sync_group(asking: Asking) -> Any:
+def sync_group(call: AuthorizedRequest) -> Any:
     """Require READ on the group. A malformed request goes to the handler, which rejects it."""
-    request = asking.request
-    is_wrong = asking.context.api_version >= FIRST_VERSION_WITH_PROTOCOL and None in (
+    request = call.request
+    is_malformed = call.context.api_version >= FIRST_VERSION_WITH_PROTOCOL and None in (
         request.protocol_type,
         request.protocol_name,
     )
-    return asking.handle() if is_wrong else _as_member(asking)
+    return call.handle() if is_malformed else _as_member(call)
 
 
-def _as_member(asking: Asking) -> Any:
+def _as_member(call: AuthorizedRequest) -> Any:
     """Require READ on the group."""
-    if asking.may(Operation.READ, _GROUP, asking.request.group_id):
-        return asking.handle()
-    return asking.refuse(_REFUSED)
+    if call.may(Operation.READ, _GROUP, call.request.group_id):
+        return call.handle()
+    return call.deny(_DENIED)
 
 
 heartbeat = leave_group = _as_member
 
 
-def _subscribing(asking: Asking) -> Any:
+def _subscribing(call: AuthorizedRequest) -> Any:
     """Require READ on the group and DESCRIBE on every subscribed topic."""
-    names = asking.request.subscribed_topic_names
-    return _with_topics(asking, names or ())
+    names = call.request.subscribed_topic_names
+    return _with_topics(call, names or ())
 
 
 consumer_group_heartbeat = share_group_heartbeat = _subscribing
 
 
-def streams_group_heartbeat(asking: Asking) -> Any:
+def streams_group_heartbeat(call: AuthorizedRequest) -> Any:
     """Require READ on the group and DESCRIBE on every topic of the topology.
 
     The handler checks CREATE before it creates internal topics.
     """
-    topology = asking.request.topology
-    return _with_topics(asking, () if topology is None else _topics_of(topology.subtopologies))
+    topology = call.request.topology
+    return _with_topics(call, () if topology is None else _topics_of(topology.subtopologies))
 
 
-def _with_topics(asking: Asking, names: Iterable[str]) -> Any:
-    if not asking.may(Operation.READ, _GROUP, asking.request.group_id):
-        return asking.refuse(_REFUSED)
-    if not all(asking.may_with_topic(Operation.DESCRIBE, name) for name in names):
-        return asking.refuse(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-    return asking.handle()
+def _with_topics(call: AuthorizedRequest, names: Iterable[str]) -> Any:
+    if not call.may(Operation.READ, _GROUP, call.request.group_id):
+        return call.deny(_DENIED)
+    if not all(call.may_on_topic(Operation.DESCRIBE, name) for name in names):
+        return call.deny(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+    return call.handle()
 
 
 def _topics_of(subtopologies: Iterable[Any]) -> Iterator[str]:
@@ -127,79 +127,79 @@ def _topics_of(subtopologies: Iterable[Any]) -> Iterator[str]:
 # Group administration.
 
 
-def list_groups(asking: Asking) -> Any:
+def list_groups(call: AuthorizedRequest) -> Any:
     """List all groups with DESCRIBE on the cluster, otherwise only the groups that the client may describe."""
-    rules = asking.access.rules
-    if rules.allow(Operation.DESCRIBE, ResourceType.CLUSTER, CLUSTER_NAME):
-        return asking.handle()
+    rules = call.access.rules
+    if rules.allows(Operation.DESCRIBE, ResourceType.CLUSTER, CLUSTER_NAME):
+        return call.handle()
 
-    def visible(response: Any) -> Any:
-        response.groups = [g for g in response.groups if rules.allow(Operation.DESCRIBE, _GROUP, g.group_id)]
+    def filter_visible(response: Any) -> Any:
+        response.groups = [g for g in response.groups if rules.allows(Operation.DESCRIBE, _GROUP, g.group_id)]
         return response
 
-    return asking.changed(asking.handle(), visible)
+    return call.map_response(call.handle(), filter_visible)
 
 
-def delete_groups(asking: Asking) -> Any:
+def delete_groups(call: AuthorizedRequest) -> Any:
     """Require DELETE on each group."""
-    return asking.part_by_part(
+    return call.handle_authorized_parts(
         "groups_names",
         "results",
-        lambda group_id: asking.may(Operation.DELETE, _GROUP, group_id),
-        lambda group_id: DeleteGroupsResponse.Result(group_id=group_id, error_code=_REFUSED),
+        lambda group_id: call.may(Operation.DELETE, _GROUP, group_id),
+        lambda group_id: DeleteGroupsResponse.Result(group_id=group_id, error_code=_DENIED),
     )
 
 
-def describe_groups(asking: Asking) -> Any:
+def describe_groups(call: AuthorizedRequest) -> Any:
     """Require DESCRIBE on each group."""
-    return _described(asking, "groups")
+    return _authorize_describe(call, "groups")
 
 
-def consumer_group_describe(asking: Asking) -> Any:
+def consumer_group_describe(call: AuthorizedRequest) -> Any:
     """Require DESCRIBE on each group and on the topics in its current and target assignments."""
-    return _without_hidden(asking, lambda group: _assigned(group, "assignment", "target_assignment"))
+    return _hide_unauthorized_topics(call, lambda group: _assigned(group, "assignment", "target_assignment"))
 
 
-def share_group_describe(asking: Asking) -> Any:
+def share_group_describe(call: AuthorizedRequest) -> Any:
     """Require DESCRIBE on each group and on its assigned topics."""
-    return _without_hidden(asking, lambda group: _assigned(group, "assignment"))
+    return _hide_unauthorized_topics(call, lambda group: _assigned(group, "assignment"))
 
 
-def streams_group_describe(asking: Asking) -> Any:
+def streams_group_describe(call: AuthorizedRequest) -> Any:
     """Require DESCRIBE on each group and on the topics of its topology."""
 
     def topics(group: Any) -> Iterable[str]:
         return () if group.topology is None else _topics_of(group.topology.subtopologies or ())
 
-    return _without_hidden(asking, topics)
+    return _hide_unauthorized_topics(call, topics)
 
 
-def _described(asking: Asking, field: str) -> Any:
-    answer: Any = type(asking.request).RESPONSE
-    return asking.part_by_part(
+def _authorize_describe(call: AuthorizedRequest, field: str) -> Any:
+    result_type: Any = type(call.request).RESPONSE
+    return call.handle_authorized_parts(
         field,
         "groups",
-        lambda group_id: asking.may(Operation.DESCRIBE, _GROUP, group_id),
-        lambda group_id: answer.Group(group_id=group_id, error_code=_REFUSED),
+        lambda group_id: call.may(Operation.DESCRIBE, _GROUP, group_id),
+        lambda group_id: result_type.Group(group_id=group_id, error_code=_DENIED),
     )
 
 
-def _without_hidden(asking: Asking, topics_of: Callable[[Any], Iterable[str]]) -> Any:
-    answer = _described(asking, "group_ids")
-    if asking.access.rules.allow_everywhere(Operation.DESCRIBE, ResourceType.TOPIC):
-        return answer
+def _hide_unauthorized_topics(call: AuthorizedRequest, topics_of: Callable[[Any], Iterable[str]]) -> Any:
+    reply = _authorize_describe(call, "group_ids")
+    if call.access.rules.allows_all(Operation.DESCRIBE, ResourceType.TOPIC):
+        return reply
 
     def shown(group: Any) -> Any:
-        if all(map(asking.sees_topic, topics_of(group))):
+        if all(map(call.is_topic_visible, topics_of(group))):
             return group
         error = ErrorCode.TOPIC_AUTHORIZATION_FAILED
         return type(group)(group_id=group.group_id, error_code=error, error_message=_HIDDEN)
 
-    def visible(response: Any) -> Any:
+    def filter_visible(response: Any) -> Any:
         response.groups = [shown(group) for group in response.groups]
         return response
 
-    return asking.changed(answer, visible)
+    return call.map_response(reply, filter_visible)
 
 
 def _assigned(group: Any, *fields: str) -> Iterator[str]:

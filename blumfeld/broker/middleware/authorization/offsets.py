@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.broker.api.offset_fetch import FIRST_VERSION_WITH_SEVERAL_GROUPS, FIRST_VERSION_WITH_TOP_LEVEL_ERROR
-from blumfeld.broker.middleware.authorization.authorized_request import sorted_out, woven
-from blumfeld.coordinator.group.offsets import refused_commit
+from blumfeld.broker.middleware.authorization.authorized_request import merge_in_order, split_authorized
+from blumfeld.coordinator.group.offsets import commit_response
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsResponse
 from blumfeld.protocol.messages.delete_share_group_offsets import DeleteShareGroupOffsetsResponse
@@ -18,106 +18,108 @@ from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitResponse
 from blumfeld.security.acls import Operation, ResourceType
 
 if TYPE_CHECKING:
-    from blumfeld.broker.middleware.authorization.authorized_request import Asking
+    from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
 
-_GROUP_REFUSED = ErrorCode.GROUP_AUTHORIZATION_FAILED
-_TOPIC_REFUSED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+_GROUP_DENIED = ErrorCode.GROUP_AUTHORIZATION_FAILED
+_TOPIC_DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
-def offset_commit(asking: Asking) -> Any:
+def offset_commit(call: AuthorizedRequest) -> Any:
     """Require READ on the group and on each topic."""
-    if not asking.may(Operation.READ, ResourceType.GROUP, asking.request.group_id):
-        return refused_commit(asking.request, _GROUP_REFUSED)
-    return _commit(asking, OffsetCommitResponse)
+    if not call.may(Operation.READ, ResourceType.GROUP, call.request.group_id):
+        return commit_response(call.request, _GROUP_DENIED)
+    return _commit(call, OffsetCommitResponse)
 
 
-def txn_offset_commit(asking: Asking) -> Any:
+def txn_offset_commit(call: AuthorizedRequest) -> Any:
     """Require WRITE on the transactional ID, and READ on the group and on each topic."""
-    request, error = asking.request, _GROUP_REFUSED
-    if not asking.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, request.transactional_id):
+    request, error = call.request, _GROUP_DENIED
+    if not call.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, request.transactional_id):
         error = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-    elif asking.may(Operation.READ, ResourceType.GROUP, request.group_id):
-        return _commit(asking, TxnOffsetCommitResponse)
-    return TxnOffsetCommitResponse(topics=[_uncommitted(TxnOffsetCommitResponse, t, error) for t in request.topics])
+    elif call.may(Operation.READ, ResourceType.GROUP, request.group_id):
+        return _commit(call, TxnOffsetCommitResponse)
+    return TxnOffsetCommitResponse(topics=[_commit_error(TxnOffsetCommitResponse, t, error) for t in request.topics])
 
 
-def _commit(asking: Asking, response: Any) -> Any:
-    return asking.part_by_part(
+def _commit(call: AuthorizedRequest, response: Any) -> Any:
+    return call.handle_authorized_parts(
         "topics",
         "topics",
-        lambda topic: asking.may_with_topic(Operation.READ, asking.name_of(topic)),
-        lambda topic: _uncommitted(response, topic, _TOPIC_REFUSED),
+        lambda topic: call.may_on_topic(Operation.READ, call.topic_name(topic)),
+        lambda topic: _commit_error(response, topic, _TOPIC_DENIED),
     )
 
 
-def _uncommitted(response: Any, topic: Any, error: ErrorCode) -> Any:
-    answer = response.Topic
-    return answer(
+def _commit_error(response: Any, topic: Any, error: ErrorCode) -> Any:
+    result_type = response.Topic
+    return result_type(
         name=topic.name,
         topic_id=topic.topic_id,
-        partitions=[answer.Partition(partition_index=p.partition_index, error_code=error) for p in topic.partitions],
+        partitions=[
+            result_type.Partition(partition_index=p.partition_index, error_code=error) for p in topic.partitions
+        ],
     )
 
 
-def offset_fetch(asking: Asking) -> Any:
+def offset_fetch(call: AuthorizedRequest) -> Any:
     """Require DESCRIBE on each group and topic. A request for all topics omits the unauthorized ones."""
-    request, version = asking.request, asking.context.api_version
+    request, version = call.request, call.context.api_version
     if version >= FIRST_VERSION_WITH_SEVERAL_GROUPS:
-        answer: Any = OffsetFetchResponse.Group
-        groups, refused = sorted_out(
+        result_type: Any = OffsetFetchResponse.Group
+        groups, denied = split_authorized(
             request.groups,
-            lambda group: asking.may(Operation.DESCRIBE, ResourceType.GROUP, group.group_id),
-            lambda group: answer(group_id=group.group_id, topics=[], error_code=_GROUP_REFUSED),
+            lambda group: call.may(Operation.DESCRIBE, ResourceType.GROUP, group.group_id),
+            lambda group: result_type(group_id=group.group_id, topics=[], error_code=_GROUP_DENIED),
         )
         request.groups = groups
-    elif asking.may(Operation.DESCRIBE, ResourceType.GROUP, request.group_id):
-        answer, groups, refused = OffsetFetchResponse, [request], {}
+    elif call.may(Operation.DESCRIBE, ResourceType.GROUP, request.group_id):
+        result_type, groups, denied = OffsetFetchResponse, [request], {}
     elif version >= FIRST_VERSION_WITH_TOP_LEVEL_ERROR:
-        return asking.refuse(_GROUP_REFUSED)
+        return call.deny(_GROUP_DENIED)
     else:
-        return OffsetFetchResponse(topics=[_unfetched(OffsetFetchResponse, t, _GROUP_REFUSED) for t in request.topics])
-    hidden = [_take_out_hidden(asking, group, answer) for group in groups]
+        return OffsetFetchResponse(topics=[_fetch_error(OffsetFetchResponse, t, _GROUP_DENIED) for t in request.topics])
+    hidden = [_remove_denied_topics(call, group, result_type) for group in groups]
 
-    def whole(response: Any) -> Any:
-        for group, refused_topics in zip(response.groups or [response], hidden, strict=bool(groups)):
+    def merge(response: Any) -> Any:
+        for group, denied_topics in zip(response.groups or [response], hidden, strict=bool(groups)):
             if group.error_code:
                 continue
-            if refused_topics is None:
-                group.topics = [topic for topic in group.topics if _is_seen(asking, topic)]
+            if denied_topics is None:
+                group.topics = [topic for topic in group.topics if _is_visible(call, topic)]
             else:
-                group.topics = woven(group.topics, refused_topics)
-        if refused:
-            response.groups = woven(response.groups, refused)
+                group.topics = merge_in_order(group.topics, denied_topics)
+        if denied:
+            response.groups = merge_in_order(response.groups, denied)
         return response
 
-    return asking.changed(asking.handle() if groups else OffsetFetchResponse(), whole)
+    return call.map_response(call.handle() if groups else OffsetFetchResponse(), merge)
 
 
-def _take_out_hidden(asking: Asking, group: Any, answer: Any) -> dict[int, Any] | None:
+def _remove_denied_topics(call: AuthorizedRequest, group: Any, result_type: Any) -> dict[int, Any] | None:
     """Remove unauthorized topics from the request and return their errors, or None if it requests all topics."""
     if group.topics is None:
         return None
-    group.topics, refused = sorted_out(
+    group.topics, denied = split_authorized(
         group.topics,
-        lambda topic: asking.may_with_topic(Operation.DESCRIBE, _name(asking, topic)),
-        lambda topic: _unfetched(answer, topic, _TOPIC_REFUSED),
+        lambda topic: call.may_on_topic(Operation.DESCRIBE, _name(call, topic)),
+        lambda topic: _fetch_error(result_type, topic, _TOPIC_DENIED),
     )
-    return refused
+    return denied
 
 
-def _is_seen(asking: Asking, topic: Any) -> bool:
-    name = _name(asking, topic)
-    return name is None or asking.sees_topic(name)
+def _is_visible(call: AuthorizedRequest, topic: Any) -> bool:
+    name = _name(call, topic)
+    return name is None or call.is_topic_visible(name)
 
 
-def _name(asking: Asking, topic: Any) -> str | None:
+def _name(call: AuthorizedRequest, topic: Any) -> str | None:
     """Return a topic's name. The single-group request format has no topic IDs."""
-    return topic.name if not hasattr(topic, "topic_id") else asking.name_of(topic)
+    return topic.name if not hasattr(topic, "topic_id") else call.topic_name(topic)
 
 
-def _unfetched(answer: Any, topic: Any, error: ErrorCode) -> Any:
-    part = answer.Topic
-    refused = part(
+def _fetch_error(result_type: Any, topic: Any, error: ErrorCode) -> Any:
+    part = result_type.Topic
+    denied = part(
         name=topic.name,
         partitions=[
             part.Partition(partition_index=index, committed_offset=-1, metadata="", error_code=error)
@@ -125,23 +127,24 @@ def _unfetched(answer: Any, topic: Any, error: ErrorCode) -> Any:
         ],
     )
     if hasattr(topic, "topic_id"):
-        refused.topic_id = topic.topic_id
-    return refused
+        denied.topic_id = topic.topic_id
+    return denied
 
 
-def offset_delete(asking: Asking) -> Any:
+def offset_delete(call: AuthorizedRequest) -> Any:
     """Require DELETE on the group and READ on each topic."""
-    if not asking.may(Operation.DELETE, ResourceType.GROUP, asking.request.group_id):
-        return asking.refuse(_GROUP_REFUSED)
-    answer = OffsetDeleteResponse.Topic
-    return asking.part_by_part(
+    if not call.may(Operation.DELETE, ResourceType.GROUP, call.request.group_id):
+        return call.deny(_GROUP_DENIED)
+    result_type = OffsetDeleteResponse.Topic
+    return call.handle_authorized_parts(
         "topics",
         "topics",
-        lambda topic: asking.may_with_topic(Operation.READ, topic.name),
-        lambda topic: answer(
+        lambda topic: call.may_on_topic(Operation.READ, topic.name),
+        lambda topic: result_type(
             name=topic.name,
             partitions=[
-                answer.Partition(partition_index=p.partition_index, error_code=_TOPIC_REFUSED) for p in topic.partitions
+                result_type.Partition(partition_index=p.partition_index, error_code=_TOPIC_DENIED)
+                for p in topic.partitions
             ],
         ),
     )
@@ -150,29 +153,29 @@ def offset_delete(asking: Asking) -> Any:
 # Share groups.
 
 
-def describe_share_group_offsets(asking: Asking) -> Any:
+def describe_share_group_offsets(call: AuthorizedRequest) -> Any:
     """Require DESCRIBE on each group and topic."""
-    answer = DescribeShareGroupOffsetsResponse.Group
+    result_type = DescribeShareGroupOffsetsResponse.Group
     hidden: dict[str, dict[int, Any] | None] = {}
 
-    def may(group: Any) -> bool:
-        if not asking.may(Operation.DESCRIBE, ResourceType.GROUP, group.group_id):
+    def is_allowed(group: Any) -> bool:
+        if not call.may(Operation.DESCRIBE, ResourceType.GROUP, group.group_id):
             return False
         hidden[group.group_id] = None
         if group.topics is not None:
-            group.topics, hidden[group.group_id] = sorted_out(
+            group.topics, hidden[group.group_id] = split_authorized(
                 group.topics,
-                lambda topic: asking.may_with_topic(Operation.DESCRIBE, topic.topic_name),
-                lambda topic: answer.Topic(
+                lambda topic: call.may_on_topic(Operation.DESCRIBE, topic.topic_name),
+                lambda topic: result_type.Topic(
                     topic_name=topic.topic_name,
                     topic_id=bytes(16),
                     partitions=[
-                        answer.Topic.Partition(
+                        result_type.Topic.Partition(
                             partition_index=index,
                             start_offset=-1,
                             leader_epoch=0,
-                            error_code=_TOPIC_REFUSED,
-                            error_message=_TOPIC_REFUSED.text,
+                            error_code=_TOPIC_DENIED,
+                            error_message=_TOPIC_DENIED.text,
                         )
                         for index in topic.partitions
                     ],
@@ -180,38 +183,41 @@ def describe_share_group_offsets(asking: Asking) -> Any:
             )
         return True
 
-    def whole(response: Any) -> Any:
+    def merge(response: Any) -> Any:
         for group in response.groups:
             if group.group_id not in hidden or group.error_code:
                 continue
-            refused = hidden[group.group_id]
-            if refused is None:
-                group.topics = [topic for topic in group.topics if asking.sees_topic(topic.topic_name)]
+            denied = hidden[group.group_id]
+            if denied is None:
+                group.topics = [topic for topic in group.topics if call.is_topic_visible(topic.topic_name)]
             else:
-                group.topics = woven(group.topics, refused)
+                group.topics = merge_in_order(group.topics, denied)
         return response
 
-    reply = asking.part_by_part(
-        "groups", "groups", may, lambda group: answer(group_id=group.group_id, topics=[], error_code=_GROUP_REFUSED)
+    reply = call.handle_authorized_parts(
+        "groups",
+        "groups",
+        is_allowed,
+        lambda group: result_type(group_id=group.group_id, topics=[], error_code=_GROUP_DENIED),
     )
-    return asking.changed(reply, whole)
+    return call.map_response(reply, merge)
 
 
-def alter_share_group_offsets(asking: Asking) -> Any:
+def alter_share_group_offsets(call: AuthorizedRequest) -> Any:
     """Require READ on the group and on each topic."""
-    if not asking.may(Operation.READ, ResourceType.GROUP, asking.request.group_id):
-        return asking.refuse(_GROUP_REFUSED, error_message=_GROUP_REFUSED.text)
-    answer = AlterShareGroupOffsetsResponse.Topic
-    return asking.part_by_part(
+    if not call.may(Operation.READ, ResourceType.GROUP, call.request.group_id):
+        return call.deny(_GROUP_DENIED, error_message=_GROUP_DENIED.text)
+    result_type = AlterShareGroupOffsetsResponse.Topic
+    return call.handle_authorized_parts(
         "topics",
         "responses",
-        lambda topic: asking.may_with_topic(Operation.READ, topic.topic_name),
-        lambda topic: answer(
+        lambda topic: call.may_on_topic(Operation.READ, topic.topic_name),
+        lambda topic: result_type(
             topic_name=topic.topic_name,
             topic_id=bytes(16),
             partitions=[
-                answer.Partition(
-                    partition_index=p.partition_index, error_code=_TOPIC_REFUSED, error_message=_TOPIC_REFUSED.text
+                result_type.Partition(
+                    partition_index=p.partition_index, error_code=_TOPIC_DENIED, error_message=_TOPIC_DENIED.text
                 )
                 for p in topic.partitions
             ],
@@ -219,20 +225,20 @@ def alter_share_group_offsets(asking: Asking) -> Any:
     )
 
 
-def delete_share_group_offsets(asking: Asking) -> Any:
+def delete_share_group_offsets(call: AuthorizedRequest) -> Any:
     """Require DELETE on the group and READ on each topic."""
-    if not asking.may(Operation.DELETE, ResourceType.GROUP, asking.request.group_id):
-        return asking.refuse(_GROUP_REFUSED, error_message=_GROUP_REFUSED.text)
-    answer = DeleteShareGroupOffsetsResponse.Topic
-    return asking.part_by_part(
+    if not call.may(Operation.DELETE, ResourceType.GROUP, call.request.group_id):
+        return call.deny(_GROUP_DENIED, error_message=_GROUP_DENIED.text)
+    result_type = DeleteShareGroupOffsetsResponse.Topic
+    return call.handle_authorized_parts(
         "topics",
         "responses",
-        lambda topic: asking.may_with_topic(Operation.READ, topic.topic_name),
-        lambda topic: answer(
+        lambda topic: call.may_on_topic(Operation.READ, topic.topic_name),
+        lambda topic: result_type(
             topic_name=topic.topic_name,
             topic_id=bytes(16),
-            error_code=_TOPIC_REFUSED,
-            error_message=_TOPIC_REFUSED.text,
+            error_code=_TOPIC_DENIED,
+            error_message=_TOPIC_DENIED.text,
         ),
-        asks_for_nothing=True,
+        always_handle=True,
     )

@@ -8,28 +8,28 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.security.acls import Operation, ResourceType
 
 if TYPE_CHECKING:
-    from blumfeld.broker.middleware.authorization.authorized_request import Asking
+    from blumfeld.broker.middleware.authorization.authorized_request import AuthorizedRequest
 
 
-def _as_member(asking: Asking) -> Any:
+def _as_member(call: AuthorizedRequest) -> Any:
     """Require READ on the group. The handler checks READ on each topic in the share session."""
-    group_id = asking.request.group_id
-    if group_id is None or asking.may(Operation.READ, ResourceType.GROUP, group_id):
-        return asking.handle()
-    return asking.refuse(ErrorCode.GROUP_AUTHORIZATION_FAILED)
+    group_id = call.request.group_id
+    if group_id is None or call.may(Operation.READ, ResourceType.GROUP, group_id):
+        return call.handle()
+    return call.deny(ErrorCode.GROUP_AUTHORIZATION_FAILED)
 
 
 share_fetch = share_acknowledge = _as_member
 
 
-def _as_broker(asking: Asking) -> Any:
+def _as_broker(call: AuthorizedRequest) -> Any:
     """Require CLUSTER_ACTION on the cluster."""
-    if asking.may_with_cluster(Operation.CLUSTER_ACTION):
-        return asking.handle()
+    if call.may_on_cluster(Operation.CLUSTER_ACTION):
+        return call.handle()
     error = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
-    answer: Any = type(asking.request).RESPONSE
-    part = answer.Topic
-    return answer(
+    result_type: Any = type(call.request).RESPONSE
+    part = result_type.Topic
+    return result_type(
         results=[
             part(
                 topic_id=topic.topic_id,
@@ -38,7 +38,7 @@ def _as_broker(asking: Asking) -> Any:
                     for p in topic.partitions
                 ],
             )
-            for topic in asking.request.topics
+            for topic in call.request.topics
         ]
     )
 

@@ -12,13 +12,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
-from blumfeld.cluster.controller.error_responses import refusal
+from blumfeld.cluster.controller.decision import (
+    MAX_RECORDS_PER_OPERATION,
+    NO_ERROR,
+    ApiError,
+    ControllerState,
+    Decision,
+)
+from blumfeld.cluster.controller.error_responses import error_response
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_acls import CreateAclsRequest, CreateAclsResponse
 from blumfeld.protocol.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
 from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord, RemoveAccessControlEntryRecord
-from blumfeld.security.acls import CLUSTER_NAME, Filter, Operation, PatternType, Permission, ResourceType
+from blumfeld.security.acls import CLUSTER_NAME, AclFilter, Operation, PatternType, Permission, ResourceType
 
 if TYPE_CHECKING:
     from blumfeld.protocol.messages.describe_acls import DescribeAclsRequest
@@ -26,8 +32,8 @@ if TYPE_CHECKING:
 
 _Rule = tuple[int, str, int, str, str, int, int]
 
-WITHOUT_AUTHORIZER: Final = "No Authorizer is configured."
-_CONCRETE: Final = {
+NO_AUTHORIZER_MESSAGE: Final = "No Authorizer is configured."
+_ENUM_FIELDS: Final = {
     "resource type": (ResourceType, ResourceType.TOPIC),
     "pattern type": (PatternType, PatternType.LITERAL),
     "operation": (Operation, Operation.ALL),
@@ -36,24 +42,24 @@ _CONCRETE: Final = {
 """The enum fields of an ACL, each with its lowest value that is valid outside a filter."""
 
 
-def create_acls(turn: Turn, request: CreateAclsRequest) -> Decision[CreateAclsResponse]:
+def create_acls(state: ControllerState, request: CreateAclsRequest) -> Decision[CreateAclsResponse]:
     """Create every valid ACL in the request. Creating an ACL that already exists is not an error."""
-    if not turn.settings.has_authorizer:
-        return Decision([], refusal(request, ErrorCode.SECURITY_DISABLED, WITHOUT_AUTHORIZER))  # type: ignore[arg-type]
-    results, wanted = [], dict[_Rule, CreateAclsRequest.Creation]()
+    if not state.settings.has_authorizer:
+        return Decision([], error_response(request, ErrorCode.SECURITY_DISABLED, NO_AUTHORIZER_MESSAGE))  # type: ignore[arg-type]
+    results, requested = [], dict[_Rule, CreateAclsRequest.Creation]()
     for creation in request.creations:
-        error = _why_not(creation)
+        error = _validate(creation)
         results.append(CreateAclsResponse.Result(error_code=error.code, error_message=error.message))
         if not error.is_failure:
-            wanted[_rule(creation)] = creation
-    for rule in _existing(turn.image.security.acls, {creation.principal for creation in wanted.values()}):
-        wanted.pop(rule, None)
-    if len(wanted) > MAX_RECORDS_PER_OPERATION:
+            requested[_rule(creation)] = creation
+    for rule in _existing(state.image.security.acls, {creation.principal for creation in requested.values()}):
+        requested.pop(rule, None)
+    if len(requested) > MAX_RECORDS_PER_OPERATION:
         message = f"Cannot create more than {MAX_RECORDS_PER_OPERATION} ACLs in one request. Split the request."
-        return Decision([], refusal(request, ErrorCode.INVALID_REQUEST, message))  # type: ignore[arg-type]
+        return Decision([], error_response(request, ErrorCode.INVALID_REQUEST, message))  # type: ignore[arg-type]
     records: list[Record] = [
         AccessControlEntryRecord(
-            id=turn.entropy.uuid(),
+            id=state.entropy.uuid(),
             resource_type=creation.resource_type,
             resource_name=creation.resource_name,
             pattern_type=creation.resource_pattern_type,
@@ -62,18 +68,20 @@ def create_acls(turn: Turn, request: CreateAclsRequest) -> Decision[CreateAclsRe
             operation=creation.operation,
             permission_type=creation.permission_type,
         )
-        for creation in wanted.values()
+        for creation in requested.values()
     ]
     return Decision(records, CreateAclsResponse(results=results))
 
 
-def are_new(acls: Mapping[bytes, AccessControlEntryRecord], creations: Iterable[CreateAclsRequest.Creation]) -> bool:
+def any_missing(
+    acls: Mapping[bytes, AccessControlEntryRecord], creations: Iterable[CreateAclsRequest.Creation]
+) -> bool:
     """Return whether at least one of the requested ACLs does not exist yet."""
-    wanted = {_rule(creation): creation.principal for creation in creations}
-    return not wanted.keys() <= set(_existing(acls, set(wanted.values())))
+    requested = {_rule(creation): creation.principal for creation in creations}
+    return not requested.keys() <= set(_existing(acls, set(requested.values())))
 
 
-def are_gone(
+def all_deleted(
     acls: Mapping[bytes, AccessControlEntryRecord], deleted: Sequence[DeleteAclsResponse.FilterResult.MatchingAcl]
 ) -> bool:
     """Return whether all of the deleted ACLs are absent from `acls`."""
@@ -84,16 +92,16 @@ def are_gone(
     return rules.isdisjoint(_existing(acls, {acl.principal for acl in deleted}))
 
 
-def _why_not(creation: CreateAclsRequest.Creation) -> ApiError:
+def _validate(creation: CreateAclsRequest.Creation) -> ApiError:
     numbers = (
         creation.resource_type,
         creation.resource_pattern_type,
         creation.operation,
         creation.permission_type,
     )
-    for (what, (kinds, first)), number in zip(_CONCRETE.items(), numbers, strict=True):
-        if not first <= number <= max(kinds):
-            return _invalid(f"Invalid {what} {kinds(number).name if number in tuple(kinds) else number}")
+    for (field_name, (enum_type, minimum)), number in zip(_ENUM_FIELDS.items(), numbers, strict=True):
+        if not minimum <= number <= max(enum_type):
+            return _invalid(f"Invalid {field_name} {enum_type(number).name if number in tuple(enum_type) else number}")
     if creation.resource_type == ResourceType.CLUSTER and creation.resource_name != CLUSTER_NAME:
         return _invalid(f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}")
     if not creation.resource_name:
@@ -127,62 +135,64 @@ def _existing(acls: Mapping[bytes, AccessControlEntryRecord], principals: set[st
     ]
 
 
-def delete_acls(turn: Turn, request: DeleteAclsRequest) -> Decision[DeleteAclsResponse]:
+def delete_acls(state: ControllerState, request: DeleteAclsRequest) -> Decision[DeleteAclsResponse]:
     """Delete every ACL that matches a filter. Several filters may match the same ACL."""
-    if not turn.settings.has_authorizer:
-        return Decision([], refusal(request, ErrorCode.SECURITY_DISABLED, WITHOUT_AUTHORIZER))  # type: ignore[arg-type]
-    acls = turn.image.security.acls
+    if not state.settings.has_authorizer:
+        return Decision([], error_response(request, ErrorCode.SECURITY_DISABLED, NO_AUTHORIZER_MESSAGE))  # type: ignore[arg-type]
+    acls = state.image.security.acls
     by_name: dict[str, list[AccessControlEntryRecord]] = {}
     for acl in acls.values():
         by_name.setdefault(acl.resource_name, []).append(acl)
-    results, gone = [], dict[bytes, None]()
-    for wanted in request.filters:
-        error = _why_not_filter(wanted)
+    results, deleted_ids = [], dict[bytes, None]()
+    for requested in request.filters:
+        error = _validate_filter(requested)
         matching = []
         if not error.is_failure:
-            found = filter_of(wanted)
-            is_exact = found.resource_name is not None and found.pattern_type != PatternType.MATCH
-            some = by_name.get(found.resource_name or "", ()) if is_exact else acls.values()
-            matching = [acl for acl in some if found.matches(acl)]
-            gone.update(dict.fromkeys(acl.id for acl in matching))
+            acl_filter = to_acl_filter(requested)
+            is_exact = acl_filter.resource_name is not None and acl_filter.pattern_type != PatternType.MATCH
+            candidates = by_name.get(acl_filter.resource_name or "", ()) if is_exact else acls.values()
+            matching = [acl for acl in candidates if acl_filter.matches(acl)]
+            deleted_ids.update(dict.fromkeys(acl.id for acl in matching))
         results.append(
             DeleteAclsResponse.FilterResult(
-                error_code=error.code, error_message=error.message, matching_acls=list(map(_shown, matching))
+                error_code=error.code, error_message=error.message, matching_acls=list(map(_to_matching_acl, matching))
             )
         )
-    if len(gone) > MAX_RECORDS_PER_OPERATION:
+    if len(deleted_ids) > MAX_RECORDS_PER_OPERATION:
         message = f"Cannot delete more than {MAX_RECORDS_PER_OPERATION} ACLs in one request. Use narrower filters."
-        return Decision([], refusal(request, ErrorCode.INVALID_REQUEST, message))  # type: ignore[arg-type]
-    return Decision([RemoveAccessControlEntryRecord(id=i) for i in gone], DeleteAclsResponse(filter_results=results))
-
-
-def _why_not_filter(wanted: DeleteAclsRequest.Filter) -> ApiError:
-    numbers = (
-        wanted.resource_type_filter,
-        wanted.pattern_type_filter,
-        wanted.operation,
-        wanted.permission_type,
+        return Decision([], error_response(request, ErrorCode.INVALID_REQUEST, message))  # type: ignore[arg-type]
+    return Decision(
+        [RemoveAccessControlEntryRecord(id=i) for i in deleted_ids], DeleteAclsResponse(filter_results=results)
     )
-    for (what, (kinds, _)), number in zip(_CONCRETE.items(), numbers, strict=True):
-        if not 1 <= number <= max(kinds):
-            return _invalid(f"Unknown {what} {number} in a filter")
+
+
+def _validate_filter(requested: DeleteAclsRequest.Filter) -> ApiError:
+    numbers = (
+        requested.resource_type_filter,
+        requested.pattern_type_filter,
+        requested.operation,
+        requested.permission_type,
+    )
+    for (field_name, (enum_type, _)), number in zip(_ENUM_FIELDS.items(), numbers, strict=True):
+        if not 1 <= number <= max(enum_type):
+            return _invalid(f"Unknown {field_name} {number} in a filter")
     return NO_ERROR
 
 
-def filter_of(wanted: DeleteAclsRequest.Filter | DescribeAclsRequest) -> Filter:
+def to_acl_filter(requested: DeleteAclsRequest.Filter | DescribeAclsRequest) -> AclFilter:
     """Convert a DeleteAcls filter or a DescribeAcls request to an ACL filter."""
-    return Filter(
-        wanted.resource_type_filter,
-        wanted.resource_name_filter,
-        wanted.pattern_type_filter,
-        wanted.principal_filter,
-        wanted.host_filter,
-        wanted.operation,
-        wanted.permission_type,
+    return AclFilter(
+        requested.resource_type_filter,
+        requested.resource_name_filter,
+        requested.pattern_type_filter,
+        requested.principal_filter,
+        requested.host_filter,
+        requested.operation,
+        requested.permission_type,
     )
 
 
-def _shown(acl: AccessControlEntryRecord) -> DeleteAclsResponse.FilterResult.MatchingAcl:
+def _to_matching_acl(acl: AccessControlEntryRecord) -> DeleteAclsResponse.FilterResult.MatchingAcl:
     return DeleteAclsResponse.FilterResult.MatchingAcl(
         error_code=ErrorCode.NONE,
         error_message=None,

@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller.decision import NO_ERROR, ApiError, Decision, Turn
+from blumfeld.cluster.controller.decision import NO_ERROR, ApiError, ControllerState, Decision
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 from blumfeld.protocol.messages.metadata_log import ClientQuotaRecord
-from blumfeld.security.principal import address
+from blumfeld.security.principal import canonical_address
 from blumfeld.security.quotas.limits import CLIENT_ID, IP, USER
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _INT: Final = ("an INT", float(2**31 - 1))
 _LONG: Final = ("a LONG", float(2**63 - 1))
-_OF_CLIENTS: Final = MappingProxyType(
+_CLIENT_QUOTA_TYPES: Final = MappingProxyType(
     {
         "producer_byte_rate": _LONG,
         "consumer_byte_rate": _LONG,
@@ -30,37 +30,39 @@ _OF_CLIENTS: Final = MappingProxyType(
         "controller_mutation_rate": None,
     }
 )
-_OF_ADDRESSES: Final = MappingProxyType({"connection_creation_rate": _INT})
-_NEARLY_WHOLE: Final = 1e-6
+_IP_QUOTA_TYPES: Final = MappingProxyType({"connection_creation_rate": _INT})
+_INTEGER_TOLERANCE: Final = 1e-6
 
-Kinds = Mapping[str, tuple[str, float] | None]
+QuotaTypes = Mapping[str, tuple[str, float] | None]
 """Maps a quota name to the name and maximum of its integer type, or to None if fractional values are allowed."""
 
 
-def alter_client_quotas(turn: Turn, request: AlterClientQuotasRequest) -> Decision[AlterClientQuotasResponse]:
+def alter_client_quotas(
+    state: ControllerState, request: AlterClientQuotasRequest
+) -> Decision[AlterClientQuotasResponse]:
     """Set and remove the requested quotas. Each entity succeeds or fails independently."""
     results: dict[tuple[tuple[str, str | None], ...], ApiError] = {}
     records: list[Record] = []
     for entry in request.entries:
-        named = {entity.entity_type: entity.entity_name for entity in entry.entity}
-        entity = tuple(sorted(named.items(), key=lambda pair: pair[0]))
-        wanted = {op.key: None if op.remove else op.value for op in entry.ops}
-        if entity in results or len(wanted) < len(entry.ops):
-            results[entity] = _invalid(f"Ignoring duplicate entity {_shown(named)}")
+        components = {entity.entity_type: entity.entity_name for entity in entry.entity}
+        entity = tuple(sorted(components.items(), key=lambda pair: pair[0]))
+        requested = {op.key: None if op.remove else op.value for op in entry.ops}
+        if entity in results or len(requested) < len(entry.ops):
+            results[entity] = _invalid(f"Ignoring duplicate entity {_format_entity(components)}")
             continue
-        made = _alter(named, wanted, turn.image.security.quotas.get(frozenset(entity), {}))
-        if isinstance(made, ApiError):
-            results[entity] = made
+        result = _alter(components, requested, state.image.security.quotas.get(frozenset(entity), {}))
+        if isinstance(result, ApiError):
+            results[entity] = result
         else:
             results[entity] = NO_ERROR
-            records += made
-    told = AlterClientQuotasResponse.Entry
+            records += result
+    entry_type = AlterClientQuotasResponse.Entry
     response = AlterClientQuotasResponse(
         entries=[
-            told(
+            entry_type(
                 error_code=error.code,
                 error_message=error.message,
-                entity=[told.Entity(entity_type=kind, entity_name=name) for kind, name in entity],
+                entity=[entry_type.Entity(entity_type=entity_type, entity_name=name) for entity_type, name in entity],
             )
             for entity, error in results.items()
         ]
@@ -69,15 +71,15 @@ def alter_client_quotas(turn: Turn, request: AlterClientQuotasRequest) -> Decisi
 
 
 def _alter(
-    entity: dict[str, str | None], wanted: Mapping[str, float | None], current: Mapping[str, float]
+    entity: dict[str, str | None], requested: Mapping[str, float | None], current: Mapping[str, float]
 ) -> list[Record] | ApiError:
-    kinds = _kinds(entity)
-    if isinstance(kinds, ApiError):
-        return kinds
+    quota_types = _quota_types(entity)
+    if isinstance(quota_types, ApiError):
+        return quota_types
     records: list[Record] = []
-    for key, value in wanted.items():
+    for key, value in requested.items():
         if value is not None:
-            error = _why_not(kinds, key, value)
+            error = _validate(quota_types, key, value)
             if error is not None:
                 return _invalid(error)
         if value != current.get(key):
@@ -92,36 +94,36 @@ def _alter(
     return records
 
 
-def _kinds(entity: dict[str, str | None]) -> Kinds | ApiError:
+def _quota_types(entity: dict[str, str | None]) -> QuotaTypes | ApiError:
     """Return the quota types that are valid for the entity, or an error if the entity is invalid."""
     if not entity:
         return _invalid("Invalid empty client quota entity")
-    for kind, name in entity.items():
-        if kind not in (USER, CLIENT_ID, IP):
-            return _invalid(f"Unhandled client quota entity type: {kind}")
+    for entity_type, name in entity.items():
+        if entity_type not in (USER, CLIENT_ID, IP):
+            return _invalid(f"Unhandled client quota entity type: {entity_type}")
         if name == "":
-            return _invalid(f"Empty {kind} not supported")
+            return _invalid(f"Empty {entity_type} not supported")
     if IP not in entity:
-        return _OF_CLIENTS
+        return _CLIENT_QUOTA_TYPES
     if len(entity) > 1:
         return _invalid("Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId")
     name = entity[IP]
-    if name is not None and address(name) is None:
+    if name is not None and canonical_address(name) is None:
         return _invalid(f"{name} is not a valid IP address. Host names are not resolved; specify an address.")
-    return _OF_ADDRESSES
+    return _IP_QUOTA_TYPES
 
 
-def _why_not(kinds: Kinds, key: str, value: float) -> str | None:
-    if key not in kinds:
+def _validate(quota_types: QuotaTypes, key: str, value: float) -> str | None:
+    if key not in quota_types:
         return f"Invalid configuration key {key}"
     if not value > 0:
         return f"Quota {key} must be greater than 0"
-    whole = kinds[key]
-    if whole is not None:
-        name, most = whole
-        if value > most:
+    integer_type = quota_types[key]
+    if integer_type is not None:
+        name, maximum = integer_type
+        if value > maximum:
             return f"Proposed value for {key} is too large for {name}."
-        if value % 1 > _NEARLY_WHOLE:
+        if value % 1 > _INTEGER_TOLERANCE:
             return f"{key} cannot be a fractional value."
     return None
 
@@ -130,6 +132,6 @@ def _invalid(message: str) -> ApiError:
     return ApiError(ErrorCode.INVALID_REQUEST, message)
 
 
-def _shown(entity: dict[str, str | None]) -> str:
-    names = ", ".join(f"{kind}={'null' if name is None else name}" for kind, name in entity.items())
+def _format_entity(entity: dict[str, str | None]) -> str:
+    names = ", ".join(f"{entity_type}={'null' if name is None else name}" for entity_type, name in entity.items())
     return f"ClientQuotaEntity(entries={{{names}}})"

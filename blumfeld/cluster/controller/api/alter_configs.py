@@ -18,9 +18,15 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.config_rules import is_list, type_name
-from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
+from blumfeld.cluster.controller.decision import (
+    MAX_RECORDS_PER_OPERATION,
+    NO_ERROR,
+    ApiError,
+    ControllerState,
+    Decision,
+)
 from blumfeld.cluster.controller.default_replication import MIN_ISR, TARGET_MIN_ISR, TARGETS
-from blumfeld.cluster.controller.min_isr import after_changes, why_not
+from blumfeld.cluster.controller.min_isr import clear_elr_records, validate_min_isr_change
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
@@ -48,19 +54,19 @@ class Operation(IntEnum):
 
 
 def incremental_alter_configs(
-    turn: Turn, request: IncrementalAlterConfigsRequest
+    state: ControllerState, request: IncrementalAlterConfigsRequest
 ) -> Decision[IncrementalAlterConfigsResponse]:
     """Set, delete, append to and subtract from configs (KIP-339)."""
     records: list[Record] = []
     responses: list[IncrementalAlterConfigsResponse.Resource] = []
-    counts = Counter((wanted.resource_type, wanted.resource_name) for wanted in request.resources)
-    for wanted in request.resources:
-        resource = ConfigResource(wanted.resource_type, wanted.resource_name)
-        error = _why_not_this_resource(resource, counts[resource])
+    counts = Counter((requested.resource_type, requested.resource_name) for requested in request.resources)
+    for requested in request.resources:
+        resource = ConfigResource(requested.resource_type, requested.resource_name)
+        error = _validate_resource(resource, counts[resource])
         if not error.is_failure:
-            default = partial(turn.settings.configs.default, turn.image, resource)
-            changes = incremental_changes(resource, turn.image.configs.of(resource), wanted.configs, default)
-            error = changes if isinstance(changes, ApiError) else _change(turn, resource, changes, records)
+            default = partial(state.settings.configs.default, state.image, resource)
+            changes = incremental_changes(resource, state.image.configs.of(resource), requested.configs, default)
+            error = changes if isinstance(changes, ApiError) else _change(state, resource, changes, records)
         responses.append(
             IncrementalAlterConfigsResponse.Resource(
                 error_code=error.code,
@@ -69,24 +75,24 @@ def incremental_alter_configs(
                 resource_name=resource.name,
             )
         )
-    records += after_changes(turn, records)
+    records += clear_elr_records(state, records)
     return Decision([] if request.validate_only else records, IncrementalAlterConfigsResponse(responses=responses))
 
 
-def alter_configs(turn: Turn, request: AlterConfigsRequest) -> Decision[AlterConfigsResponse]:
+def alter_configs(state: ControllerState, request: AlterConfigsRequest) -> Decision[AlterConfigsResponse]:
     """Replace all configs of each resource. Configs that the request omits are deleted."""
     records: list[Record] = []
     responses: list[AlterConfigsResponse.Resource] = []
-    counts = Counter((wanted.resource_type, wanted.resource_name) for wanted in request.resources)
-    for wanted in request.resources:
-        resource = ConfigResource(wanted.resource_type, wanted.resource_name)
-        error = _why_not_this_resource(resource, counts[resource])
+    counts = Counter((requested.resource_type, requested.resource_name) for requested in request.resources)
+    for requested in request.resources:
+        resource = ConfigResource(requested.resource_type, requested.resource_name)
+        error = _validate_resource(resource, counts[resource])
         if not error.is_failure:
             changes: dict[str, str | None] = {
-                name: None for name in turn.image.configs.of(resource) if name not in TARGETS
+                name: None for name in state.image.configs.of(resource) if name not in TARGETS
             }
-            changes.update({config.name: config.value for config in wanted.configs})
-            error = _change(turn, resource, changes, records)
+            changes.update({config.name: config.value for config in requested.configs})
+            error = _change(state, resource, changes, records)
         responses.append(
             AlterConfigsResponse.Resource(
                 error_code=error.code,
@@ -95,11 +101,11 @@ def alter_configs(turn: Turn, request: AlterConfigsRequest) -> Decision[AlterCon
                 resource_name=resource.name,
             )
         )
-    records += after_changes(turn, records)
+    records += clear_elr_records(state, records)
     return Decision([] if request.validate_only else records, AlterConfigsResponse(responses=responses))
 
 
-def _why_not_this_resource(resource: ConfigResource, count: int) -> ApiError:
+def _validate_resource(resource: ConfigResource, count: int) -> ApiError:
     if count > 1:
         return ApiError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
     if type_name(resource.type) == ConfigResourceType.UNKNOWN.name:
@@ -109,7 +115,7 @@ def _why_not_this_resource(resource: ConfigResource, count: int) -> ApiError:
 
 def incremental_changes(
     resource: ConfigResource,
-    present: Mapping[str, str],
+    current: Mapping[str, str],
     configs: Sequence[IncrementalAlterConfigsRequest.Resource.Config],
     default: Callable[[str], str | None],
 ) -> dict[str, str | None] | ApiError:
@@ -132,17 +138,17 @@ def incremental_changes(
                         ErrorCode.INVALID_CONFIG,
                         f"Can't {operation.name} to key {name} because its type is not LIST.",
                     )
-                standing = present.get(name)
-                changes[name] = _combined(
-                    operation, (default(name) if standing is None else standing) or "", value or ""
+                current_value = current.get(name)
+                changes[name] = _apply_list_operation(
+                    operation, (default(name) if current_value is None else current_value) or "", value or ""
                 )
             case unknown:
                 return ApiError(ErrorCode.INVALID_REQUEST, f"Unknown operations type {unknown}")
     return changes
 
 
-def _combined(operation: Operation, standing: str, value: str) -> str:
-    members = [member for member in standing.split(",") if member]
+def _apply_list_operation(operation: Operation, current_value: str, value: str) -> str:
+    members = [member for member in current_value.split(",") if member]
     for member in value.split(","):
         if operation is Operation.APPEND:
             if member not in members:
@@ -152,47 +158,49 @@ def _combined(operation: Operation, standing: str, value: str) -> str:
     return ",".join(members)
 
 
-def _change(turn: Turn, resource: ConfigResource, changes: Mapping[str, str | None], records: list[Record]) -> ApiError:
+def _change(
+    state: ControllerState, resource: ConfigResource, changes: Mapping[str, str | None], records: list[Record]
+) -> ApiError:
     hidden = next((name for name in changes if name in TARGETS and changes[name] is not None), None)
     if hidden is not None:
         return ApiError(ErrorCode.INVALID_CONFIG, f"Unknown topic config name: {hidden}")
-    error = why_not(turn, resource, changes)
+    error = validate_min_isr_change(state, resource, changes)
     if error.is_failure:
         return error
     is_cordoning = resource.type == ConfigResourceType.BROKER and "cordoned.log.dirs" in changes
-    if is_cordoning and not turn.image.features.has_cordoned_directories:
+    if is_cordoning and not state.image.features.has_cordoned_directories:
         return ApiError(ErrorCode.INVALID_CONFIG, _NO_CORDONING)
-    present = turn.image.configs.of(resource)
-    if MIN_ISR in changes and TARGET_MIN_ISR in present:
+    current = state.image.configs.of(resource)
+    if MIN_ISR in changes and TARGET_MIN_ISR in current:
         changes = {**changes, TARGET_MIN_ISR: None}
-    merged = {**present, **changes}
-    error = turn.settings.configs.validate(
-        turn.image, resource, {name: value for name, value in merged.items() if value is not None}
+    merged = {**current, **changes}
+    error = state.settings.configs.validate(
+        state.image, resource, {name: value for name, value in merged.items() if value is not None}
     )
     if error.is_failure:
         return error
-    error = _why_not_existing(turn, resource)
+    error = _check_resource_exists(state, resource)
     if error.is_failure:
         return error
-    made = [
+    new_records = [
         ConfigRecord(resource_type=resource.type, resource_name=resource.name, name=name, value=value)
         for name, value in changes.items()
-        if value != present.get(name) or resource.type == ConfigResourceType.BROKER
+        if value != current.get(name) or resource.type == ConfigResourceType.BROKER
     ]
-    if len(records) + len(made) > MAX_RECORDS_PER_OPERATION:
+    if len(records) + len(new_records) > MAX_RECORDS_PER_OPERATION:
         return ApiError(ErrorCode.POLICY_VIOLATION, "Excessively large number of configs per request.")
-    records.extend(made)
+    records.extend(new_records)
     return NO_ERROR
 
 
-def _why_not_existing(turn: Turn, resource: ConfigResource) -> ApiError:
+def _check_resource_exists(state: ControllerState, resource: ConfigResource) -> ApiError:
     """Return an error if the topic or broker does not exist. Groups and metrics subscriptions need not exist."""
     if resource.type == ConfigResourceType.TOPIC:
-        if turn.image.topics.get(resource.name) is None:
+        if state.image.topics.get(resource.name) is None:
             return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{resource.name}' does not exist.")
     elif resource.type == ConfigResourceType.BROKER and resource.name:
         broker_id = int(resource.name)
-        known = broker_id in turn.image.cluster.brokers or broker_id in turn.settings.voter_ids
+        known = broker_id in state.image.cluster.brokers or broker_id in state.settings.voter_ids
         if not known:
             return ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"No node with id {broker_id} found.")
     return NO_ERROR

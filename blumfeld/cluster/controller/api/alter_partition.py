@@ -20,8 +20,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.api.brokers import check_broker_epoch
-from blumfeld.cluster.controller.api.elections import Changes, Placed
-from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.api.elections import PartitionChangeBuilder, PartitionEntry
+from blumfeld.cluster.controller.decision import ControllerState, Decision
 from blumfeld.cluster.controller.partition_change import Target
 from blumfeld.cluster.metadata.topics import NO_LEADER_CHANGE, RECOVERED, RECOVERING
 from blumfeld.protocol.errors import ErrorCode
@@ -34,64 +34,66 @@ if TYPE_CHECKING:
 
 _Proposal = AlterPartitionRequest.Topic.Partition
 _Member = AlterPartitionRequest.Topic.Partition.BrokerState
-_Answer = AlterPartitionResponse.Topic.Partition
+_PartitionResult = AlterPartitionResponse.Topic.Partition
 
 
-def alter_partition(turn: Turn, request: AlterPartitionRequest) -> Decision[AlterPartitionResponse]:
+def alter_partition(state: ControllerState, request: AlterPartitionRequest) -> Decision[AlterPartitionResponse]:
     """Accept or reject each ISR change that the broker proposes."""
-    stale = check_broker_epoch(turn, request.broker_id, request.broker_epoch)
+    stale = check_broker_epoch(state, request.broker_id, request.broker_epoch)
     if stale:
         return Decision([], AlterPartitionResponse(error_code=stale, topics=[]))
-    changes = Changes(turn)
+    changes = PartitionChangeBuilder(state)
     records: list[Record] = []
     topics: list[AlterPartitionResponse.Topic] = []
-    for wanted in request.topics:
-        topic = turn.image.topics.get_by_id(wanted.topic_id)
-        answers: list[_Answer] = []
-        for proposal in wanted.partitions:
+    for requested in request.topics:
+        topic = state.image.topics.get_by_id(requested.topic_id)
+        results: list[_PartitionResult] = []
+        for proposal in requested.partitions:
             if topic is None:
-                answers.append(_refused(proposal.partition_index, ErrorCode.UNKNOWN_TOPIC_ID))
+                results.append(_error_result(proposal.partition_index, ErrorCode.UNKNOWN_TOPIC_ID))
                 continue
             partition = topic.partitions.get(proposal.partition_index)
             if partition is None:
-                answers.append(_refused(proposal.partition_index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+                results.append(_error_result(proposal.partition_index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
                 continue
-            placed = Placed(topic, proposal.partition_index, partition)
-            answers.append(_alter(changes, turn.image.cluster, request.broker_id, placed, proposal, records))
-        topics.append(AlterPartitionResponse.Topic(topic_id=wanted.topic_id, partitions=answers))
+            entry = PartitionEntry(topic, proposal.partition_index, partition)
+            results.append(_alter(changes, state.image.cluster, request.broker_id, entry, proposal, records))
+        topics.append(AlterPartitionResponse.Topic(topic_id=requested.topic_id, partitions=results))
     response = AlterPartitionResponse(error_code=ErrorCode.NONE, topics=topics)
     return Decision(records, response, atomic=False)
 
 
-def _refused(index: int, error: ErrorCode) -> _Answer:
-    return _Answer(partition_index=index, error_code=error, leader_id=0, leader_epoch=0, isr=[], partition_epoch=0)
+def _error_result(index: int, error: ErrorCode) -> _PartitionResult:
+    return _PartitionResult(
+        partition_index=index, error_code=error, leader_id=0, leader_epoch=0, isr=[], partition_epoch=0
+    )
 
 
 def _alter(
-    changes: Changes,
+    changes: PartitionChangeBuilder,
     cluster: ClusterImage,
     broker_id: int,
-    placed: Placed,
+    entry: PartitionEntry,
     proposal: _Proposal,
     records: list[Record],
-) -> _Answer:
-    partition, index = placed.partition, placed.partition_id
+) -> _PartitionResult:
+    partition, index = entry.partition, entry.partition_id
     members = _members(proposal)
     isr = [member.broker_id for member in members]
-    error = _why_not(broker_id, partition, proposal, isr)
+    error = _validate(broker_id, partition, proposal, isr)
     if error:
-        return _refused(index, error)
+        return _error_result(index, error)
     if not all(_is_eligible(cluster, partition, member) for member in members):
-        return _refused(index, ErrorCode.INELIGIBLE_REPLICA)
-    altered = changes.change(placed, Target(isr=isr, recovery_state=proposal.leader_recovery_state))
+        return _error_result(index, ErrorCode.INELIGIBLE_REPLICA)
+    altered = changes.change(entry, Target(isr=isr, recovery_state=proposal.leader_recovery_state))
     if altered is not None:
         records.append(altered)
         partition = partition.merge(altered)
         if altered.leader not in {broker_id, NO_LEADER_CHANGE}:
             # Completing a reassignment can change the leader. Write the record but return an error, so that the old
             # leader waits for new metadata.
-            return _refused(index, ErrorCode.NEW_LEADER_ELECTED)
-    return _Answer(
+            return _error_result(index, ErrorCode.NEW_LEADER_ELECTED)
+    return _PartitionResult(
         partition_index=index,
         error_code=ErrorCode.NONE,
         leader_id=partition.leader,
@@ -107,7 +109,7 @@ def _members(proposal: _Proposal) -> Sequence[_Member]:
     return proposal.new_isr_with_epochs or [_Member(broker_id=broker_id) for broker_id in proposal.new_isr]
 
 
-def _why_not(broker_id: int, partition: PartitionRegistration, proposal: _Proposal, isr: Sequence[int]) -> ErrorCode:
+def _validate(broker_id: int, partition: PartitionRegistration, proposal: _Proposal, isr: Sequence[int]) -> ErrorCode:
     if proposal.leader_epoch > partition.leader_epoch or proposal.partition_epoch > partition.partition_epoch:
         return ErrorCode.NOT_CONTROLLER
     if proposal.leader_epoch < partition.leader_epoch:

@@ -29,14 +29,14 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.controller.api.elections import (
-    Places,
+    PartitionScan,
     leader_and_isr_updates,
-    leads_anything,
+    leads_any_partition,
     partitions_where,
-    updates_with,
-    updates_without,
+    updates_for_removed_broker,
+    updates_for_unfenced_broker,
 )
-from blumfeld.cluster.controller.decision import ApiError, Decision, Turn
+from blumfeld.cluster.controller.decision import ApiError, ControllerState, Decision
 from blumfeld.cluster.controller.joint_shutdown import is_stopping, joint_updates, last_partner, should_wait_for_partner
 from blumfeld.cluster.log_ends import LOG_ENDS_TAG
 from blumfeld.cluster.metadata.directories import RESERVED_DIRECTORIES
@@ -60,27 +60,27 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 
-MANY: Final = 250
+EXPENSIVE_PARTITION_COUNT: Final = 250
 """The number of partition changes that take about 5 ms to compute."""
 
 
-def check_broker_epoch(turn: Turn, broker_id: int, broker_epoch: int) -> ErrorCode:
+def check_broker_epoch(state: ControllerState, broker_id: int, broker_epoch: int) -> ErrorCode:
     """Return STALE_BROKER_EPOCH if the broker is not registered with the given epoch, and NONE otherwise."""
-    broker = turn.image.cluster.brokers.get(broker_id)
-    fits = broker is not None and broker.epoch == broker_epoch
-    return ErrorCode.NONE if fits else ErrorCode.STALE_BROKER_EPOCH
+    broker = state.image.cluster.brokers.get(broker_id)
+    is_current = broker is not None and broker.epoch == broker_epoch
+    return ErrorCode.NONE if is_current else ErrorCode.STALE_BROKER_EPOCH
 
 
 # BrokerRegistration (62)
 
 
-def register_broker(turn: Turn, request: BrokerRegistrationRequest) -> Decision[BrokerRegistrationResponse]:
+def register_broker(state: ControllerState, request: BrokerRegistrationRequest) -> Decision[BrokerRegistrationResponse]:
     """Register a broker. If the same incarnation registers again, it keeps its epoch and state."""
-    refusal = _why_not_register(turn, request)
-    if refusal is not None:
-        return Decision([], BrokerRegistrationResponse(error_code=refusal.code))
+    error = _validate_registration(state, request)
+    if error is not None:
+        return Decision([], BrokerRegistrationResponse(error_code=error.code))
     broker_id = request.broker_id
-    existing = turn.image.cluster.brokers.get(broker_id)
+    existing = state.image.cluster.brokers.get(broker_id)
     records: list[Record] = []
     fenced, in_controlled_shutdown = True, False
     if existing is not None and existing.incarnation_id == request.incarnation_id:
@@ -88,12 +88,12 @@ def register_broker(turn: Turn, request: BrokerRegistrationRequest) -> Decision[
         fenced, in_controlled_shutdown = existing.fenced, existing.in_controlled_shutdown
     else:
         is_clean = existing is not None and existing.epoch == request.previous_broker_epoch
-        records = updates_without(turn, broker_id, lost=not is_clean)
-        if existing is None and len(turn.image.cluster.brokers) == 1:
-            from blumfeld.cluster.controller.min_isr import min_in_sync_of_several
+        records = updates_for_removed_broker(state, broker_id, lost=not is_clean)
+        if existing is None and len(state.image.cluster.brokers) == 1:
+            from blumfeld.cluster.controller.min_isr import records_for_second_broker
 
-            records += min_in_sync_of_several(turn)
-        epoch = turn.next_offset + len(records)
+            records += records_for_second_broker(state)
+        epoch = state.next_offset + len(records)
     records.append(
         RegisterBrokerRecord(
             broker_id=broker_id,
@@ -125,42 +125,42 @@ def register_broker(turn: Turn, request: BrokerRegistrationRequest) -> Decision[
     return Decision(records, BrokerRegistrationResponse(error_code=ErrorCode.NONE, broker_epoch=epoch), atomic=False)
 
 
-def changes_many(image: MetadataImage, request: BrokerRegistrationRequest) -> bool:
+def is_expensive_registration(image: MetadataImage, request: BrokerRegistrationRequest) -> bool:
     """Return whether a registration is slow to process because the previous incarnation is in many ISRs."""
-    former = image.cluster.brokers.get(request.broker_id)
-    if former is None or former.incarnation_id == request.incarnation_id:
+    previous = image.cluster.brokers.get(request.broker_id)
+    if previous is None or previous.incarnation_id == request.incarnation_id:
         return False
-    in_sync = partitions_where(image, lambda partition: former.id in partition.isr)
-    return next(islice(in_sync, MANY, None), None) is not None
+    in_sync = partitions_where(image, lambda partition: previous.id in partition.isr)
+    return next(islice(in_sync, EXPENSIVE_PARTITION_COUNT, None), None) is not None
 
 
-def _why_not_register(turn: Turn, request: BrokerRegistrationRequest) -> ApiError | None:
-    if request.cluster_id != turn.settings.cluster_id:
+def _validate_registration(state: ControllerState, request: BrokerRegistrationRequest) -> ApiError | None:
+    if request.cluster_id != state.settings.cluster_id:
         return ApiError(
             ErrorCode.INCONSISTENT_CLUSTER_ID,
-            f"Expected cluster ID {turn.settings.cluster_id}, but got cluster ID {request.cluster_id}",
+            f"Expected cluster ID {state.settings.cluster_id}, but got cluster ID {request.cluster_id}",
         )
-    existing = turn.image.cluster.brokers.get(request.broker_id)
+    existing = state.image.cluster.brokers.get(request.broker_id)
     if (
         existing is not None
         and existing.incarnation_id != request.incarnation_id
-        and turn.sessions.is_valid(request.broker_id, existing.epoch, turn.now)
-        and (turn.sessions.is_in_touch(request.broker_id) or not _is_at_the_place_of(existing, request))
+        and state.sessions.is_valid(request.broker_id, existing.epoch, state.now)
+        and (state.sessions.is_connected(request.broker_id) or not _has_same_address_and_directories(existing, request))
     ):
         return ApiError(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION, "Another broker is registered with that broker id and is alive."
         )
-    if turn.sessions.is_superseded(request.broker_id, request.incarnation_id):
+    if state.sessions.is_superseded(request.broker_id, request.incarnation_id):
         return ApiError(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION,
             "This broker process has been replaced by a newer process with the same broker id.",
         )
     if request.is_migrating_zk_broker:
         return ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, "Controller does not support registering ZK brokers.")
-    return _why_not_these_directories(turn, request) or _why_not_these_features(turn, request)
+    return _validate_directories(state, request) or _validate_features(state, request)
 
 
-def _is_at_the_place_of(existing: BrokerRegistration, request: BrokerRegistrationRequest) -> bool:
+def _has_same_address_and_directories(existing: BrokerRegistration, request: BrokerRegistrationRequest) -> bool:
     """Return whether the registering broker has a listener and all log directories of the registered incarnation.
 
     One matching listener is enough, because two processes cannot share a port. The other listeners may use ephemeral
@@ -174,7 +174,7 @@ def _is_at_the_place_of(existing: BrokerRegistration, request: BrokerRegistratio
     )
 
 
-def _why_not_these_directories(turn: Turn, request: BrokerRegistrationRequest) -> ApiError | None:
+def _validate_directories(state: ControllerState, request: BrokerRegistrationRequest) -> ApiError | None:
     directories = set(request.log_dirs)
     reason = None
     if not directories:
@@ -184,18 +184,18 @@ def _why_not_these_directories(turn: Turn, request: BrokerRegistrationRequest) -
     elif len(directories) != len(request.log_dirs):
         reason = "Duplicate directory ID in request"
     else:
-        for other in turn.image.cluster.brokers.values():
+        for other in state.image.cluster.brokers.values():
             shared = directories.intersection(other.directories)
             if shared and other.id != request.broker_id:
                 reason = f"Broker {other.id} is already registered with directory {uuid_to_text(shared.pop())}"
     return None if reason is None else ApiError(ErrorCode.INVALID_REGISTRATION, reason)
 
 
-def _why_not_these_features(turn: Turn, request: BrokerRegistrationRequest) -> ApiError | None:
+def _validate_features(state: ControllerState, request: BrokerRegistrationRequest) -> ApiError | None:
     ranges = {f.name: (f.min_supported_version, f.max_supported_version) for f in request.features}
     if METADATA_VERSION not in ranges:
         return ApiError(ErrorCode.INVALID_REGISTRATION, f"Request features do not contain '{METADATA_VERSION}'")
-    features = turn.image.features
+    features = state.image.features
     finalized = dict.fromkeys(ranges, 0) | dict(features.levels) | {METADATA_VERSION: features.metadata_version}
     for name, level in finalized.items():
         low, high = ranges.get(name, (0, 0))
@@ -220,90 +220,90 @@ class BrokerState(Enum):
     SHUTDOWN_NOW = "shutdown now"
 
 
-def heartbeat(turn: Turn, request: BrokerHeartbeatRequest) -> Decision[BrokerHeartbeatResponse]:
+def heartbeat(state: ControllerState, request: BrokerHeartbeatRequest) -> Decision[BrokerHeartbeatResponse]:
     """Renew the broker's session and apply the state transition that it requests, if that is safe."""
-    stale = check_broker_epoch(turn, request.broker_id, request.broker_epoch)
+    stale = check_broker_epoch(state, request.broker_id, request.broker_epoch)
     if stale:
         return Decision([], BrokerHeartbeatResponse(error_code=stale, should_shut_down=False))
-    broker = turn.image.cluster.brokers[request.broker_id]
-    session = turn.sessions.touch(broker.id, broker.epoch, turn.now)
-    turn.sessions.note_report(session, (request.unknown_tagged_fields or {}).get(LOG_ENDS_TAG))
+    broker = state.image.cluster.brokers[request.broker_id]
+    session = state.sessions.touch(broker.id, broker.epoch, state.now)
+    state.sessions.record_report(session, (request.unknown_tagged_fields or {}).get(LOG_ENDS_TAG))
     if request.want_shut_down and session.stop_requested_at is None:
-        session.stop_requested_at = turn.now
-    current, following = _next_state(turn, broker, session, request)
-    partner = last_partner(turn, broker) if request.want_shut_down else None
-    is_cluster_stopping = partner is not None and is_stopping(turn, partner)
+        session.stop_requested_at = state.now
+    current, next_state = _next_state(state, broker, session, request)
+    partner = last_partner(state, broker) if request.want_shut_down else None
+    is_cluster_stopping = partner is not None and is_stopping(state, partner)
     if is_cluster_stopping:
-        following = BrokerState.SHUTDOWN_NOW
-    elif partner is not None and should_wait_for_partner(turn, session):
-        following = current
-    if following is BrokerState.UNFENCED:
-        turn.sessions.note_serving(broker.id, broker.incarnation_id)
+        next_state = BrokerState.SHUTDOWN_NOW
+    elif partner is not None and should_wait_for_partner(state, session):
+        next_state = current
+    if next_state is BrokerState.UNFENCED:
+        state.sessions.record_serving(broker.id, broker.incarnation_id)
     records: list[Record] = []
-    if current is not following:
-        if following is BrokerState.UNFENCED:
+    if current is not next_state:
+        if next_state is BrokerState.UNFENCED:
             records.append(_registration_change(broker, fenced=-1))
-            records.extend(updates_with(turn, broker.id, request.offline_log_dirs))
-        elif following is BrokerState.CONTROLLED_SHUTDOWN:
+            records.extend(updates_for_unfenced_broker(state, broker.id, request.offline_log_dirs))
+        elif next_state is BrokerState.CONTROLLED_SHUTDOWN:
             if not broker.in_controlled_shutdown:
                 records.append(_registration_change(broker, in_controlled_shutdown=1))
-            records.extend(updates_without(turn, broker.id, at_most=turn.settings.max_changes_per_turn))
+            records.extend(updates_for_removed_broker(state, broker.id, limit=state.settings.max_changes_per_step))
         elif is_cluster_stopping:
-            leaving = [each for each in turn.image.cluster.brokers.values() if not each.fenced]
-            records = joint_updates(turn, {each.id for each in leaving})
-            records += [_registration_change(each, fenced=1) for each in leaving]
+            leaving = [other for other in state.image.cluster.brokers.values() if not other.fenced]
+            records = joint_updates(state, {other.id for other in leaving})
+            records += [_registration_change(other, fenced=1) for other in leaving]
         elif not broker.fenced:
-            records = fencing_records(turn, broker)
+            records = fencing_records(state, broker)
     if request.offline_log_dirs:
-        records.extend(_directories_offline(turn, broker, request.offline_log_dirs))
-    cordoned = request.cordoned_log_dirs if turn.image.features.has_cordoned_directories else None
+        records.extend(_directories_offline(state, broker, request.offline_log_dirs))
+    cordoned = request.cordoned_log_dirs if state.image.features.has_cordoned_directories else None
     if cordoned is not None and set(cordoned) != set(broker.cordoned_directories or ()):
         records.append(_registration_change(broker, cordoned=cordoned))
     session.metadata_offset = request.current_metadata_offset
-    if following is BrokerState.CONTROLLED_SHUTDOWN:
+    if next_state is BrokerState.CONTROLLED_SHUTDOWN:
         if not session.is_shutting_down:
-            session.controlled_shutdown_offset = turn.next_offset + len(records) - 1
+            session.controlled_shutdown_offset = state.next_offset + len(records) - 1
     else:
         session.controlled_shutdown_offset = -1
-    if following is BrokerState.SHUTDOWN_NOW:
+    if next_state is BrokerState.SHUTDOWN_NOW:
         # This process is stopping, so its session must not block the next registration.
-        turn.sessions.remove(broker.id)
+        state.sessions.remove(broker.id)
     return Decision(
         records,
         BrokerHeartbeatResponse(
             error_code=ErrorCode.NONE,
             is_caught_up=request.current_metadata_offset >= broker.epoch,
-            is_fenced=following in {BrokerState.FENCED, BrokerState.SHUTDOWN_NOW},
-            should_shut_down=following is BrokerState.SHUTDOWN_NOW,
+            is_fenced=next_state in {BrokerState.FENCED, BrokerState.SHUTDOWN_NOW},
+            should_shut_down=next_state is BrokerState.SHUTDOWN_NOW,
         ),
         atomic=False,
     )
 
 
 def _next_state(
-    turn: Turn, broker: BrokerRegistration, session: BrokerSession, request: BrokerHeartbeatRequest
+    state: ControllerState, broker: BrokerRegistration, session: BrokerSession, request: BrokerHeartbeatRequest
 ) -> tuple[BrokerState, BrokerState]:
     """Return the broker's current state and its state after this heartbeat."""
     if broker.fenced:
-        present = following = BrokerState.FENCED
+        current = next_state = BrokerState.FENCED
         if request.want_shut_down:
-            following = BrokerState.SHUTDOWN_NOW
+            next_state = BrokerState.SHUTDOWN_NOW
         elif not request.want_fence and request.current_metadata_offset >= broker.epoch:
-            following = BrokerState.UNFENCED
+            next_state = BrokerState.UNFENCED
     elif session.is_shutting_down:
-        present = following = BrokerState.CONTROLLED_SHUTDOWN
-        lowest = turn.sessions.lowest_active_offset(turn.image.cluster)
+        current = next_state = BrokerState.CONTROLLED_SHUTDOWN
+        lowest = state.sessions.lowest_active_offset(state.image.cluster)
         seen_by_all = lowest is None or session.controlled_shutdown_offset <= lowest
-        if seen_by_all and not leads_anything(turn.image, broker.id):
-            following = BrokerState.SHUTDOWN_NOW
+        if seen_by_all and not leads_any_partition(state.image, broker.id):
+            next_state = BrokerState.SHUTDOWN_NOW
     else:
-        present = following = BrokerState.UNFENCED
+        current = next_state = BrokerState.UNFENCED
         if request.want_fence:
-            following = BrokerState.SHUTDOWN_NOW if request.want_shut_down else BrokerState.FENCED
+            next_state = BrokerState.SHUTDOWN_NOW if request.want_shut_down else BrokerState.FENCED
         elif request.want_shut_down:
-            leads = leads_anything(turn.image, broker.id)
-            following = BrokerState.CONTROLLED_SHUTDOWN if leads else BrokerState.SHUTDOWN_NOW
-    return present, following
+            leads = leads_any_partition(state.image, broker.id)
+            next_state = BrokerState.CONTROLLED_SHUTDOWN if leads else BrokerState.SHUTDOWN_NOW
+    return current, next_state
 
 
 def _registration_change(
@@ -324,7 +324,7 @@ def _registration_change(
     )
 
 
-def _directories_offline(turn: Turn, broker: BrokerRegistration, offline: list[bytes]) -> list[Record]:
+def _directories_offline(state: ControllerState, broker: BrokerRegistration, offline: list[bytes]) -> list[Record]:
     """Return the records that remove failed log directories from a broker's registration (KIP-858).
 
     The replicas in those directories leave the ISR and lose leadership.
@@ -332,8 +332,8 @@ def _directories_offline(turn: Turn, broker: BrokerRegistration, offline: list[b
     failed = set(offline).intersection(broker.directories)
     if not failed:
         return []
-    affected = partitions_where(turn.image, lambda partition: partition.directory(broker.id) in failed)
-    records = leader_and_isr_updates(turn, affected, gone=broker.id)
+    affected = partitions_where(state.image, lambda partition: partition.directory(broker.id) in failed)
+    records = leader_and_isr_updates(state, affected, removed_broker=broker.id)
     online = tuple(directory for directory in broker.directories if directory not in failed)
     records.append(_registration_change(broker, directories=online))
     return records
@@ -342,19 +342,19 @@ def _directories_offline(turn: Turn, broker: BrokerRegistration, offline: list[b
 # Fencing
 
 
-def fencing_records(turn: Turn, broker: BrokerRegistration) -> list[Record]:
+def fencing_records(state: ControllerState, broker: BrokerRegistration) -> list[Record]:
     """Return the records that move a broker's leaderships, fence it, and then remove it from the remaining ISRs.
 
     The number of ISR changes is limited; `reconcile_partitions` makes the rest. The order matters because brokers may
     receive a long sequence of records in parts: a leader would add the broker back to an ISR until it sees that the
     broker is fenced, whereas a fenced broker that is still in an ISR only lags.
     """
-    led = partitions_where(turn.image, _led_by(broker.id))
-    others = partitions_where(turn.image, lambda p: p.leader != broker.id and broker.id in p.isr)
+    led = partitions_where(state.image, _led_by(broker.id))
+    others = partitions_where(state.image, lambda p: p.leader != broker.id and broker.id in p.isr)
     return [
-        *leader_and_isr_updates(turn, led, gone=broker.id),
+        *leader_and_isr_updates(state, led, removed_broker=broker.id),
         _registration_change(broker, fenced=1),
-        *leader_and_isr_updates(turn, others, gone=broker.id, at_most=turn.settings.max_changes_per_turn),
+        *leader_and_isr_updates(state, others, removed_broker=broker.id, limit=state.settings.max_changes_per_step),
     ]
 
 
@@ -362,23 +362,23 @@ def _led_by(broker_id: int) -> Callable[[PartitionRegistration], bool]:
     return lambda partition: partition.leader == broker_id
 
 
-def fence_silent_broker(turn: Turn, places: Places) -> Decision[bool]:
+def fence_expired_broker(state: ControllerState, scan: PartitionScan) -> Decision[bool]:
     """Fence the broker whose session expired first. The result is True if this function should run again.
 
     Only one broker is fenced per call, so that the next decision sees the effect of this one. If the broker leads many
     partitions, its leaderships are first moved over several calls; `scan` keeps the position between them.
     """
-    for broker_id in turn.sessions.expired(turn.now):
-        session = turn.sessions.get(broker_id)
+    for broker_id in state.sessions.expired(state.now):
+        session = state.sessions.get(broker_id)
         assert session is not None
-        turn.sessions.remove(broker_id)
-        broker = turn.image.cluster.brokers.get(broker_id)
+        state.sessions.remove(broker_id)
+        broker = state.image.cluster.brokers.get(broker_id)
         if broker is not None and broker.epoch == session.broker_epoch and not broker.fenced:
-            led = places.take(turn.image, broker.epoch, _led_by(broker_id), turn.settings.max_changes_per_turn)
-            if not places.is_more_left:
-                return Decision(fencing_records(turn, broker), True, atomic=False)
-            records = leader_and_isr_updates(turn, led, gone=broker_id)
-            turn.sessions.give_up(broker_id, broker.epoch)
+            led = scan.next_batch(state.image, broker.epoch, _led_by(broker_id), state.settings.max_changes_per_step)
+            if not scan.has_more:
+                return Decision(fencing_records(state, broker), True, atomic=False)
+            records = leader_and_isr_updates(state, led, removed_broker=broker_id)
+            state.sessions.expire(broker_id, broker.epoch)
             return Decision(records, True, atomic=False)
     return Decision([], False)
 
@@ -386,9 +386,9 @@ def fence_silent_broker(turn: Turn, places: Places) -> Decision[bool]:
 # UnregisterBroker (64)
 
 
-def unregister_broker(turn: Turn, request: UnregisterBrokerRequest) -> Decision[UnregisterBrokerResponse]:
+def unregister_broker(state: ControllerState, request: UnregisterBrokerRequest) -> Decision[UnregisterBrokerResponse]:
     """Unregister a broker. It leaves every ISR and loses all leaderships, but remains a replica until reassigned."""
-    broker = turn.image.cluster.brokers.get(request.broker_id)
+    broker = state.image.cluster.brokers.get(request.broker_id)
     if broker is None:
         return Decision(
             [],
@@ -397,10 +397,10 @@ def unregister_broker(turn: Turn, request: UnregisterBrokerRequest) -> Decision[
                 error_message=f"Broker ID {request.broker_id} is not currently registered",
             ),
         )
-    others = {other.id: other for other in turn.image.cluster.brokers.values() if other.id != broker.id}
-    image = turn.image._replace(cluster=turn.image.cluster._replace(brokers=others))
+    others = {other.id: other for other in state.image.cluster.brokers.values() if other.id != broker.id}
+    image = state.image._replace(cluster=state.image.cluster._replace(brokers=others))
     # Elections must not wait for this broker.
-    records = updates_without(turn._replace(image=image), broker.id, lost=True)
+    records = updates_for_removed_broker(state._replace(image=image), broker.id, lost=True)
     records.append(UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch))
-    turn.sessions.remove(broker.id)
+    state.sessions.remove(broker.id)
     return Decision(records, UnregisterBrokerResponse(error_code=ErrorCode.NONE, error_message=None), atomic=False)

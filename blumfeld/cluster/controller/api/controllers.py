@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.decision import ControllerState, Decision
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.controller_registration import (
     ControllerRegistrationRequest,
@@ -11,9 +11,11 @@ from blumfeld.protocol.messages.controller_registration import (
 from blumfeld.protocol.messages.metadata_log import RegisterControllerRecord
 
 
-def register_controller(turn: Turn, request: ControllerRegistrationRequest) -> Decision[ControllerRegistrationResponse]:
+def register_controller(
+    state: ControllerState, request: ControllerRegistrationRequest
+) -> Decision[ControllerRegistrationResponse]:
     """Record a controller's endpoints and supported features."""
-    del turn
+    del state
     record = RegisterControllerRecord(
         controller_id=request.controller_id,
         incarnation_id=request.incarnation_id,

@@ -10,12 +10,18 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.api.elections import default_directory
 from blumfeld.cluster.controller.assignments import (
+    check_has_active_replica,
     new_partition,
-    why_nobody_is_active,
-    why_not_this_assignment,
+    validate_manual_assignment,
 )
-from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
-from blumfeld.cluster.controller.placement import Placement, usable_brokers
+from blumfeld.cluster.controller.decision import (
+    MAX_RECORDS_PER_OPERATION,
+    NO_ERROR,
+    ApiError,
+    ControllerState,
+    Decision,
+)
+from blumfeld.cluster.controller.placement import ReplicaPlacer, usable_brokers
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 
@@ -24,7 +30,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 
-def create_partitions(turn: Turn, request: CreatePartitionsRequest) -> Decision[CreatePartitionsResponse]:
+def create_partitions(state: ControllerState, request: CreatePartitionsRequest) -> Decision[CreatePartitionsResponse]:
     """Increase the partition count of each topic. Each topic succeeds or fails independently."""
     records: list[Record] = []
     results: list[CreatePartitionsResponse.Result] = []
@@ -34,11 +40,11 @@ def create_partitions(turn: Turn, request: CreatePartitionsRequest) -> Decision[
     for topic in request.topics:
         if counts[topic.name] > 1:
             continue
-        made = _grow(turn, topic, MAX_RECORDS_PER_OPERATION - len(records))
-        if isinstance(made, ApiError):
-            results.append(_result(topic.name, made))
+        result = _add_partitions(state, topic, MAX_RECORDS_PER_OPERATION - len(records))
+        if isinstance(result, ApiError):
+            results.append(_result(topic.name, result))
         else:
-            records.extend(made)
+            records.extend(result)
             results.append(_result(topic.name, NO_ERROR))
     return Decision([] if request.validate_only else records, CreatePartitionsResponse(results=results))
 
@@ -47,50 +53,52 @@ def _result(name: str, error: ApiError) -> CreatePartitionsResponse.Result:
     return CreatePartitionsResponse.Result(name=name, error_code=error.code, error_message=error.message)
 
 
-def _grow(turn: Turn, wanted: CreatePartitionsRequest.Topic, most: int) -> list[Record] | ApiError:
-    topic = turn.image.topics.get(wanted.name)
+def _add_partitions(
+    state: ControllerState, requested: CreatePartitionsRequest.Topic, limit: int
+) -> list[Record] | ApiError:
+    topic = state.image.topics.get(requested.name)
     if topic is None:
         return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-    present = len(topic.partitions)
-    if wanted.count == present:
-        return ApiError(ErrorCode.INVALID_PARTITIONS, f"Topic already has {present} partition(s).")
-    if wanted.count < present:
+    current_count = len(topic.partitions)
+    if requested.count == current_count:
+        return ApiError(ErrorCode.INVALID_PARTITIONS, f"Topic already has {current_count} partition(s).")
+    if requested.count < current_count:
         return ApiError(
             ErrorCode.INVALID_PARTITIONS,
-            f"The topic {wanted.name} currently has {present} partition(s); {wanted.count} would not be an increase.",
+            f"The topic {requested.name} currently has {current_count} partition(s); {requested.count} would not be an increase.",
         )
-    if wanted.count - present > most:
+    if requested.count - current_count > limit:
         return ApiError(ErrorCode.POLICY_VIOLATION, "Excessively large number of partitions per request.")
-    assignments = _assignments(turn, topic, wanted, wanted.count - present)
+    assignments = _assignments(state, topic, requested, requested.count - current_count)
     if isinstance(assignments, ApiError):
         return assignments
-    refusal = turn.why_not_change(wanted.count - present)
-    if refusal is not None:
-        return refusal
-    cluster = turn.image.cluster
+    error = state.record_mutations(requested.count - current_count)
+    if error is not None:
+        return error
+    cluster = state.image.cluster
     directory_of = default_directory(cluster)
     return [
         new_partition(cluster, tuple(replicas), tuple(map(directory_of, replicas))).to_record(topic.id, index)
-        for index, replicas in enumerate(assignments, start=present)
+        for index, replicas in enumerate(assignments, start=current_count)
     ]
 
 
 def _assignments(
-    turn: Turn, topic: TopicImage, wanted: CreatePartitionsRequest.Topic, additional: int
+    state: ControllerState, topic: TopicImage, requested: CreatePartitionsRequest.Topic, additional: int
 ) -> list[list[int]] | ApiError:
     factor = len(topic.partitions[0].replicas)
-    if wanted.assignments is None:
-        return Placement(usable_brokers(turn.image.cluster), turn.entropy).place(additional, factor)
-    if len(wanted.assignments) != additional:
+    if requested.assignments is None:
+        return ReplicaPlacer(usable_brokers(state.image.cluster), state.entropy).place(additional, factor)
+    if len(requested.assignments) != additional:
         return ApiError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            f"Attempted to add {additional} additional partition(s), but only {len(wanted.assignments)}"
+            f"Attempted to add {additional} additional partition(s), but only {len(requested.assignments)}"
             " assignment(s) were specified.",
         )
-    cluster = turn.image.cluster
-    for index, assignment in enumerate(wanted.assignments, start=len(topic.partitions)):
-        error = why_not_this_assignment(cluster, assignment.broker_ids, factor)
-        error = error or why_nobody_is_active(cluster, assignment.broker_ids, index)
+    cluster = state.image.cluster
+    for index, assignment in enumerate(requested.assignments, start=len(topic.partitions)):
+        error = validate_manual_assignment(cluster, assignment.broker_ids, factor)
+        error = error or check_has_active_replica(cluster, assignment.broker_ids, index)
         if error is not None:
             return error
-    return [list(assignment.broker_ids) for assignment in wanted.assignments]
+    return [list(assignment.broker_ids) for assignment in requested.assignments]

@@ -20,12 +20,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.api.elections import default_directory
 from blumfeld.cluster.controller.assignments import (
+    check_has_active_replica,
     new_partition,
-    why_nobody_is_active,
-    why_not_this_assignment,
+    validate_manual_assignment,
 )
-from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, ApiError, Decision, Turn
-from blumfeld.cluster.controller.placement import Placement, usable_brokers
+from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, ApiError, ControllerState, Decision
+from blumfeld.cluster.controller.placement import ReplicaPlacer, usable_brokers
 from blumfeld.cluster.controller.topic_names import CLUSTER_METADATA_TOPIC, CollisionIndex, invalid_topic_name
 from blumfeld.cluster.metadata.configs import ConfigResource
 from blumfeld.cluster.metadata.topics import PartitionRegistration
@@ -44,46 +44,46 @@ class NewTopic(NamedTuple):
     records: list[Record]
 
 
-def create_topics(turn: Turn, request: CreateTopicsRequest) -> Decision[CreateTopicsResponse]:
+def create_topics(state: ControllerState, request: CreateTopicsRequest) -> Decision[CreateTopicsResponse]:
     """Create the requested topics. Each topic succeeds or fails independently."""
-    if _wanted_partitions(request, turn.settings.default_partitions) > MAX_RECORDS_PER_OPERATION:
+    if _requested_partition_count(request, state.settings.default_partitions) > MAX_RECORDS_PER_OPERATION:
         message = "Excessively large number of partitions per request."
-        return Decision([], _all_refused(request, ErrorCode.POLICY_VIOLATION, message))
-    creator = _TopicCreator(turn)
+        return Decision([], _error_response(request, ErrorCode.POLICY_VIOLATION, message))
+    creator = _TopicCreator(state)
     results: list[CreateTopicsResponse.Topic] = []
     records: list[Record] = []
     counts = Counter(topic.name for topic in request.topics)
     for topic in request.topics:
         if counts[topic.name] > 1 or topic.name == CLUSTER_METADATA_TOPIC:
             continue
-        made = creator.create(topic)
-        if isinstance(made, ApiError):
-            results.append(_refused(topic.name, made))
+        result = creator.create(topic)
+        if isinstance(result, ApiError):
+            results.append(_error_result(topic.name, result))
         else:
-            results.append(made.result)
-            records.extend(made.records)
+            results.append(result.result)
+            records.extend(result.records)
     duplicate = ApiError(ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
-    results.extend(_refused(name, duplicate) for name, count in counts.items() if count > 1)
+    results.extend(_error_result(name, duplicate) for name, count in counts.items() if count > 1)
     if counts[CLUSTER_METADATA_TOPIC] == 1:
         prohibited = f"Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited."
-        results.append(_refused(CLUSTER_METADATA_TOPIC, ApiError(ErrorCode.INVALID_REQUEST, prohibited)))
+        results.append(_error_result(CLUSTER_METADATA_TOPIC, ApiError(ErrorCode.INVALID_REQUEST, prohibited)))
     if request.validate_only:
         records = []
     return Decision(records, CreateTopicsResponse(topics=results))
 
 
-def _wanted_partitions(request: CreateTopicsRequest, default: int) -> int:
+def _requested_partition_count(request: CreateTopicsRequest, default: int) -> int:
     return sum(
         len(topic.assignments) or (default if topic.num_partitions == -1 else max(topic.num_partitions, 0))
         for topic in request.topics
     )
 
 
-def _all_refused(request: CreateTopicsRequest, code: ErrorCode, message: str) -> CreateTopicsResponse:
-    return CreateTopicsResponse(topics=[_refused(topic.name, ApiError(code, message)) for topic in request.topics])
+def _error_response(request: CreateTopicsRequest, code: ErrorCode, message: str) -> CreateTopicsResponse:
+    return CreateTopicsResponse(topics=[_error_result(topic.name, ApiError(code, message)) for topic in request.topics])
 
 
-def _refused(name: str, error: ApiError) -> CreateTopicsResponse.Topic:
+def _error_result(name: str, error: ApiError) -> CreateTopicsResponse.Topic:
     return CreateTopicsResponse.Topic(
         name=name, error_code=error.code, error_message=error.message, num_partitions=-1, replication_factor=-1
     )
@@ -92,33 +92,35 @@ def _refused(name: str, error: ApiError) -> CreateTopicsResponse.Topic:
 class _TopicCreator:
     """Builds the records of the new topics in one request, caching the objects that the topics can share."""
 
-    def __init__(self, turn: Turn) -> None:
-        self._turn = turn
-        self._cluster = turn.image.cluster
-        self._collisions = CollisionIndex(turn.image.topics)
-        self._placement = Placement(usable_brokers(self._cluster), turn.entropy)
-        self._default_factor = turn.settings.replication.factor(self._cluster, turn.settings.default_replication_factor)
+    def __init__(self, state: ControllerState) -> None:
+        self._controller_state = state
+        self._cluster = state.image.cluster
+        self._collisions = CollisionIndex(state.image.topics)
+        self._placement = ReplicaPlacer(usable_brokers(self._cluster), state.entropy)
+        self._default_factor = state.settings.replication.factor(
+            self._cluster, state.settings.default_replication_factor
+        )
         self._directory_of = default_directory(self._cluster)
         self._registrations: dict[tuple[int, ...], PartitionRegistration] = {}
         self._descriptions: dict[tuple[tuple[str, str], ...], list[CreateTopicsResponse.Topic.Config]] = {}
 
     def create(self, topic: CreateTopicsRequest.Topic) -> NewTopic | ApiError:
-        refusal = self._why_not_this_name(topic.name)
-        if refusal is not None:
-            return refusal
+        error = self._validate_name(topic.name)
+        if error is not None:
+            return error
         configs = self._configs(topic)
         if isinstance(configs, ApiError):
             return configs
-        partitions = self._manual(topic) if topic.assignments else self._placed(topic)
+        partitions = self._manual_partitions(topic) if topic.assignments else self._place_partitions(topic)
         if isinstance(partitions, ApiError):
             return partitions
-        refusal = self._turn.why_not_change(len(partitions))
-        if refusal is not None:
-            return refusal
+        error = self._controller_state.record_mutations(len(partitions))
+        if error is not None:
+            return error
         if topic.replication_factor == -1 and not topic.assignments:
-            settings = self._turn.settings
+            settings = self._controller_state.settings
             configs |= settings.replication.targets(self._default_factor, len(settings.voter_ids))
-        topic_id = self._turn.entropy.uuid()
+        topic_id = self._controller_state.entropy.uuid()
         records: list[Record] = [TopicRecord(name=topic.name, topic_id=topic_id)]
         resource = ConfigResource.topic(topic.name)
         records.extend(
@@ -133,11 +135,11 @@ class _TopicCreator:
             error_message=None,
             num_partitions=len(partitions),
             replication_factor=len(partitions[0].replicas),
-            configs=self._described(configs),
+            configs=self._describe_configs(configs),
         )
         return NewTopic(result, records)
 
-    def _described(self, configs: Mapping[str, str]) -> list[CreateTopicsResponse.Topic.Config]:
+    def _describe_configs(self, configs: Mapping[str, str]) -> list[CreateTopicsResponse.Topic.Config]:
         """Return a new topic's effective configs for the response. Topics with equal configs share one list."""
         key = tuple(sorted(configs.items()))
         found = self._descriptions.get(key)
@@ -150,13 +152,15 @@ class _TopicCreator:
                     config_source=entry.source,
                     is_sensitive=entry.sensitive,
                 )
-                for entry in self._turn.settings.configs.describe_new_topic(self._turn.image, configs)
+                for entry in self._controller_state.settings.configs.describe_new_topic(
+                    self._controller_state.image, configs
+                )
             ]
         return found
 
-    def _why_not_this_name(self, name: str) -> ApiError | None:
+    def _validate_name(self, name: str) -> ApiError | None:
         invalid = invalid_topic_name(name)
-        if self._turn.image.topics.get(name) is not None:
+        if self._controller_state.image.topics.get(name) is not None:
             return ApiError(ErrorCode.TOPIC_ALREADY_EXISTS, f"Topic '{name}' already exists.")
         if invalid is not None:
             return ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, invalid)
@@ -172,11 +176,13 @@ class _TopicCreator:
         if nulls:
             message = f"Null value not supported for topic configs: {','.join(nulls)}"
             return ApiError(ErrorCode.INVALID_CONFIG, message)
-        wanted = {name: value for name, value in configs.items() if value is not None}
-        error = self._turn.settings.configs.validate(self._turn.image, ConfigResource.topic(topic.name), wanted)
-        return error if error.is_failure else wanted
+        overrides = {name: value for name, value in configs.items() if value is not None}
+        error = self._controller_state.settings.configs.validate(
+            self._controller_state.image, ConfigResource.topic(topic.name), overrides
+        )
+        return error if error.is_failure else overrides
 
-    def _placed(self, topic: CreateTopicsRequest.Topic) -> list[PartitionRegistration] | ApiError:
+    def _place_partitions(self, topic: CreateTopicsRequest.Topic) -> list[PartitionRegistration] | ApiError:
         if topic.replication_factor < -1 or topic.replication_factor == 0:
             return ApiError(
                 ErrorCode.INVALID_REPLICATION_FACTOR,
@@ -186,7 +192,7 @@ class _TopicCreator:
             return ApiError(
                 ErrorCode.INVALID_PARTITIONS, "Number of partitions was set to an invalid non-positive value."
             )
-        settings = self._turn.settings
+        settings = self._controller_state.settings
         count = settings.default_partitions if topic.num_partitions == -1 else topic.num_partitions
         factor = self._default_factor if topic.replication_factor == -1 else topic.replication_factor
         assignments = self._placement.place(count, factor)
@@ -195,7 +201,7 @@ class _TopicCreator:
             return assignments._replace(message=message)
         return [self._registration(replicas) for replicas in assignments]
 
-    def _manual(self, topic: CreateTopicsRequest.Topic) -> list[PartitionRegistration] | ApiError:
+    def _manual_partitions(self, topic: CreateTopicsRequest.Topic) -> list[PartitionRegistration] | ApiError:
         if topic.replication_factor != -1:
             return ApiError(
                 ErrorCode.INVALID_REQUEST,
@@ -215,8 +221,8 @@ class _TopicCreator:
                     ErrorCode.INVALID_REPLICA_ASSIGNMENT,
                     f"Found multiple manual partition assignments for partition {index}",
                 )
-            error = why_not_this_assignment(self._cluster, assignment.broker_ids, factor)
-            error = error or why_nobody_is_active(self._cluster, assignment.broker_ids, index)
+            error = validate_manual_assignment(self._cluster, assignment.broker_ids, factor)
+            error = error or check_has_active_replica(self._cluster, assignment.broker_ids, index)
             if error is not None:
                 return error
             factor = len(assignment.broker_ids)
@@ -231,8 +237,8 @@ class _TopicCreator:
     def _registration(self, replicas: Iterable[int]) -> PartitionRegistration:
         """Return the initial state of a partition with the given replicas. Equal assignments share one object."""
         replicas = tuple(replicas)
-        made = self._registrations.get(replicas)
-        if made is None:
-            made = new_partition(self._cluster, replicas, tuple(map(self._directory_of, replicas)))
-            self._registrations[replicas] = made
-        return made
+        registration = self._registrations.get(replicas)
+        if registration is None:
+            registration = new_partition(self._cluster, replicas, tuple(map(self._directory_of, replicas)))
+            self._registrations[replicas] = registration
+        return registration

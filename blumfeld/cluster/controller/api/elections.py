@@ -13,10 +13,22 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
-from blumfeld.cluster.controller.error_responses import refusal
+from blumfeld.cluster.controller.decision import (
+    MAX_RECORDS_PER_OPERATION,
+    NO_ERROR,
+    ApiError,
+    ControllerState,
+    Decision,
+)
+from blumfeld.cluster.controller.error_responses import error_response
 from blumfeld.cluster.controller.partition_change import Election, Target, change_partition
-from blumfeld.cluster.controller.unclean_recovery import Replica, Status, choose_automatically, choose_uncleanly, survey
+from blumfeld.cluster.controller.unclean_recovery import (
+    Replica,
+    Status,
+    choose_automatically,
+    choose_uncleanly,
+    collect_log_states,
+)
 from blumfeld.cluster.metadata.directories import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
 from blumfeld.cluster.metadata.topics import NO_LEADER, RECOVERING, PartitionRegistration, TopicImage
 from blumfeld.protocol.errors import ErrorCode
@@ -31,7 +43,7 @@ if TYPE_CHECKING:
 PREFERRED, UNCLEAN = 0, 1
 
 
-class Placed(NamedTuple):
+class PartitionEntry(NamedTuple):
     """A partition's state together with its topic and partition number."""
 
     topic: TopicImage
@@ -39,48 +51,50 @@ class Placed(NamedTuple):
     partition: PartitionRegistration
 
 
-def partitions_where(image: MetadataImage, condition: Callable[[PartitionRegistration], bool]) -> Iterator[Placed]:
+def partitions_where(
+    image: MetadataImage, condition: Callable[[PartitionRegistration], bool]
+) -> Iterator[PartitionEntry]:
     """Yield every partition that satisfies `condition`. This full scan takes milliseconds for 10,000 partitions."""
     for topic in image.topics.by_id.values():
         for index, partition in topic.partitions.items():
             if condition(partition):
-                yield Placed(topic, index, partition)
+                yield PartitionEntry(topic, index, partition)
 
 
-class Places:
+class PartitionScan:
     """A resumable scan that returns the partitions that satisfy a condition, in batches.
 
     A partition that starts to satisfy the condition after the scan has passed it is found by the next scan.
     """
 
     def __init__(self) -> None:
-        self._purpose: object = None
+        self._scan_key: object = None
         self._topics: Mapping[bytes, TopicImage] = {}
-        self._left: Iterator[Placed] = iter(())
-        self.is_more_left = False
+        self._remaining: Iterator[PartitionEntry] = iter(())
+        self.has_more = False
         """Whether the current scan may have more partitions to return."""
-        self.has_changed_some = False
+        self.has_changes = False
         """Set by the caller if it changed a partition during this scan. That partition may need another scan."""
 
-    def take(
-        self, image: MetadataImage, purpose: object, condition: Callable[[PartitionRegistration], bool], at_most: int
-    ) -> list[Placed]:
+    def next_batch(
+        self, image: MetadataImage, scan_key: object, condition: Callable[[PartitionRegistration], bool], limit: int
+    ) -> list[PartitionEntry]:
         """Return the next batch of matching partitions.
 
         A new scan starts if the previous one has finished or `scan_key` has changed. The caller must pass an equivalent
         `condition` for as long as `scan_key` is unchanged.
         """
         self._topics = image.topics.by_id
-        if purpose != self._purpose or not self.is_more_left:
-            self._purpose, self._left = purpose, self._look(condition)
-            self.has_changed_some = False
-        taken = list(islice(self._left, at_most))
-        self.is_more_left = len(taken) == at_most
-        if not self.is_more_left:
+        if scan_key != self._scan_key or not self.has_more:
+            self._scan_key, self._remaining = scan_key, self._scan(condition)
+            self.has_changes = False
+        batch = list(islice(self._remaining, limit))
+        self.has_more = len(batch) == limit
+        if not self.has_more:
             self._topics = {}
-        return taken
+        return batch
 
-    def _look(self, condition: Callable[[PartitionRegistration], bool]) -> Iterator[Placed]:
+    def _scan(self, condition: Callable[[PartitionRegistration], bool]) -> Iterator[PartitionEntry]:
         for topic_id in self._topics:
             topic = self._topics.get(topic_id)
             if topic is None:
@@ -88,13 +102,13 @@ class Places:
             for index in topic.partitions:
                 partition = topic.partitions[index]
                 if condition(partition):
-                    yield Placed(topic, index, partition)
+                    yield PartitionEntry(topic, index, partition)
                     topic = self._topics.get(topic_id)  # The image may have changed since the yield.
                     if topic is None:
                         break
 
 
-def leads_anything(image: MetadataImage, broker_id: int) -> bool:
+def leads_any_partition(image: MetadataImage, broker_id: int) -> bool:
     return any(
         partition.leader == broker_id
         for topic in image.topics.by_id.values()
@@ -119,7 +133,7 @@ def default_directory(cluster: ClusterImage) -> Callable[[int], bytes]:
     return directory
 
 
-class Changes:
+class PartitionChangeBuilder:
     """Builds the partition changes of one decision, applying the cluster's and each topic's election rules.
 
     Args:
@@ -128,31 +142,33 @@ class Changes:
     """
 
     __slots__ = (
-        "_back",
         "_brokers",
         "_configs",
         "_default_directory",
-        "_gone",
         "_has_eligible",
         "_image",
         "_now",
+        "_removed_broker",
         "_sessions",
+        "_unfenced_broker",
     )
 
-    def __init__(self, turn: Turn, *, gone: int = NO_LEADER, back: int = NO_LEADER) -> None:
-        self._image = turn.image
-        self._configs = turn.settings.configs
-        self._brokers = turn.image.cluster.brokers
-        self._default_directory = default_directory(turn.image.cluster)
-        self._has_eligible = turn.image.features.has_eligible_replicas
-        self._sessions = turn.sessions
-        self._now = turn.now
-        self._gone = gone
-        self._back = back
+    def __init__(
+        self, state: ControllerState, *, removed_broker: int = NO_LEADER, unfenced_broker: int = NO_LEADER
+    ) -> None:
+        self._image = state.image
+        self._configs = state.settings.configs
+        self._brokers = state.image.cluster.brokers
+        self._default_directory = default_directory(state.image.cluster)
+        self._has_eligible = state.image.features.has_eligible_replicas
+        self._sessions = state.sessions
+        self._now = state.now
+        self._removed_broker = removed_broker
+        self._unfenced_broker = unfenced_broker
 
     def change(
         self,
-        placed: Placed,
+        entry: PartitionEntry,
         target: Target,
         *,
         acceptable: Callable[[int, bytes], bool] | None = None,
@@ -162,13 +178,13 @@ class Changes:
 
         `acceptable` replaces the `may_lead` check. `election` defaults to the type that the topic's configs allow.
         """
-        topic, index, partition = placed
+        topic, index, partition = entry
         rules = self._configs.for_elections(self._image, topic.name)
         may_lead = acceptable or self.may_lead
         election = election or (Election.UNCLEAN if rules.unclean else Election.ONLINE)
 
         def recover(replica_ids: Sequence[int], trusted: Sequence[int], last_known: Sequence[int]) -> int:
-            replicas, candidates = self.survey(placed, replica_ids, may_lead), (*trusted, *last_known)
+            replicas, candidates = self.collect_log_states(entry, replica_ids, may_lead), (*trusted, *last_known)
             if election is Election.UNCLEAN:
                 return choose_uncleanly(replicas, candidates)
             return choose_automatically(replicas, candidates, self._sessions.is_new)
@@ -187,12 +203,12 @@ class Changes:
             election=election,
         )
 
-    def survey(
-        self, placed: Placed, replica_ids: Sequence[int], acceptable: Callable[[int, bytes], bool] | None = None
+    def collect_log_states(
+        self, entry: PartitionEntry, replica_ids: Sequence[int], acceptable: Callable[[int, bytes], bool] | None = None
     ) -> list[Replica]:
         """Return what is known about the logs of these replicas."""
-        key, may_lead = (placed.topic.id, placed.partition_id), acceptable or self.may_lead
-        return survey(self._image.cluster, self._sessions, key, placed.partition, replica_ids, may_lead)
+        key, may_lead = (entry.topic.id, entry.partition_id), acceptable or self.may_lead
+        return collect_log_states(self._image.cluster, self._sessions, key, entry.partition, replica_ids, may_lead)
 
     def is_alive(self, broker_id: int) -> bool:
         """Return whether the broker's heartbeats are arriving."""
@@ -207,84 +223,88 @@ class Changes:
         broker = self._brokers.get(replica)
         return (
             broker is not None
-            and replica != self._gone
-            and (broker.active or replica == self._back)
+            and replica != self._removed_broker
+            and (broker.active or replica == self._unfenced_broker)
             and broker.has_online_directory(directory)
         )
 
 
-def allows_unclean_election(turn: Turn, topic: TopicImage) -> bool:
+def allows_unclean_election(state: ControllerState, topic: TopicImage) -> bool:
     """Return whether `unclean.leader.election.enable` is in effect for the topic."""
-    return turn.settings.configs.for_elections(turn.image, topic.name).unclean
+    return state.settings.configs.for_elections(state.image, topic.name).unclean
 
 
 def leader_and_isr_updates(
-    turn: Turn,
-    partitions: Iterable[Placed],
+    state: ControllerState,
+    partitions: Iterable[PartitionEntry],
     *,
-    gone: int = NO_LEADER,
-    back: int = NO_LEADER,
+    removed_broker: int = NO_LEADER,
+    unfenced_broker: int = NO_LEADER,
     lost: bool = False,
-    at_most: int | None = None,
+    limit: int | None = None,
 ) -> list[Record]:
     """Return the records that update leaders and ISRs after a broker is removed or unfenced.
 
     `removed_broker` leaves the ISRs and loses its leaderships. If `lost` is true, it may have lost records and also
     leaves the ELRs. `unfenced_broker` can be elected for leaderless partitions. At most `limit` records are returned.
     """
-    changes = Changes(turn, gone=gone, back=back)
+    changes = PartitionChangeBuilder(state, removed_broker=removed_broker, unfenced_broker=unfenced_broker)
     records: list[Record] = []
-    for placed in partitions:
-        if len(records) == at_most:
+    for entry in partitions:
+        if len(records) == limit:
             break
-        isr = [replica for replica in placed.partition.isr if replica != gone]
-        record = changes.change(placed, Target(isr=isr, lost=gone if lost else NO_LEADER))
+        isr = [replica for replica in entry.partition.isr if replica != removed_broker]
+        record = changes.change(entry, Target(isr=isr, lost=removed_broker if lost else NO_LEADER))
         if record is not None:
             records.append(record)
     return records
 
 
-def updates_without(turn: Turn, broker_id: int, *, lost: bool = False, at_most: int | None = None) -> list[Record]:
+def updates_for_removed_broker(
+    state: ControllerState, broker_id: int, *, lost: bool = False, limit: int | None = None
+) -> list[Record]:
     """Return the records that remove a broker from ISRs and leaderships, and also from ELRs if `lost` is true."""
     affected = partitions_where(
-        turn.image, lambda partition: broker_id in partition.isr or (lost and broker_id in partition.elr)
+        state.image, lambda partition: broker_id in partition.isr or (lost and broker_id in partition.elr)
     )
-    return leader_and_isr_updates(turn, affected, gone=broker_id, lost=lost, at_most=at_most)
+    return leader_and_isr_updates(state, affected, removed_broker=broker_id, lost=lost, limit=limit)
 
 
-def updates_with(turn: Turn, broker_id: int, failed: Collection[bytes]) -> list[Record]:
+def updates_for_unfenced_broker(state: ControllerState, broker_id: int, failed: Collection[bytes]) -> list[Record]:
     """Return the records that elect leaders for leaderless partitions when a broker is unfenced.
 
     Partitions whose replica is in one of the broker's `failed` directories are skipped. The number of records is
     limited; `reconcile_partitions` makes the remaining changes.
     """
     leaderless = partitions_where(
-        turn.image, lambda partition: not partition.has_leader and partition.directory(broker_id) not in failed
+        state.image, lambda partition: not partition.has_leader and partition.directory(broker_id) not in failed
     )
-    return leader_and_isr_updates(turn, leaderless, back=broker_id, at_most=turn.settings.max_changes_per_turn)
+    return leader_and_isr_updates(
+        state, leaderless, unfenced_broker=broker_id, limit=state.settings.max_changes_per_step
+    )
 
 
 # ElectLeaders (43)
 
 
-def elect_leaders(turn: Turn, request: ElectLeadersRequest) -> Decision[ElectLeadersResponse]:
+def elect_leaders(state: ControllerState, request: ElectLeadersRequest) -> Decision[ElectLeadersResponse]:
     """Run a preferred or unclean election for the listed partitions, or else for all (KIP-183, KIP-460)."""
     if request.election_type not in {PREFERRED, UNCLEAN}:
         message = f"Unknown election type {request.election_type}"
-        return Decision([], cast("ElectLeadersResponse", refusal(request, ErrorCode.INVALID_REQUEST, message)))
+        return Decision([], cast("ElectLeadersResponse", error_response(request, ErrorCode.INVALID_REQUEST, message)))
     records: list[Record] = []
     results = []
-    everything = request.topic_partitions is None
-    wanted = (
-        [(topic.name, list(topic.partitions)) for topic in turn.image.topics.by_id.values()]
+    all_partitions = request.topic_partitions is None
+    requested = (
+        [(topic.name, list(topic.partitions)) for topic in state.image.topics.by_id.values()]
         if request.topic_partitions is None
         else [(topic.topic, topic.partitions) for topic in request.topic_partitions]
     )
-    for name, indexes in wanted:
+    for name, indexes in requested:
         result = ElectLeadersResponse.ReplicaElectionResult(topic=name, partition_result=[])
         for index in indexes:
-            error = _elect_leader(turn, name, index, request.election_type, records)
-            if everything and error.code == ErrorCode.ELECTION_NOT_NEEDED:
+            error = _elect_leader(state, name, index, request.election_type, records)
+            if all_partitions and error.code == ErrorCode.ELECTION_NOT_NEEDED:
                 continue
             result.partition_result.append(
                 ElectLeadersResponse.ReplicaElectionResult.PartitionResult(
@@ -301,8 +321,8 @@ def elect_leaders(turn: Turn, request: ElectLeadersRequest) -> Decision[ElectLea
     )
 
 
-def _elect_leader(turn: Turn, name: str, index: int, election_type: int, records: list[Record]) -> ApiError:
-    topic = turn.image.topics.get(name)
+def _elect_leader(state: ControllerState, name: str, index: int, election_type: int, records: list[Record]) -> ApiError:
+    topic = state.image.topics.get(name)
     if topic is None:
         return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such topic as {name}")
     partition = topic.partitions.get(index)
@@ -312,41 +332,45 @@ def _elect_leader(turn: Turn, name: str, index: int, election_type: int, records
     if partition.has_preferred_leader if preferred else partition.has_leader:
         return ApiError.of(ErrorCode.ELECTION_NOT_NEEDED)
     election = Election.PREFERRED if preferred else Election.UNCLEAN
-    changes, placed = Changes(turn), Placed(topic, index, partition)
-    record = changes.change(placed, Target(), election=election)
+    changes, entry = PartitionChangeBuilder(state), PartitionEntry(topic, index, partition)
+    record = changes.change(entry, Target(), election=election)
     if record is not None and record.leader >= 0:
         records.append(record)
         return NO_ERROR
     if preferred:
         return ApiError.of(ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE)
-    awaited = [replica.id for replica in changes.survey(placed, partition.replicas) if replica.status is Status.AWAITED]
+    awaited = [
+        replica.id
+        for replica in changes.collect_log_states(entry, partition.replicas)
+        if replica.status is Status.AWAITED
+    ]
     if awaited:
         message = f"Broker {awaited[0]} has not reported the end of its log yet. Try again in a few seconds."
         return ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
-    record = _recreate(turn.image.cluster, placed)
+    record = _recreate(state.image.cluster, entry)
     if record is None:
         return ApiError.of(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE)
     records.append(record)
     return NO_ERROR
 
 
-def _recreate(cluster: ClusterImage, placed: Placed) -> PartitionChangeRecord | None:
+def _recreate(cluster: ClusterImage, entry: PartitionEntry) -> PartitionChangeRecord | None:
     """Accept the loss of a partition's logs: elect an active broker and assign the replica to a working directory.
 
     The broker then creates the log. Only an explicit unclean election does this, since a disk may just be unmounted.
     Return None if no replica is on an active broker.
     """
-    partition = placed.partition
+    partition = entry.partition
     broker = next((cluster.brokers[replica] for replica in partition.replicas if cluster.is_active(replica)), None)
     if broker is None or not broker.directories:
         return None
-    usable = [each for each in broker.directories if each not in (broker.cordoned_directories or ())]
+    usable = [directory for directory in broker.directories if directory not in (broker.cordoned_directories or ())]
     usable = usable or list(broker.directories)
     directories = list(partition.directories)
-    directories[partition.replicas.index(broker.id)] = usable[placed.partition_id % len(usable)]
+    directories[partition.replicas.index(broker.id)] = usable[entry.partition_id % len(usable)]
     return PartitionChangeRecord(
-        topic_id=placed.topic.id,
-        partition_id=placed.partition_id,
+        topic_id=entry.topic.id,
+        partition_id=entry.partition_id,
         leader=broker.id,
         isr=[broker.id],
         leader_recovery_state=RECOVERING,
@@ -359,7 +383,7 @@ def _recreate(cluster: ClusterImage, placed: Placed) -> PartitionChangeRecord | 
 # Periodic tasks
 
 
-def follow_brokers(turn: Turn, places: Places) -> Decision[bool]:
+def reconcile_partitions(state: ControllerState, scan: PartitionScan) -> Decision[bool]:
     """Update a batch of partitions to match the broker states. The result is True if more work may remain.
 
     Brokers that are fenced or shutting down lose their leaderships and leave the ISRs, and leaderless partitions get a
@@ -368,56 +392,58 @@ def follow_brokers(turn: Turn, places: Places) -> Decision[bool]:
     The decision that changes a broker's state updates only a limited number of partitions. Leaders cannot be relied on
     to shrink the remaining ISRs, because a follower of an idle partition never appears to lag.
     """
-    active = {broker.id for broker in turn.image.cluster.brokers.values() if broker.active}
-    inactive = turn.image.cluster.brokers.keys() - active
+    active = {broker.id for broker in state.image.cluster.brokers.values() if broker.active}
+    inactive = state.image.cluster.brokers.keys() - active
 
-    def is_behind(partition: PartitionRegistration) -> bool:
+    def needs_reconciliation(partition: PartitionRegistration) -> bool:
         if partition.leader != NO_LEADER:
             return bool(partition.last_known_elr) or (bool(inactive) and not inactive.isdisjoint(partition.isr))
         return not active.isdisjoint(partition.replicas)
 
-    changes = Changes(turn)
+    changes = PartitionChangeBuilder(state)
     records: list[Record] = []
-    purpose = (active, inactive, turn.sessions.revision)
-    for placed in places.take(turn.image, purpose, is_behind, turn.settings.max_changes_per_turn):
+    scan_key = (active, inactive, state.sessions.revision)
+    for entry in scan.next_batch(state.image, scan_key, needs_reconciliation, state.settings.max_changes_per_step):
         isr = None
-        if placed.partition.has_leader:
-            isr = [replica for replica in placed.partition.isr if replica not in inactive]
-        record = changes.change(placed, Target(isr=isr))
+        if entry.partition.has_leader:
+            isr = [replica for replica in entry.partition.isr if replica not in inactive]
+        record = changes.change(entry, Target(isr=isr))
         if record is not None:
             records.append(record)
     for broker_id in inactive if records else ():
-        session = turn.sessions.get(broker_id)
-        if session is not None and turn.image.cluster.brokers[broker_id].in_controlled_shutdown:
+        session = state.sessions.get(broker_id)
+        if session is not None and state.image.cluster.brokers[broker_id].in_controlled_shutdown:
             # The shutdown must also wait until the other brokers have applied these records.
-            session.controlled_shutdown_offset = turn.next_offset + len(records) - 1
-    places.has_changed_some |= bool(records)
-    return Decision(records, places.has_changed_some or places.is_more_left, atomic=False)
+            session.controlled_shutdown_offset = state.next_offset + len(records) - 1
+    scan.has_changes |= bool(records)
+    return Decision(records, scan.has_changes or scan.has_more, atomic=False)
 
 
-def balance_leaders(turn: Turn) -> Decision[bool]:
+def balance_leaders(state: ControllerState) -> Decision[bool]:
     """Elect the preferred leader for a batch of partitions. The result is True if more work may remain."""
-    return _elect_some(turn, lambda partition: not partition.has_preferred_leader, Election.PREFERRED)
+    return _elect_batch(state, lambda partition: not partition.has_preferred_leader, Election.PREFERRED)
 
 
-def elect_unclean_leaders(turn: Turn) -> Decision[bool]:
+def elect_unclean_leaders(state: ControllerState) -> Decision[bool]:
     """Run unclean elections for a batch of leaderless partitions whose topics allow them.
 
     The result is True if more work may remain.
     """
-    return _elect_some(turn, lambda partition: not partition.has_leader, Election.UNCLEAN)
+    return _elect_batch(state, lambda partition: not partition.has_leader, Election.UNCLEAN)
 
 
-def _elect_some(turn: Turn, condition: Callable[[PartitionRegistration], bool], election: Election) -> Decision[bool]:
-    limit = turn.settings.max_changes_per_turn
-    changes = Changes(turn)
+def _elect_batch(
+    state: ControllerState, condition: Callable[[PartitionRegistration], bool], election: Election
+) -> Decision[bool]:
+    limit = state.settings.max_changes_per_step
+    changes = PartitionChangeBuilder(state)
     records: list[Record] = []
-    for placed in partitions_where(turn.image, condition):
+    for entry in partitions_where(state.image, condition):
         if len(records) >= limit:
             return Decision(records, True, atomic=False)
-        if election is Election.UNCLEAN and not allows_unclean_election(turn, placed.topic):
+        if election is Election.UNCLEAN and not allows_unclean_election(state, entry.topic):
             continue
-        record = changes.change(placed, Target(), election=election)
+        record = changes.change(entry, Target(), election=election)
         if record is not None:
             records.append(record)
     return Decision(records, False, atomic=False)

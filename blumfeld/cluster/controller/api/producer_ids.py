@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from blumfeld.cluster.controller.api.brokers import check_broker_epoch
-from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.decision import ControllerState, Decision
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.allocate_producer_ids import (
     AllocateProducerIdsRequest,
@@ -20,10 +20,12 @@ BLOCK_SIZE: Final = 1000
 _LAST_PRODUCER_ID: Final = 2**63 - 1
 
 
-def allocate_producer_ids(turn: Turn, request: AllocateProducerIdsRequest) -> Decision[AllocateProducerIdsResponse]:
+def allocate_producer_ids(
+    state: ControllerState, request: AllocateProducerIdsRequest
+) -> Decision[AllocateProducerIdsResponse]:
     """Allocate the next block of producer IDs to the requesting broker."""
-    error = check_broker_epoch(turn, request.broker_id, request.broker_epoch)
-    first = turn.image.next_producer_id
+    error = check_broker_epoch(state, request.broker_id, request.broker_epoch)
+    first = state.image.next_producer_id
     if not error and first > _LAST_PRODUCER_ID - BLOCK_SIZE:
         error = ErrorCode.UNKNOWN_SERVER_ERROR
     if error:

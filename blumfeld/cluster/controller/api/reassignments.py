@@ -16,9 +16,15 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.controller.api.elections import Changes, Placed, allows_unclean_election
-from blumfeld.cluster.controller.assignments import why_not_this_assignment
-from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
+from blumfeld.cluster.controller.api.elections import PartitionChangeBuilder, PartitionEntry, allows_unclean_election
+from blumfeld.cluster.controller.assignments import validate_manual_assignment
+from blumfeld.cluster.controller.decision import (
+    MAX_RECORDS_PER_OPERATION,
+    NO_ERROR,
+    ApiError,
+    ControllerState,
+    Decision,
+)
 from blumfeld.cluster.controller.expansion import after_reassignment
 from blumfeld.cluster.controller.partition_change import Election, Target
 from blumfeld.protocol.errors import ErrorCode
@@ -37,38 +43,40 @@ if TYPE_CHECKING:
 
 
 def alter_partition_reassignments(
-    turn: Turn, request: AlterPartitionReassignmentsRequest
+    state: ControllerState, request: AlterPartitionReassignmentsRequest
 ) -> Decision[AlterPartitionReassignmentsResponse]:
     """Start or change reassignments, or cancel those whose replica list is null. Each partition has its own result."""
     records: list[Record] = []
-    endings: dict[str, Record] = {}
+    expansion_records: dict[str, Record] = {}
     responses: list[AlterPartitionReassignmentsResponse.Topic] = []
     targets: defaultdict[tuple[str, int], set[tuple[int, ...] | None]] = defaultdict(set)
     for topic in request.topics:
-        for wanted in topic.partitions:
-            target = None if wanted.replicas is None else tuple(wanted.replicas)
-            targets[topic.name, wanted.partition_index].add(target)
+        for requested in topic.partitions:
+            target = None if requested.replicas is None else tuple(requested.replicas)
+            targets[topic.name, requested.partition_index].add(target)
     for topic in request.topics:
-        answers: list[AlterPartitionReassignmentsResponse.Topic.Partition] = []
-        for wanted in topic.partitions:
-            if len(targets[topic.name, wanted.partition_index]) > 1:
+        results: list[AlterPartitionReassignmentsResponse.Topic.Partition] = []
+        for requested in topic.partitions:
+            if len(targets[topic.name, requested.partition_index]) > 1:
                 message = (
                     "The request contains conflicting reassignments for partition "
-                    f"{topic.name}:{wanted.partition_index}."
+                    f"{topic.name}:{requested.partition_index}."
                 )
                 error = ApiError(ErrorCode.INVALID_REQUEST, message)
             else:
                 factor_may_change = request.allow_replication_factor_change
-                error = _alter(turn, topic.name, wanted, records, factor_may_change=factor_may_change)
-                if not error.is_failure and topic.name not in endings:
-                    endings |= after_reassignment(turn, topic.name, wanted.partition_index, wanted.replicas)
-            answers.append(
+                error = _alter(state, topic.name, requested, records, factor_may_change=factor_may_change)
+                if not error.is_failure and topic.name not in expansion_records:
+                    expansion_records |= after_reassignment(
+                        state, topic.name, requested.partition_index, requested.replicas
+                    )
+            results.append(
                 AlterPartitionReassignmentsResponse.Topic.Partition(
-                    partition_index=wanted.partition_index, error_code=error.code, error_message=error.message
+                    partition_index=requested.partition_index, error_code=error.code, error_message=error.message
                 )
             )
-        responses.append(AlterPartitionReassignmentsResponse.Topic(name=topic.name, partitions=answers))
-    records += endings.values()
+        responses.append(AlterPartitionReassignmentsResponse.Topic(name=topic.name, partitions=results))
+    records += expansion_records.values()
     error = NO_ERROR
     if len(records) > MAX_RECORDS_PER_OPERATION:
         records, responses = [], []
@@ -83,88 +91,90 @@ def alter_partition_reassignments(
 
 
 def _alter(
-    turn: Turn,
+    state: ControllerState,
     name: str,
-    wanted: AlterPartitionReassignmentsRequest.Topic.Partition,
+    requested: AlterPartitionReassignmentsRequest.Topic.Partition,
     records: list[Record],
     *,
     factor_may_change: bool,
 ) -> ApiError:
-    topic = turn.image.topics.get(name)
+    topic = state.image.topics.get(name)
     if topic is None:
         return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"Unable to find a topic named {name}.")
-    partition = topic.partitions.get(wanted.partition_index)
+    partition = topic.partitions.get(requested.partition_index)
     if partition is None:
-        message = f"Unable to find partition {name}:{wanted.partition_index}."
+        message = f"Unable to find partition {name}:{requested.partition_index}."
         return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)
-    placed = Placed(topic, wanted.partition_index, partition)
-    if wanted.replicas is None:
-        return _cancel(turn, placed, records)
-    error = why_not_this_assignment(turn.image.cluster, wanted.replicas, None)
+    entry = PartitionEntry(topic, requested.partition_index, partition)
+    if requested.replicas is None:
+        return _cancel(state, entry, records)
+    error = validate_manual_assignment(state.image.cluster, requested.replicas, None)
     if error is None and not factor_may_change:
-        error = _why_not_this_factor(partition, wanted.replicas)
+        error = _check_replication_factor(partition, requested.replicas)
     if error is not None:
         return error
     before = [replica for replica in partition.replicas if replica not in partition.adding_replicas]
-    removing = [replica for replica in partition.replicas if replica not in wanted.replicas]
-    adding = [replica for replica in wanted.replicas if replica not in before]
-    target = Target(replicas=[*wanted.replicas, *removing], removing=removing, adding=adding)
-    _change(turn, placed, target, Election.ONLINE, records)
+    removing = [replica for replica in partition.replicas if replica not in requested.replicas]
+    adding = [replica for replica in requested.replicas if replica not in before]
+    target = Target(replicas=[*requested.replicas, *removing], removing=removing, adding=adding)
+    _change(state, entry, target, Election.ONLINE, records)
     return NO_ERROR
 
 
-def _why_not_this_factor(partition: PartitionRegistration, replicas: Sequence[int]) -> ApiError | None:
+def _check_replication_factor(partition: PartitionRegistration, replicas: Sequence[int]) -> ApiError | None:
     """Return an error if the new replica list would change the replication factor (KIP-860)."""
-    present = len({*partition.replicas, *partition.adding_replicas}.difference(partition.removing_replicas))
-    if present == len(replicas):
+    current_factor = len({*partition.replicas, *partition.adding_replicas}.difference(partition.removing_replicas))
+    if current_factor == len(replicas):
         return None
     return ApiError(
         ErrorCode.INVALID_REPLICATION_FACTOR,
-        f"The replication factor is changed from {present} to {len(replicas)}",
+        f"The replication factor is changed from {current_factor} to {len(replicas)}",
     )
 
 
-def _cancel(turn: Turn, placed: Placed, records: list[Record]) -> ApiError:
-    partition = placed.partition
+def _cancel(state: ControllerState, entry: PartitionEntry, records: list[Record]) -> ApiError:
+    partition = entry.partition
     if not partition.is_reassigning:
         return ApiError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
     replicas = [replica for replica in partition.replicas if replica not in partition.adding_replicas]
     isr = [replica for replica in partition.isr if replica not in partition.adding_replicas]
-    unclean = allows_unclean_election(turn, placed.topic)
+    unclean = allows_unclean_election(state, entry.topic)
     if not isr:
         if not unclean or not replicas:
             return ApiError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-                f"Unable to revert partition assignment for {placed.topic.name}:{placed.partition_id} because it would"
+                f"Unable to revert partition assignment for {entry.topic.name}:{entry.partition_id} because it would"
                 " require an unclean leader election.",
             )
         isr = [replicas[0]]
     target = Target(isr=isr, replicas=replicas, removing=[], adding=[])
-    _change(turn, placed, target, Election.UNCLEAN if unclean else Election.ONLINE, records)
+    _change(state, entry, target, Election.UNCLEAN if unclean else Election.ONLINE, records)
     return NO_ERROR
 
 
-def _change(turn: Turn, placed: Placed, target: Target, election: Election, records: list[Record]) -> None:
-    record = Changes(turn).change(placed, target, election=election)
+def _change(
+    state: ControllerState, entry: PartitionEntry, target: Target, election: Election, records: list[Record]
+) -> None:
+    record = PartitionChangeBuilder(state).change(entry, target, election=election)
     if record is not None:
         records.append(record)
 
 
 def list_partition_reassignments(
-    turn: Turn, request: ListPartitionReassignmentsRequest
+    state: ControllerState, request: ListPartitionReassignmentsRequest
 ) -> Decision[ListPartitionReassignmentsResponse]:
     """List the ongoing reassignments of the requested partitions, or of all partitions if the topic list is null."""
     found: list[tuple[TopicImage, Sequence[int]]] = []
     if request.topics is None:
-        found = [(topic, list(topic.partitions)) for topic in turn.image.topics.by_id.values()]
+        found = [(topic, list(topic.partitions)) for topic in state.image.topics.by_id.values()]
     else:
-        for wanted in request.topics:
-            topic = turn.image.topics.get(wanted.name)
+        for requested in request.topics:
+            topic = state.image.topics.get(requested.name)
             if topic is not None:
-                found.append((topic, wanted.partition_indexes))
+                found.append((topic, requested.partition_indexes))
     topics = []
     for topic, indexes in found:
-        going_on = [
+        ongoing = [
             ListPartitionReassignmentsResponse.Topic.Partition(
                 partition_index=index,
                 replicas=list(partition.replicas),
@@ -174,8 +184,8 @@ def list_partition_reassignments(
             for index in indexes
             if (partition := topic.partitions.get(index)) is not None and partition.is_reassigning
         ]
-        if going_on:
-            topics.append(ListPartitionReassignmentsResponse.Topic(name=topic.name, partitions=going_on))
+        if ongoing:
+            topics.append(ListPartitionReassignmentsResponse.Topic(name=topic.name, partitions=ongoing))
     return Decision(
         [], ListPartitionReassignmentsResponse(error_code=ErrorCode.NONE, error_message=None, topics=topics)
     )

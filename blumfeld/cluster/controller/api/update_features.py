@@ -12,14 +12,14 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller.decision import NO_ERROR, ApiError, Decision, Turn
+from blumfeld.cluster.controller.decision import NO_ERROR, ApiError, ControllerState, Decision
 from blumfeld.cluster.metadata.cluster import VersionRange
 from blumfeld.cluster.metadata.features import (
-    CHANGED_RECORDS,
     ELIGIBLE_LEADER_REPLICAS_VERSION,
+    FORMAT_CHANGE_VERSIONS,
     KRAFT_VERSION,
     METADATA_VERSION,
-    NEEDS,
+    REQUIRED_METADATA_VERSIONS,
 )
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import FeatureLevelRecord, NoOpRecord
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from blumfeld.protocol.schema import Record
 
-_OFF: Final = VersionRange(0, 0)
+_UNSUPPORTED: Final = VersionRange(0, 0)
 
 
 class UpgradeType(IntEnum):
@@ -41,29 +41,29 @@ class UpgradeType(IntEnum):
     UNSAFE_DOWNGRADE = 3
 
 
-def update_features(turn: Turn, request: UpdateFeaturesRequest) -> Decision[UpdateFeaturesResponse]:
+def update_features(state: ControllerState, request: UpdateFeaturesRequest) -> Decision[UpdateFeaturesResponse]:
     """Apply all requested feature updates, or none. If a feature is listed twice, the last entry is used."""
     records: list[Record] = []
     updates = {update.feature: update for update in request.feature_updates}
-    metadata_version = turn.image.features.metadata_version
+    metadata_version = state.image.features.metadata_version
     if METADATA_VERSION in updates:
         metadata_version = updates[METADATA_VERSION].max_version_level
     for name, update in updates.items():
         upgrade_type = update.upgrade_type
-        if turn.context.api_version == 0 and update.allow_downgrade:
+        if state.context.api_version == 0 and update.allow_downgrade:
             upgrade_type = UpgradeType.SAFE_DOWNGRADE
-        error = _update(turn, name, update.max_version_level, upgrade_type, metadata_version, records)
+        error = _update(state, name, update.max_version_level, upgrade_type, metadata_version, records)
         if error.is_failure:
             message = f"The update failed for all features since the following feature had an error: {error.message}"
             return Decision([], UpdateFeaturesResponse(error_code=error.code, error_message=message))
     if ELIGIBLE_LEADER_REPLICAS_VERSION in updates and updates[ELIGIBLE_LEADER_REPLICAS_VERSION].max_version_level:
-        from blumfeld.cluster.controller.min_isr import before_eligible_replicas
+        from blumfeld.cluster.controller.min_isr import records_to_enable_elr
 
-        records = [*before_eligible_replicas(turn), *records]
+        records = [*records_to_enable_elr(state), *records]
     results = [
         UpdateFeaturesResponse.Result(feature=name, error_code=ErrorCode.NONE, error_message=None)
         for name in updates
-        if turn.context.api_version <= 1
+        if state.context.api_version <= 1
     ]
     response = UpdateFeaturesResponse(error_code=ErrorCode.NONE, error_message=None, results=results)
     upgrades_quorum = any(isinstance(record, NoOpRecord) for record in records)
@@ -71,78 +71,80 @@ def update_features(turn: Turn, request: UpdateFeaturesRequest) -> Decision[Upda
 
 
 def _update(
-    turn: Turn, feature: str, level: int, upgrade_type: int, metadata_version: int, records: list[Record]
+    state: ControllerState, feature: str, level: int, upgrade_type: int, metadata_version: int, records: list[Record]
 ) -> ApiError:
     """Validate one feature update and add its record. `metadata_version` is the level after the whole request."""
 
-    def refused(reason: str) -> ApiError:
+    def invalid_update(reason: str) -> ApiError:
         message = f"Invalid update version {level} for feature {feature}. {reason}"
         return ApiError(ErrorCode.INVALID_UPDATE_VERSION, message)
 
     if upgrade_type not in UpgradeType.__members__.values():
-        return refused("The controller does not support the given upgrade type.")
-    present = _present_level(turn, feature)
+        return invalid_update("The controller does not support the given upgrade type.")
+    current_level = _current_level(state, feature)
     if level < 0:
-        return refused("A feature version cannot be less than 0.")
-    reason = _why_not_supported(turn, feature, level)
+        return invalid_update("A feature version cannot be less than 0.")
+    reason = _check_supported(state, feature, level)
     if reason is not None:
-        return refused(reason)
-    if level < present and upgrade_type == UpgradeType.UPGRADE:
-        return refused(
+        return invalid_update(reason)
+    if level < current_level and upgrade_type == UpgradeType.UPGRADE:
+        return invalid_update(
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or"
             " unsafe downgrade."
         )
-    if level > present and upgrade_type != UpgradeType.UPGRADE:
-        return refused("Can't downgrade to a newer version.")
+    if level > current_level and upgrade_type != UpgradeType.UPGRADE:
+        return invalid_update("Can't downgrade to a newer version.")
     if feature == KRAFT_VERSION:
-        if level < present:
-            return refused("Can't downgrade the version of this feature.")
-        if level > present:
+        if level < current_level:
+            return invalid_update("Can't downgrade the version of this feature.")
+        if level > current_level:
             records.append(NoOpRecord())  # Follows the control record that `upgrades_quorum` causes.
         return NO_ERROR
-    if feature == METADATA_VERSION and level < present:
-        error = _why_not_downgrade(present, level, upgrade_type)
+    if feature == METADATA_VERSION and level < current_level:
+        error = _validate_downgrade(current_level, level, upgrade_type)
         if error is not None:
             return error
-    needed = NEEDS.get((feature, level), 0)
+    needed = REQUIRED_METADATA_VERSIONS.get((feature, level), 0)
     if metadata_version < needed:
-        return refused(f"{feature} could not be set to {level} because it depends on {METADATA_VERSION} level {needed}")
+        return invalid_update(
+            f"{feature} could not be set to {level} because it depends on {METADATA_VERSION} level {needed}"
+        )
     records.append(FeatureLevelRecord(name=feature, feature_level=level))
     return NO_ERROR
 
 
-def _present_level(turn: Turn, feature: str) -> int:
+def _current_level(state: ControllerState, feature: str) -> int:
     if feature == METADATA_VERSION:
-        return turn.image.features.metadata_version
-    return turn.settings.kraft_version if feature == KRAFT_VERSION else turn.image.features.level(feature)
+        return state.image.features.metadata_version
+    return state.settings.kraft_version if feature == KRAFT_VERSION else state.image.features.level(feature)
 
 
-def _why_not_supported(turn: Turn, feature: str, level: int) -> str | None:
-    for who, supported in _everybody(turn):
-        levels = supported.get(feature, _OFF)
+def _check_supported(state: ControllerState, feature: str, level: int) -> str | None:
+    for node_name, supported in _supported_features_by_node(state):
+        levels = supported.get(feature, _UNSUPPORTED)
         if level not in levels:
             if levels.high == 0:
-                return f"{who} does not support this feature."
-            shown = str(levels.low) if levels.low == levels.high else f"{levels.low}-{levels.high}"
-            return f"{who} only supports versions {shown}"
-    missing = sorted(turn.settings.voter_ids - set(turn.image.cluster.controllers) - {turn.settings.node_id})
+                return f"{node_name} does not support this feature."
+            range_text = str(levels.low) if levels.low == levels.high else f"{levels.low}-{levels.high}"
+            return f"{node_name} only supports versions {range_text}"
+    missing = sorted(state.settings.voter_ids - set(state.image.cluster.controllers) - {state.settings.node_id})
     if missing:
         return f"controller {missing[0]} has not registered, and may not support this feature"
     return None
 
 
-def _everybody(turn: Turn) -> Iterator[tuple[str, Mapping[str, VersionRange]]]:
-    own_id = turn.settings.node_id
-    yield f"Local controller {own_id}", turn.settings.features
-    for broker in turn.image.cluster.brokers.values():
+def _supported_features_by_node(state: ControllerState) -> Iterator[tuple[str, Mapping[str, VersionRange]]]:
+    own_id = state.settings.node_id
+    yield f"Local controller {own_id}", state.settings.features
+    for broker in state.image.cluster.brokers.values():
         yield f"Broker {broker.id}", broker.features
-    for controller in turn.image.cluster.controllers.values():
+    for controller in state.image.cluster.controllers.values():
         if controller.id != own_id:
             yield f"Controller {controller.id}", controller.features
 
 
-def _why_not_downgrade(present: int, level: int, upgrade_type: int) -> ApiError | None:
-    if not any(level < changed <= present for changed in CHANGED_RECORDS):
+def _validate_downgrade(current_level: int, level: int, upgrade_type: int) -> ApiError | None:
+    if not any(level < changed <= current_level for changed in FORMAT_CHANGE_VERSIONS):
         return None
     if upgrade_type == UpgradeType.UNSAFE_DOWNGRADE:
         reason = "Unsafe metadata downgrade is not supported in this version."
@@ -150,5 +152,5 @@ def _why_not_downgrade(present: int, level: int, upgrade_type: int) -> ApiError 
         reason = "Refusing to perform the requested downgrade because it might delete metadata information."
     return ApiError(
         ErrorCode.INVALID_UPDATE_VERSION,
-        f"Unsupported metadata.version downgrade from {present} to {level}. {reason}",
+        f"Unsupported metadata.version downgrade from {current_level} to {level}. {reason}",
     )

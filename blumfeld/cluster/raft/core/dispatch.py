@@ -10,22 +10,22 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.cluster.raft.core import election, follower, replication, snapshot, voter_changes
 from blumfeld.cluster.raft.core.events import (
-    Answered,
     Append,
-    Clean,
-    Failed,
+    CleanLog,
     Failure,
     Flushed,
+    LoopStalled,
     PeerUnreachable,
-    Received,
+    RequestFailed,
+    RequestReceived,
     Resign,
+    ResponseReceived,
     Shutdown,
     SnapshotInstalled,
     SnapshotRejected,
     SnapshotTaken,
-    Stalled,
     Tick,
-    Upgrade,
+    UpgradeKRaftVersion,
 )
 from blumfeld.cluster.raft.core.messages import (
     AddVoterRequest,
@@ -58,33 +58,33 @@ def _on_tick(core: RaftCore, event: Tick) -> None:
     core.peers.expire(core.now)
 
 
-def _on_received(core: RaftCore, event: Received) -> None:
+def _on_request(core: RaftCore, event: RequestReceived) -> None:
     REQUEST_HANDLERS[type(event.request)](core, event.request, event.token)
 
 
-def _on_answered(core: RaftCore, event: Answered) -> None:
-    in_flight = core.peers.answered(event.correlation_id)
+def _on_response(core: RaftCore, event: ResponseReceived) -> None:
+    in_flight = core.peers.complete(event.correlation_id)
     if in_flight is None:
         return
     role = core.role
     response = event.response
     if response.error == ErrorCode.BROKER_NOT_AVAILABLE:
-        good = False
-        _note_gone(core, in_flight)
+        succeeded = False
+        _note_peer_down(core, in_flight)
     elif response.epoch < 0:
-        good = core.unexpected(response, in_flight)
+        succeeded = core.handle_unexpected_error(response, in_flight)
     else:
-        good = ANSWER_HANDLERS[type(response)](core, response, in_flight)
+        succeeded = RESPONSE_HANDLERS[type(response)](core, response, in_flight)
     if core.role is not role:
         return
-    if good:
+    if succeeded:
         core.peers.succeeded(in_flight.peer)
     else:
         core.peers.failed(in_flight.peer, core.now)
 
 
-def _on_failed(core: RaftCore, event: Failed) -> None:
-    in_flight = core.peers.answered(event.correlation_id)
+def _on_request_failed(core: RaftCore, event: RequestFailed) -> None:
+    in_flight = core.peers.complete(event.correlation_id)
     if in_flight is None:
         return
     core.peers.failed(in_flight.peer, core.now)
@@ -93,10 +93,10 @@ def _on_failed(core: RaftCore, event: Failed) -> None:
     elif isinstance(in_flight.request, VersionsRequest):
         voter_changes.on_versions_failed(core, event.failure)
     elif event.failure is Failure.REFUSED:
-        _note_gone(core, in_flight)
+        _note_peer_down(core, in_flight)
 
 
-def _note_gone(core: RaftCore, in_flight: InFlight) -> None:
+def _note_peer_down(core: RaftCore, in_flight: InFlight) -> None:
     """Stop sending EndQuorumEpoch to a node that is down or stopping, so that a full cluster shutdown does not wait."""
     if isinstance(core.role, Resigned) and isinstance(in_flight.peer, int):
         core.role.unacknowledged.discard(in_flight.peer)
@@ -106,10 +106,10 @@ def _on_peer_unreachable(core: RaftCore, event: PeerUnreachable) -> None:
     """Shorten a follower's fetch timeout if its leader is down. A leader's check-quorum timeout is never shortened."""
     role = core.role
     if isinstance(role, Follower) and role.leader_id == event.node_id:
-        core.give_up_on_leader(role)
+        core.suspect_leader(role)
 
 
-def _on_stalled(core: RaftCore, event: Stalled) -> None:
+def _on_stalled(core: RaftCore, event: LoopStalled) -> None:
     role, duration = core.role, event.duration_ms
     if isinstance(role, Follower):
         role.fetch_deadline += duration
@@ -117,7 +117,7 @@ def _on_stalled(core: RaftCore, event: Stalled) -> None:
         role.check_quorum_deadline += duration
     else:
         role.election_deadline += duration
-    core.peers.shift(duration)
+    core.peers.extend_deadlines(duration)
 
 
 def _on_resign(core: RaftCore, event: Resign) -> None:
@@ -136,25 +136,25 @@ def _poll_leader(core: RaftCore, role: Leader) -> None:
         return core.become_resigned()
     if not voter_changes.poll_leader(core, role):
         return core.become_resigned()
-    election.tell_of_leadership(core, role)
-    return replication.expire_parked(core, role)
+    election.send_begin_quorum_epoch(core, role)
+    return replication.expire_delayed_fetches(core, role)
 
 
 EVENT_HANDLERS: dict[type, Callable[[RaftCore, Any], None]] = {
     Tick: _on_tick,
-    Received: _on_received,
-    Answered: _on_answered,
-    Failed: _on_failed,
+    RequestReceived: _on_request,
+    ResponseReceived: _on_response,
+    RequestFailed: _on_request_failed,
     Append: replication.on_append,
     Flushed: replication.on_flushed,
     SnapshotTaken: snapshot.on_snapshot_taken,
     SnapshotInstalled: snapshot.on_snapshot_installed,
     SnapshotRejected: snapshot.on_snapshot_rejected,
-    Clean: snapshot.on_clean,
+    CleanLog: snapshot.on_clean,
     PeerUnreachable: _on_peer_unreachable,
-    Stalled: _on_stalled,
+    LoopStalled: _on_stalled,
     Resign: _on_resign,
-    Upgrade: voter_changes.on_upgrade,
+    UpgradeKRaftVersion: voter_changes.on_upgrade,
     Shutdown: _on_shutdown,
 }
 REQUEST_HANDLERS: dict[type, Callable[[RaftCore, Any, Any], None]] = {
@@ -167,7 +167,7 @@ REQUEST_HANDLERS: dict[type, Callable[[RaftCore, Any, Any], None]] = {
     AddVoterRequest: voter_changes.on_add_voter_request,
     RemoveVoterRequest: voter_changes.on_remove_voter_request,
 }
-ANSWER_HANDLERS: dict[type, Callable[[RaftCore, Any, InFlight], bool]] = {
+RESPONSE_HANDLERS: dict[type, Callable[[RaftCore, Any, InFlight], bool]] = {
     VoteResponse: election.on_vote_response,
     BeginQuorumEpochResponse: election.on_begin_quorum_epoch_response,
     EndQuorumEpochResponse: election.on_end_quorum_epoch_response,
@@ -177,7 +177,7 @@ ANSWER_HANDLERS: dict[type, Callable[[RaftCore, Any, InFlight], bool]] = {
     ChangeVotersResponse: voter_changes.on_change_voters_response,
     VersionsResponse: voter_changes.on_versions_response,
 }
-POLLS: dict[type, Callable[[RaftCore, Any], None]] = {
+ROLE_POLLERS: dict[type, Callable[[RaftCore, Any], None]] = {
     Unattached: election.poll_unattached,
     Prospective: election.poll_prospective,
     Candidate: election.poll_candidate,

@@ -54,13 +54,13 @@ def on_vote_request(core: RaftCore, request: VoteRequest, token: Any) -> None:
     highest_last_epoch = request.epoch if request.pre_vote else request.epoch - 1
     if request.last_offset < 0 or not 0 <= request.last_epoch <= highest_last_epoch:
         return reply(ErrorCode.INVALID_REQUEST)
-    core.note_log_of(request.candidate.id, OffsetAndEpoch(request.last_offset, request.last_epoch))
-    error = refusal_by_epoch(core, request.candidate.id, request.epoch)
+    core.record_peer_log_end(request.candidate.id, OffsetAndEpoch(request.last_offset, request.last_epoch))
+    error = validate_epoch(core, request.candidate.id, request.epoch)
     if error:
         return reply(error)
     if request.epoch > core.epoch:
         core.become_unattached(request.epoch)
-    if not is_meant_for(core, request.voter):
+    if not matches_voter_key(core, request.voter):
         return reply(ErrorCode.INVALID_VOTER_KEY)
     granted = _may_grant(core, request)
     if granted and not request.pre_vote:
@@ -68,16 +68,16 @@ def on_vote_request(core: RaftCore, request: VoteRequest, token: Any) -> None:
     return reply(ErrorCode.NONE, granted)
 
 
-def refusal_by_epoch(core: RaftCore, node_id: int, epoch: int) -> ErrorCode | None:
+def validate_epoch(core: RaftCore, node_id: int, epoch: int) -> ErrorCode | None:
     """Return the error for a request with a stale epoch or a negative sender id, or None if both are valid."""
     if epoch < core.epoch:
         return ErrorCode.FENCED_LEADER_EPOCH
     return ErrorCode.INVALID_REQUEST if node_id < 0 else None
 
 
-def is_meant_for(core: RaftCore, voter: ReplicaKey | None) -> bool:
+def matches_voter_key(core: RaftCore, voter: ReplicaKey | None) -> bool:
     """Return whether a request's voter key matches this replica. Older versions have no key and always match."""
-    return voter is None or core.is_me(voter)
+    return voter is None or core.is_local(voter)
 
 
 def _may_grant(core: RaftCore, request: VoteRequest) -> bool:
@@ -94,7 +94,7 @@ def _may_grant(core: RaftCore, request: VoteRequest) -> bool:
         if not isinstance(role, Follower) or not role.has_fetched or role.suspected:
             return True
         # An observer never leaves the Follower role on a timeout, but it may be a voter in a newer voter set.
-        return not core.may_stand and core.now >= role.fetch_deadline
+        return not core.can_be_candidate and core.now >= role.fetch_deadline
     if not isinstance(role, Unattached | Prospective):
         return False
     if role.voted is not None:
@@ -115,63 +115,65 @@ def _vote_for(core: RaftCore, candidate: ReplicaKey) -> None:
 
 
 def poll_unattached(core: RaftCore, role: Unattached) -> None:
-    may_stand = core.may_stand
-    if may_stand and role.election_deadline == NEVER:
+    can_be_candidate = core.can_be_candidate
+    if can_be_candidate and role.election_deadline == NEVER:
         role.election_deadline = core.now + core.random_election_timeout_ms()
-    if may_stand and not core.shutting_down and core.now >= role.election_deadline:
+    if can_be_candidate and not core.shutting_down and core.now >= role.election_deadline:
         core.become_prospective()
     elif not core.shutting_down:
-        core.fetch_from_anybody()
+        core.discover_leader()
 
 
 def poll_prospective(core: RaftCore, role: Prospective) -> None:
-    if role.ballots.is_won:
+    if role.tally.is_won:
         core.become_candidate()
-    elif role.ballots.is_lost or core.now >= role.election_deadline:
+    elif role.tally.is_lost or core.now >= role.election_deadline:
         if role.leader_id is not None and role.endpoints:
             core.become_follower(role.epoch, role.leader_id, role.endpoints)
         else:
             core.become_unattached(role.epoch, leader_id=role.leader_id)
     else:
-        _ask_for_votes(core, role, pre_vote=True)
+        _request_votes(core, role, pre_vote=True)
 
 
 def poll_candidate(core: RaftCore, role: Candidate) -> None:
-    if role.ballots.is_won:
+    if role.tally.is_won:
         core.become_leader()
     elif core.now >= role.election_deadline:
         core.become_prospective()
-    elif not role.ballots.is_lost:
-        _ask_for_votes(core, role, pre_vote=False)
+    elif not role.tally.is_lost:
+        _request_votes(core, role, pre_vote=False)
     elif not role.lost:
         role.lost = True
         core.lost_elections += 1
-        longest = min(LOST_ELECTION_BACKOFF_MS << min(core.lost_elections, 10), core.options.election_backoff_max_ms)
-        role.election_deadline = min(role.election_deadline, core.now + core.random() * longest)
+        max_backoff_ms = min(
+            LOST_ELECTION_BACKOFF_MS << min(core.lost_elections, 10), core.options.election_backoff_max_ms
+        )
+        role.election_deadline = min(role.election_deadline, core.now + core.random() * max_backoff_ms)
 
 
-def _ask_for_votes(core: RaftCore, role: Prospective | Candidate, *, pre_vote: bool) -> None:
+def _request_votes(core: RaftCore, role: Prospective | Candidate, *, pre_vote: bool) -> None:
     end = core.log.end
-    for voter in role.ballots.voters:
-        if role.ballots.is_open(voter.id) and core.peers.is_ready(voter.id, core.now):
+    for voter in role.tally.voters:
+        if role.tally.is_pending(voter.id) and core.peers.is_ready(voter.id, core.now):
             core.send_to_voter(voter, VoteRequest(role.epoch, core.key, end.offset, end.epoch, pre_vote, voter.key))
 
 
 def on_vote_response(core: RaftCore, response: VoteResponse, in_flight: InFlight) -> bool:
     """Count a vote, and return whether the next request to that peer may be sent without backoff."""
-    handled = core.absorb(response)
+    handled = core.handle_common_response(response)
     if handled is not None:
         return handled
     if response.error == ErrorCode.INVALID_VOTER_KEY:
         response = response._replace(granted=False)  # the node's disk was replaced, so that voter no longer exists
     elif response.error:
-        return core.unexpected(response, in_flight)
+        return core.handle_unexpected_error(response, in_flight)
     role = core.role
     assert isinstance(in_flight.request, VoteRequest)
     if isinstance(role, Prospective if in_flight.request.pre_vote else Candidate):
         assert isinstance(role, Prospective | Candidate)
         assert isinstance(in_flight.peer, int)
-        role.ballots.count(in_flight.peer, response.granted)
+        role.tally.count(in_flight.peer, response.granted)
     return True
 
 
@@ -182,14 +184,14 @@ def on_vote_failed(core: RaftCore, failure: Failure, in_flight: InFlight) -> Non
         core.become_candidate()
     elif failure is Failure.REFUSED and isinstance(role, Prospective | Candidate):
         assert isinstance(in_flight.peer, int)
-        role.ballots.unreachable.add(in_flight.peer)
+        role.tally.unreachable.add(in_flight.peer)
 
 
 # --- BeginQuorumEpoch ---
 
 
 def on_begin_quorum_epoch_request(core: RaftCore, request: BeginQuorumEpochRequest, token: Any) -> None:
-    error = refusal_by_epoch(core, request.leader_id, request.epoch)
+    error = validate_epoch(core, request.leader_id, request.epoch)
     if error is None and not core.accept_leader(request.epoch, request.leader_id, request.endpoints):
         error = ErrorCode.INVALID_REQUEST
     role = core.role
@@ -197,13 +199,13 @@ def on_begin_quorum_epoch_request(core: RaftCore, request: BeginQuorumEpochReque
     # the leader that this replica presumed dead is alive
     if error is None and isinstance(role, Prospective) and endpoints:
         core.become_follower(request.epoch, request.leader_id, endpoints)
-    if error is None and not is_meant_for(core, request.voter):
+    if error is None and not matches_voter_key(core, request.voter):
         error = ErrorCode.INVALID_VOTER_KEY
     leader_id, endpoints = core.known_leader
     core.reply(token, BeginQuorumEpochResponse(error or ErrorCode.NONE, core.epoch, leader_id, endpoints))
 
 
-def tell_of_leadership(core: RaftCore, role: Leader) -> None:
+def send_begin_quorum_epoch(core: RaftCore, role: Leader) -> None:
     """Periodically send BeginQuorumEpoch to the voters that have not fetched recently."""
     removed, core.removed_leader = core.removed_leader, None
     if removed is not None:
@@ -213,7 +215,7 @@ def tell_of_leadership(core: RaftCore, role: Leader) -> None:
     role.begin_quorum_epoch_deadline = core.now + core.options.begin_quorum_epoch_timeout_ms
     quiet_since = core.now - core.options.begin_quorum_epoch_timeout_ms
     for voter in core.log.voters:
-        if core.is_me(voter.key) or not core.peers.is_ready(voter.id, core.now):
+        if core.is_local(voter.key) or not core.peers.is_ready(voter.id, core.now):
             continue
         progress = role.progress_of(voter.key, core.log.voters)
         if progress.last_fetch < 0 or progress.last_fetch <= quiet_since:
@@ -221,13 +223,13 @@ def tell_of_leadership(core: RaftCore, role: Leader) -> None:
 
 
 def on_begin_quorum_epoch_response(core: RaftCore, response: BeginQuorumEpochResponse, in_flight: InFlight) -> bool:
-    handled = core.absorb(response)
+    handled = core.handle_common_response(response)
     if handled is not None:
         return handled
     if response.error == ErrorCode.INVALID_VOTER_KEY:
         return True  # the node's disk was replaced, so that voter no longer exists
     if response.error:
-        return core.unexpected(response, in_flight)
+        return core.handle_unexpected_error(response, in_flight)
     if isinstance(core.role, Leader) and isinstance(in_flight.peer, int):
         progress = core.role.voters.get(in_flight.peer)
         if progress is not None:
@@ -250,44 +252,46 @@ def poll_resigned(core: RaftCore, role: Resigned) -> None:
     if not core.is_voter and not role.unacknowledged and not core.shutting_down:
         # A removed voter may receive no BeginQuorumEpoch, so it looks for the new leader itself. It stays in this
         # epoch, because a higher one would make the candidates restart their election.
-        core.fetch_from_anybody()
+        core.discover_leader()
     return None
 
 
 def on_end_quorum_epoch_request(core: RaftCore, request: EndQuorumEpochRequest, token: Any) -> None:
-    error = refusal_by_epoch(core, request.leader_id, request.epoch)
+    error = validate_epoch(core, request.leader_id, request.epoch)
     if error is None and not core.accept_leader(request.epoch, request.leader_id, request.endpoints):
         error = ErrorCode.INVALID_REQUEST
     role = core.role
     if error is None and isinstance(role, Follower) and role.leader_id == request.leader_id:
         role.suspected = True
-        role.fetch_deadline = min(role.fetch_deadline, core.now + _turn_ms(core, request.preferred))
+        role.fetch_deadline = min(role.fetch_deadline, core.now + _successor_backoff_ms(core, request.preferred))
         if request.leader_id not in core.log.voters.ids:
             core.removed_leader = Voter(ReplicaKey(request.leader_id), role.endpoints)
     leader_id, endpoints = core.known_leader
     core.reply(token, EndQuorumEpochResponse(error or ErrorCode.NONE, core.epoch, leader_id, endpoints))
 
 
-def _turn_ms(core: RaftCore, preferred: tuple[ReplicaKey, ...]) -> float:
+def _successor_backoff_ms(core: RaftCore, preferred: tuple[ReplicaKey, ...]) -> float:
     """Return this replica's election backoff after the leader resigned.
 
     The first preferred successor does not wait. Later ones wait exponentially longer, up to the maximum backoff.
     """
     if not preferred:
         return core.random() * core.options.startup_election_timeout_ms
-    longest = core.options.election_backoff_max_ms
+    max_backoff_ms = core.options.election_backoff_max_ms
     for position, key in enumerate(preferred):
-        if core.is_me(key):
-            return 0 if position == 0 else min(longest, (longest >> (len(preferred) - 1)) << (position - 1))
-    return longest
+        if core.is_local(key):
+            return (
+                0 if position == 0 else min(max_backoff_ms, (max_backoff_ms >> (len(preferred) - 1)) << (position - 1))
+            )
+    return max_backoff_ms
 
 
 def on_end_quorum_epoch_response(core: RaftCore, response: EndQuorumEpochResponse, in_flight: InFlight) -> bool:
-    handled = core.absorb(response)
+    handled = core.handle_common_response(response)
     if handled is not None:
         return handled
     if response.error:
-        return core.unexpected(response, in_flight)
+        return core.handle_unexpected_error(response, in_flight)
     if isinstance(core.role, Resigned) and isinstance(in_flight.peer, int):
         core.role.unacknowledged.discard(in_flight.peer)
     return True

@@ -21,14 +21,14 @@ class Tick(NamedTuple):
     """A timer event, due at `core.next_deadline`. It is harmless at any other time."""
 
 
-class Received(NamedTuple):
+class RequestReceived(NamedTuple):
     """A request from another node. `token` is passed back in the `Reply` effect."""
 
     request: Request
     token: Any
 
 
-class Answered(NamedTuple):
+class ResponseReceived(NamedTuple):
     """The response to the `Send` effect with this correlation id."""
 
     correlation_id: int
@@ -43,7 +43,7 @@ class Failure(Enum):
     UNSUPPORTED = "the peer does not support the required version of this request"
 
 
-class Failed(NamedTuple):
+class RequestFailed(NamedTuple):
     """The failure of the `Send` effect with this correlation id. No response will follow."""
 
     correlation_id: int
@@ -85,7 +85,7 @@ class SnapshotRejected(NamedTuple):
     id: OffsetAndEpoch
 
 
-class Clean(NamedTuple):
+class CleanLog(NamedTuple):
     """A request by log retention to advance the log start offset to this snapshot and delete older snapshots."""
 
     id: OffsetAndEpoch
@@ -98,7 +98,7 @@ class PeerUnreachable(NamedTuple):
     evidence: str = ""
 
 
-class Stalled(NamedTuple):
+class LoopStalled(NamedTuple):
     """A notification that the local event loop was blocked. Timeouts are extended by `duration_ms`."""
 
     duration_ms: float
@@ -110,7 +110,7 @@ class Resign(NamedTuple):
     epoch: int
 
 
-class Upgrade(NamedTuple):
+class UpgradeKRaftVersion(NamedTuple):
     """A request by the leader of `epoch` to upgrade kraft.version from 0 to 1."""
 
     epoch: int
@@ -122,19 +122,19 @@ class Shutdown(NamedTuple):
 
 Event: TypeAlias = (
     Tick
-    | Received
-    | Answered
-    | Failed
+    | RequestReceived
+    | ResponseReceived
+    | RequestFailed
     | Append
     | Flushed
     | SnapshotTaken
     | SnapshotInstalled
     | SnapshotRejected
-    | Clean
+    | CleanLog
     | PeerUnreachable
-    | Stalled
+    | LoopStalled
     | Resign
-    | Upgrade
+    | UpgradeKRaftVersion
     | Shutdown
 )
 
@@ -276,7 +276,7 @@ class LeaderChanged(NamedTuple):
     epoch_start_offset: int = -1
 
 
-class Complaint(NamedTuple):
+class LogWarning(NamedTuple):
     """Log a warning about an invalid or unexpected message from a peer."""
 
     text: str
@@ -305,6 +305,6 @@ Effect: TypeAlias = (
     | AbandonSnapshot
     | HighWatermark
     | LeaderChanged
-    | Complaint
+    | LogWarning
     | ShutdownComplete
 )

@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 
 def poll_follower(core: RaftCore, role: Follower) -> None:
     """Send the next request to the leader, or start a pre-vote if the fetch timeout has expired."""
-    if core.now >= role.fetch_deadline and core.may_stand and not core.shutting_down:
+    if core.now >= role.fetch_deadline and core.can_be_candidate and not core.shutting_down:
         return core.become_prospective()
     if core.peers.any_in_flight or not replication.may_fetch(core):
         return None
-    if core.peers.is_pausing(role.leader_id, core.now):
-        return core.fetch_from_anybody()
+    if core.peers.is_backing_off(role.leader_id, core.now):
+        return core.discover_leader()
     if core.peers.is_ready(role.leader_id, core.now):
-        change = voter_changes.request_due(core, role)
+        change = voter_changes.next_voter_request(core, role)
         if change is not None:
             request: Any = change
         elif role.download is not None:
@@ -41,29 +41,29 @@ def poll_follower(core: RaftCore, role: Follower) -> None:
 
 def on_fetch_response(core: RaftCore, response: FetchResponse, in_flight: InFlight) -> bool:
     """Apply a Fetch response. Return False if the next fetch should wait for the retry backoff."""
-    handled = core.absorb(response)
+    handled = core.handle_common_response(response)
     if handled is not None:
-        _doubt_leader(core, response, in_flight)
+        _maybe_suspect_leader(core, response, in_flight)
         return False  # back off, so that an unchanged state does not cause an immediate retry
     if response.error:
-        return core.unexpected(response, in_flight)
+        return core.handle_unexpected_error(response, in_flight)
     role = core.role
     if not isinstance(role, Follower) or role.leader_id != response.leader_id:
         return False
     if response.diverging is not None:
-        good = _truncate(core, response.diverging)
+        succeeded = _truncate(core, response.diverging)
     elif response.snapshot is not None:
-        good = snapshot.begin_download(core, role, response.snapshot)
+        succeeded = snapshot.begin_download(core, role, response.snapshot)
     else:
-        good = _append_fetched(core, role, response)
-    if good:
+        succeeded = _append_fetched(core, role, response)
+    if succeeded:
         role.fetch_deadline = core.now + core.options.fetch_timeout_ms
         role.has_fetched = True
         role.suspected = False
-    return good
+    return succeeded
 
 
-def _doubt_leader(core: RaftCore, response: FetchResponse, in_flight: InFlight) -> None:
+def _maybe_suspect_leader(core: RaftCore, response: FetchResponse, in_flight: InFlight) -> None:
     """Stop following a leader that reports it no longer leads this epoch, because it resigned or restarted."""
     role = core.role
     if (
@@ -72,13 +72,13 @@ def _doubt_leader(core: RaftCore, response: FetchResponse, in_flight: InFlight) 
         and role.epoch == response.epoch
         and response.error == ErrorCode.NOT_LEADER_OR_FOLLOWER
     ):
-        core.give_up_on_leader(role)
+        core.suspect_leader(role)
 
 
 def _truncate(core: RaftCore, diverging: OffsetAndEpoch) -> bool:
     offset = core.log.truncation_point(diverging)
     if offset < max(core.high_watermark, core.log.start_offset):
-        core.complain(f"Ignoring truncation to offset {offset}, below the high watermark {core.high_watermark}")
+        core.warn(f"Ignoring truncation to offset {offset}, below the high watermark {core.high_watermark}")
         return False
     if offset < core.log.end_offset:
         core.log.truncate(offset)
@@ -88,19 +88,19 @@ def _truncate(core: RaftCore, diverging: OffsetAndEpoch) -> bool:
 
 def _append_fetched(core: RaftCore, role: Follower, response: FetchResponse) -> bool:
     log = core.log
-    good = 0
+    appended_count = 0
     for batch in response.batches:
         if (
             batch.base_offset != log.end_offset
             or batch.last_offset < batch.base_offset
             or not log.last_epoch <= batch.epoch <= role.epoch
         ):
-            core.complain(f"The leader sent {batch}, which does not follow the log end {log.end}")
+            core.warn(f"The leader sent {batch}, which does not follow the log end {log.end}")
             break
         log.append(batch)
-        good += 1
-    if good:
-        core.emit(AppendFetched(response.batches[:good], response.records))
+        appended_count += 1
+    if appended_count:
+        core.emit(AppendFetched(response.batches[:appended_count], response.records))
         replication.request_flush(core)
     replication.advance_high_watermark(core, min(log.end_offset, response.high_watermark))
-    return good == len(response.batches)
+    return appended_count == len(response.batches)

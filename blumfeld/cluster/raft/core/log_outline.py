@@ -26,7 +26,7 @@ BOOTSTRAP_SNAPSHOT = OffsetAndEpoch(0, 0)
 NOT_IN_THE_LOG = -1
 
 
-class Position(Enum):
+class FetchPosition(Enum):
     """The result of validating a fetch offset and epoch against the leader's log."""
 
     VALID = "in the log"
@@ -34,7 +34,7 @@ class Position(Enum):
     SNAPSHOT = "before the log start offset"
 
 
-class _Voters(NamedTuple):
+class _VoterSetEntry(NamedTuple):
     offset: int
     voters: VoterSet
     kraft_version: int
@@ -74,7 +74,7 @@ class LogOutline:
         self.generation = 0
         self.epochs: list[tuple[int, int]] = list(epochs)
         self.snapshots: list[OffsetAndEpoch] = sorted(snapshots)
-        self._history = [_Voters(NOT_IN_THE_LOG, voters, kraft_version)]
+        self._history = [_VoterSetEntry(NOT_IN_THE_LOG, voters, kraft_version)]
 
     # --- Queries ---
 
@@ -99,7 +99,7 @@ class LogOutline:
         return self._history[-1].voters
 
     @property
-    def earlier_voters(self) -> VoterSet:
+    def previous_voters(self) -> VoterSet:
         """The previous voter set, or the current one if the history has no other."""
         return self._history[-2 if len(self._history) > 1 else -1].voters
 
@@ -128,7 +128,7 @@ class LogOutline:
             end = start
         return self.snapshots[0] if self.start_offset > 0 else BOOTSTRAP_SNAPSHOT
 
-    def locate(self, offset: int, epoch: int) -> tuple[Position, OffsetAndEpoch]:
+    def locate(self, offset: int, epoch: int) -> tuple[FetchPosition, OffsetAndEpoch]:
         """Check whether a follower's log that ends at `offset` in `epoch` is a prefix of this log.
 
         If it is not, the result includes the diverging epoch or the snapshot that the follower must fetch.
@@ -136,16 +136,16 @@ class LogOutline:
         if offset == 0:
             latest = self.latest_snapshot
             if latest is not None and latest != BOOTSTRAP_SNAPSHOT:
-                return Position.SNAPSHOT, latest
-            return Position.VALID, BOOTSTRAP_SNAPSHOT
+                return FetchPosition.SNAPSHOT, latest
+            return FetchPosition.VALID, BOOTSTRAP_SNAPSHOT
         if self.start_offset > 0:
             base = self.snapshots[0]
             if offset < base.offset or epoch < base.epoch or (offset == base.offset and epoch != base.epoch):
-                return Position.SNAPSHOT, self.snapshots[-1]
+                return FetchPosition.SNAPSHOT, self.snapshots[-1]
         end = self.end_offset_for_epoch(epoch)
         if end.epoch != epoch or end.offset < offset:
-            return Position.DIVERGING, end
-        return Position.VALID, OffsetAndEpoch(offset, epoch)
+            return FetchPosition.DIVERGING, end
+        return FetchPosition.VALID, OffsetAndEpoch(offset, epoch)
 
     def truncation_point(self, diverging: OffsetAndEpoch) -> int:
         """Return the offset to truncate the log to, given the diverging epoch from the leader's fetch response."""
@@ -158,12 +158,12 @@ class LogOutline:
 
     # --- Updates ---
 
-    def note(self, batch: BatchInfo) -> None:
+    def apply_control_batch(self, batch: BatchInfo) -> None:
         """Add the voter set and kraft.version of a control batch from the log or a snapshot to the voter history."""
         last = self._history[-1]
         voters = last.voters if batch.voters is None else batch.voters
         version = last.kraft_version if batch.kraft_version is None else batch.kraft_version
-        self._history.append(_Voters(batch.base_offset, voters, version))
+        self._history.append(_VoterSetEntry(batch.base_offset, voters, version))
 
     def append(self, batch: BatchInfo) -> None:
         assert batch.base_offset == self.end_offset
@@ -172,7 +172,7 @@ class LogOutline:
             self.epochs.append((batch.epoch, batch.base_offset))
         self.end_offset = batch.last_offset + 1
         if batch.voters is not None or batch.kraft_version is not None:
-            self.note(batch)
+            self.apply_control_batch(batch)
 
     def flushed(self, generation: int, up_to: int) -> bool:
         """Record a completed flush. Return False if it is outdated or covers no new records."""
@@ -202,9 +202,9 @@ class LogOutline:
         """Empty the log and restart it at the end offset of `snapshot`."""
         static = self._history[0]
         if voters is None:
-            self._history = [_Voters(NOT_IN_THE_LOG, static.voters, static.kraft_version)]
+            self._history = [_VoterSetEntry(NOT_IN_THE_LOG, static.voters, static.kraft_version)]
         else:
-            self._history = [_Voters(snapshot.offset - 1, voters, kraft_version)]
+            self._history = [_VoterSetEntry(snapshot.offset - 1, voters, kraft_version)]
         self.epochs = []
         self.snapshots = [snapshot]
         self.start_offset = self.end_offset = self.durable_offset = snapshot.offset

@@ -26,7 +26,7 @@ class RaftOptions(NamedTuple):
     """The maximum delay before a starting voter without a leader sends pre-votes, which do not disrupt a leader."""
     auto_join: bool = False
     """controller.quorum.auto.join.enable: whether a controller that is not a voter asks to be added as one."""
-    replaces_itself: bool = False
+    replaces_lost_voter: bool = False
     """Whether this replica replaces a voter that has the same node id but a different, lost directory."""
     joins_once: bool = False
     """Like `auto_join`, but only until the replica has been a voter, so that it can be removed again."""

@@ -25,17 +25,17 @@ class InFlight(NamedTuple):
     deadline: float
 
 
-class Peers:
+class RequestManager:
     """The correlation ids, deadlines and backoffs of one replica's outgoing requests."""
 
-    __slots__ = ("_busy", "_correlation_id", "_failures", "_in_flight", "_pauses", "_retry_backoff_ms")
+    __slots__ = ("_backoff_until", "_busy", "_correlation_id", "_failures", "_in_flight", "_retry_backoff_ms")
 
     def __init__(self, retry_backoff_ms: int) -> None:
         self._retry_backoff_ms = retry_backoff_ms
         self._correlation_id = 0
         self._in_flight: dict[int, InFlight] = {}
         self._busy: dict[PeerKey, int] = {}
-        self._pauses: dict[PeerKey, float] = {}
+        self._backoff_until: dict[PeerKey, float] = {}
         self._failures: dict[PeerKey, int] = {}
 
     @property
@@ -44,10 +44,10 @@ class Peers:
 
     def is_ready(self, peer: PeerKey, now: float) -> bool:
         """Return whether a request may be sent to `peer`: none is in flight and no backoff is active."""
-        return peer not in self._busy and self._pauses.get(peer, 0) <= now
+        return peer not in self._busy and self._backoff_until.get(peer, 0) <= now
 
-    def is_pausing(self, peer: PeerKey, now: float) -> bool:
-        return self._pauses.get(peer, 0) > now
+    def is_backing_off(self, peer: PeerKey, now: float) -> bool:
+        return self._backoff_until.get(peer, 0) > now
 
     def sent(self, peer: PeerKey, request: Request, deadline: float) -> int:
         """Record a request as in flight and return its correlation id."""
@@ -56,7 +56,7 @@ class Peers:
         self._busy[peer] = self._correlation_id
         return self._correlation_id
 
-    def answered(self, correlation_id: int) -> InFlight | None:
+    def complete(self, correlation_id: int) -> InFlight | None:
         """Remove and return the in-flight request with this correlation id, or None if it is no longer tracked."""
         in_flight = self._in_flight.pop(correlation_id, None)
         if in_flight is not None:
@@ -69,20 +69,20 @@ class Peers:
     def failed(self, peer: PeerKey, now: float) -> None:
         """Start a linearly increasing backoff for `peer`: 20, 40 and so on up to 100 ms by default."""
         failures = self._failures[peer] = min(self._failures.get(peer, 0) + 1, MAX_BACKOFF_FACTOR)
-        self._pauses[peer] = now + self._retry_backoff_ms * failures
+        self._backoff_until[peer] = now + self._retry_backoff_ms * failures
 
     def expire(self, now: float) -> None:
         """Fail the requests that are past their deadline."""
         for correlation_id, in_flight in list(self._in_flight.items()):
             if in_flight.deadline <= now:
-                self.answered(correlation_id)
+                self.complete(correlation_id)
                 self.failed(in_flight.peer, now)
 
     def reset(self) -> None:
         """Discard all in-flight requests and backoffs after a role change."""
         self._in_flight.clear()
         self._busy.clear()
-        self._pauses.clear()
+        self._backoff_until.clear()
         self._failures.clear()
 
     def next_deadline(self, now: float) -> float:
@@ -90,12 +90,12 @@ class Peers:
         deadline = float("inf")
         for in_flight in self._in_flight.values():
             deadline = min(deadline, in_flight.deadline)
-        for pause in self._pauses.values():
-            if pause > now:
-                deadline = min(deadline, pause)
+        for backoff_end in self._backoff_until.values():
+            if backoff_end > now:
+                deadline = min(deadline, backoff_end)
         return deadline
 
-    def shift(self, duration: float) -> None:
+    def extend_deadlines(self, duration: float) -> None:
         """Extend the deadlines of in-flight requests by the time for which the event loop was blocked."""
         for correlation_id, in_flight in self._in_flight.items():
             self._in_flight[correlation_id] = in_flight._replace(deadline=in_flight.deadline + duration)

@@ -20,7 +20,7 @@ from blumfeld.cluster.raft.core.events import (
     HighWatermark,
     ReplyWithRecords,
 )
-from blumfeld.cluster.raft.core.log_outline import Position
+from blumfeld.cluster.raft.core.log_outline import FetchPosition
 from blumfeld.cluster.raft.core.messages import (
     NO_HIGH_WATERMARK_SUPPORT,
     UNKNOWN_HIGH_WATERMARK,
@@ -28,7 +28,7 @@ from blumfeld.cluster.raft.core.messages import (
     FetchRequest,
     FetchResponse,
 )
-from blumfeld.cluster.raft.core.roles import Leader, Parked
+from blumfeld.cluster.raft.core.roles import DelayedFetch, Leader
 from blumfeld.cluster.raft.core.voters import ReplicaKey
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
@@ -52,13 +52,13 @@ def on_append(core: RaftCore, event: Append) -> None:
     batch = BatchInfo(base_offset, base_offset + event.record_count - 1, role.epoch)
     core.log.append(batch)
     core.emit(AppendRecords(batch, event.payload))
-    appended(core, role)
+    after_append(core, role)
 
 
-def appended(core: RaftCore, role: Leader) -> None:
+def after_append(core: RaftCore, role: Leader) -> None:
     """Flush the leader's log after an append, and complete the delayed fetches."""
     request_flush(core)
-    answer_parked(core, role)
+    complete_delayed_fetches(core, role)
 
 
 def request_flush(core: RaftCore) -> None:
@@ -71,9 +71,9 @@ def request_flush(core: RaftCore) -> None:
 
 def on_flushed(core: RaftCore, event: Flushed) -> None:
     core.flushing = False
-    counts = core.log.flushed(event.generation, event.up_to)
+    advanced = core.log.flushed(event.generation, event.up_to)
     request_flush(core)
-    if counts and isinstance(core.role, Leader):
+    if advanced and isinstance(core.role, Leader):
         update_high_watermark(core, core.role)
 
 
@@ -84,7 +84,7 @@ def update_high_watermark(core: RaftCore, role: Leader) -> None:
     """
     voters = core.log.voters
     ends = sorted(
-        core.log.durable_offset if core.is_me(voter.key) else role.progress_of(voter.key, voters).end_offset
+        core.log.durable_offset if core.is_local(voter.key) else role.progress_of(voter.key, voters).end_offset
         for voter in voters
     )
     if not ends:
@@ -95,7 +95,7 @@ def update_high_watermark(core: RaftCore, role: Leader) -> None:
     if role.high_watermark is None or majority_end > role.high_watermark:
         role.high_watermark = majority_end
         advance_high_watermark(core, majority_end)
-        answer_parked(core, role)
+        complete_delayed_fetches(core, role)
 
 
 def advance_high_watermark(core: RaftCore, offset: int) -> None:
@@ -116,30 +116,30 @@ def on_fetch_request(core: RaftCore, request: FetchRequest, token: Any) -> None:
     if request.max_wait_ms < 0 or request.offset < 0 or not 0 <= request.last_epoch <= request.epoch:
         error: ErrorCode | None = ErrorCode.INVALID_REQUEST
     else:
-        core.note_log_of(request.replica.id, OffsetAndEpoch(request.offset, request.last_epoch))
-        error = refusal_unless_leader(core, request.epoch, request.replica)
+        core.record_peer_log_end(request.replica.id, OffsetAndEpoch(request.offset, request.last_epoch))
+        error = validate_leader_request(core, request.epoch, request.replica)
     if error:
         leader_id, endpoints = core.known_leader
         return core.reply(token, FetchResponse(error, core.epoch, leader_id, endpoints))
     role = core.role
     assert isinstance(role, Leader)
-    position, where = core.log.locate(request.offset, request.last_epoch)
-    if position is not Position.VALID:
+    position, offset_and_epoch = core.log.locate(request.offset, request.last_epoch)
+    if position is not FetchPosition.VALID:
         response = _response(core, role)
-        if position is Position.DIVERGING:
-            response = response._replace(diverging=where)
+        if position is FetchPosition.DIVERGING:
+            response = response._replace(diverging=offset_and_epoch)
         else:
-            response = response._replace(snapshot=where)
+            response = response._replace(snapshot=offset_and_epoch)
         return core.reply(token, response)
-    _note_fetch(core, role, request)
-    _release_earlier(core, role, request.replica)
-    if request.max_wait_ms == 0 or _has_news(core, role, request):
-        return _answer(core, role, request, token)
-    role.parked[token] = Parked(request, core.now + request.max_wait_ms)
+    _record_fetch(core, role, request)
+    _complete_earlier_fetch(core, role, request.replica)
+    if request.max_wait_ms == 0 or _has_new_data(core, role, request):
+        return _respond(core, role, request, token)
+    role.delayed_fetches[token] = DelayedFetch(request, core.now + request.max_wait_ms)
     return None
 
 
-def refusal_unless_leader(core: RaftCore, epoch: int, replica: ReplicaKey | None = None) -> ErrorCode | None:
+def validate_leader_request(core: RaftCore, epoch: int, replica: ReplicaKey | None = None) -> ErrorCode | None:
     """Return the error for a request that only the leader of `epoch` may serve, or None if this replica can serve it.
 
     `replica` is the sender, which must not have the leader's own node id.
@@ -166,7 +166,7 @@ def _response(core: RaftCore, role: Leader) -> FetchResponse:
     )
 
 
-def _has_news(core: RaftCore, role: Leader, request: FetchRequest) -> bool:
+def _has_new_data(core: RaftCore, role: Leader, request: FetchRequest) -> bool:
     if core.log.end_offset > request.offset:
         return True
     high_watermark = role.high_watermark
@@ -177,7 +177,7 @@ def _has_news(core: RaftCore, role: Leader, request: FetchRequest) -> bool:
     )
 
 
-def _answer(core: RaftCore, role: Leader, request: FetchRequest, token: Any) -> None:
+def _respond(core: RaftCore, role: Leader, request: FetchRequest, token: Any) -> None:
     if core.log.end_offset > request.offset:
         max_bytes = max(0, min(request.max_bytes, core.options.fetch_max_bytes))
         core.emit(ReplyWithRecords(token, _response(core, role), request.offset, max_bytes))
@@ -185,10 +185,10 @@ def _answer(core: RaftCore, role: Leader, request: FetchRequest, token: Any) -> 
         core.reply(token, _response(core, role))
 
 
-def _note_fetch(core: RaftCore, role: Leader, request: FetchRequest) -> None:
+def _record_fetch(core: RaftCore, role: Leader, request: FetchRequest) -> None:
     """Update a replica's state from its fetch. It has all records below the fetch offset, on disk if it is a voter."""
     voters = core.log.voters
-    if request.replica.id < 0 or not _has_room_for(core, role, request.replica):
+    if request.replica.id < 0 or not _can_track(core, role, request.replica):
         return
     progress = role.progress_of(request.replica, voters)
     leader_end = core.log.end_offset
@@ -200,20 +200,20 @@ def _note_fetch(core: RaftCore, role: Leader, request: FetchRequest) -> None:
     progress.last_fetch = core.now
     progress.end_offset = request.offset
     progress.acknowledged = True
-    note_alive(core, role, request.replica)
+    record_voter_fetch(core, role, request.replica)
     if request.replica in voters:
         update_high_watermark(core, role)
 
 
-def _has_room_for(core: RaftCore, role: Leader, replica: ReplicaKey) -> bool:
+def _can_track(core: RaftCore, role: Leader, replica: ReplicaKey) -> bool:
     """Return whether the leader can track this replica. At MAX_OBSERVERS, inactive observers are evicted first."""
     if replica in core.log.voters or replica in role.observers or len(role.observers) < MAX_OBSERVERS:
         return True
-    forget_observers(core, role)
+    expire_observers(core, role)
     return len(role.observers) < MAX_OBSERVERS
 
 
-def note_alive(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
+def record_voter_fetch(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
     """Record a voter's fetch, and reset the check-quorum timer once a majority has fetched."""
     voters = core.log.voters
     if replica not in voters:
@@ -225,31 +225,31 @@ def note_alive(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
         role.check_quorum_deadline = core.now + core.options.check_quorum_timeout_ms
 
 
-def _release_earlier(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
+def _complete_earlier_fetch(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
     """Complete a replica's earlier delayed fetch, whose response would block the new one on the same connection."""
     if replica.id >= 0:
-        for token, parked in list(role.parked.items()):
-            if parked.request.replica == replica:
-                del role.parked[token]
-                _answer(core, role, parked.request, token)
+        for token, delayed in list(role.delayed_fetches.items()):
+            if delayed.request.replica == replica:
+                del role.delayed_fetches[token]
+                _respond(core, role, delayed.request, token)
 
 
-def answer_parked(core: RaftCore, role: Leader) -> None:
+def complete_delayed_fetches(core: RaftCore, role: Leader) -> None:
     """Complete the delayed fetches for which there are new records or a new high watermark."""
-    for token, parked in list(role.parked.items()):
-        if _has_news(core, role, parked.request):
-            del role.parked[token]
-            _answer(core, role, parked.request, token)
+    for token, delayed in list(role.delayed_fetches.items()):
+        if _has_new_data(core, role, delayed.request):
+            del role.delayed_fetches[token]
+            _respond(core, role, delayed.request, token)
 
 
-def expire_parked(core: RaftCore, role: Leader) -> None:
-    for token, parked in list(role.parked.items()):
-        if parked.deadline <= core.now:
-            del role.parked[token]
-            _answer(core, role, parked.request, token)
+def expire_delayed_fetches(core: RaftCore, role: Leader) -> None:
+    for token, delayed in list(role.delayed_fetches.items()):
+        if delayed.deadline <= core.now:
+            del role.delayed_fetches[token]
+            _respond(core, role, delayed.request, token)
 
 
-def forget_observers(core: RaftCore, role: Leader) -> None:
+def expire_observers(core: RaftCore, role: Leader) -> None:
     """Remove the observers that have not fetched within OBSERVER_SESSION_MS."""
     for key, progress in list(role.observers.items()):
         if core.now - progress.last_fetch >= OBSERVER_SESSION_MS:

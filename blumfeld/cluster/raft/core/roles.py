@@ -32,7 +32,7 @@ NEVER = float("inf")
 
 
 @dataclass(slots=True)
-class Ballots:
+class VoteTally:
     """The votes of one election or pre-vote round, counted against the voter set at its start."""
 
     voters: VoterSet
@@ -49,15 +49,15 @@ class Ballots:
     @property
     def is_lost(self) -> bool:
         """Whether too few voters remain to reach a majority."""
-        out_of_reach = len(self.rejected) + (len(self.unreachable) if self.rejected else 0)
-        return len(self.voters) - out_of_reach < self.voters.majority
+        lost_votes = len(self.rejected) + (len(self.unreachable) if self.rejected else 0)
+        return len(self.voters) - lost_votes < self.voters.majority
 
     def count(self, voter_id: int, granted: bool) -> None:
         """Record a voter's response."""
         self.unreachable.discard(voter_id)
         (self.granted if granted else self.rejected).add(voter_id)
 
-    def is_open(self, voter_id: int) -> bool:
+    def is_pending(self, voter_id: int) -> bool:
         """Return whether the voter has not responded yet."""
         return voter_id not in self.granted and voter_id not in self.rejected
 
@@ -78,7 +78,7 @@ class Prospective:
 
     epoch: int
     election_deadline: float
-    ballots: Ballots
+    tally: VoteTally
     leader_id: int | None = None
     endpoints: tuple[Endpoint, ...] = ()
     voted: ReplicaKey | None = None
@@ -90,14 +90,14 @@ class Candidate:
 
     epoch: int
     election_deadline: float
-    ballots: Ballots
+    tally: VoteTally
     voted: ReplicaKey
     leader_id: None = None
     lost: bool = False
 
 
 @dataclass(slots=True)
-class Download:
+class SnapshotDownload:
     """A snapshot download in progress. `position` is the number of bytes received."""
 
     id: OffsetAndEpoch
@@ -122,13 +122,13 @@ class Follower:
     voted: ReplicaKey | None = None
     has_fetched: bool = False
     suspected: bool = False
-    download: Download | None = None
+    download: SnapshotDownload | None = None
     update_deadline: float = 0.0
-    has_told: bool = False
+    has_updated_leader: bool = False
 
 
 @dataclass(slots=True)
-class Progress:
+class ReplicaState:
     """The leader's view of another replica's progress. Times are on the leader's clock, and -1 means never."""
 
     key: ReplicaKey
@@ -140,7 +140,7 @@ class Progress:
 
 
 @dataclass(slots=True)
-class Parked:
+class DelayedFetch:
     """A fetch that is waiting for new records or a new high watermark."""
 
     request: FetchRequest
@@ -159,7 +159,7 @@ class VoterChange:
     deadline: float
     joining: AddVoterRequest | None = None
     offset: int | None = None
-    is_answered: bool = False
+    has_responded: bool = False
 
 
 @dataclass(slots=True)
@@ -173,16 +173,16 @@ class Leader:
     granting_ids: tuple[int, ...]
     check_quorum_deadline: float
     begin_quorum_epoch_deadline: float
-    voters: dict[int, Progress] = field(default_factory=dict)
-    observers: dict[ReplicaKey, Progress] = field(default_factory=dict)
+    voters: dict[int, ReplicaState] = field(default_factory=dict)
+    observers: dict[ReplicaKey, ReplicaState] = field(default_factory=dict)
     fetched_ids: set[int] = field(default_factory=set)
-    parked: dict[Any, Parked] = field(default_factory=dict)
+    delayed_fetches: dict[Any, DelayedFetch] = field(default_factory=dict)
     high_watermark: int | None = None
     change: VoterChange | None = None
-    told: dict[int, Voter] = field(default_factory=dict)
+    reported_voters: dict[int, Voter] = field(default_factory=dict)
     """The directory ids, endpoints and versions that the voters of a static quorum have reported."""
 
-    def regroup(self, voters: VoterSet) -> None:
+    def update_voters(self, voters: VoterSet) -> None:
         """Reclassify the tracked replicas as voters or observers for a new voter set, keeping their progress."""
         for voter in voters:  # a static voter set has no directory ids
             if voter.id in self.voters and self.voters[voter.id].key.directory_id == ZERO_UUID:
@@ -191,16 +191,16 @@ class Leader:
         self.voters = {voter.id: known.pop(voter.key) for voter in voters if voter.key in known}
         self.observers = known
 
-    def progress_of(self, key: ReplicaKey, voters: VoterSet) -> Progress:
+    def progress_of(self, key: ReplicaKey, voters: VoterSet) -> ReplicaState:
         """Return the tracked state of a voter or observer, creating it if needed."""
         if key in voters:
             progress = self.voters.get(key.id)
             if progress is None:
-                progress = self.voters[key.id] = Progress(key)
+                progress = self.voters[key.id] = ReplicaState(key)
             return progress
         progress = self.observers.get(key)
         if progress is None:
-            progress = self.observers[key] = Progress(key)
+            progress = self.observers[key] = ReplicaState(key)
         return progress
 
 

@@ -16,7 +16,7 @@ from blumfeld.cluster.raft.core import replication
 from blumfeld.cluster.raft.core.events import (
     AbandonSnapshot,
     AdvanceLogStart,
-    Clean,
+    CleanLog,
     InstallSnapshot,
     ReplyWithSnapshot,
     ResetLog,
@@ -27,7 +27,7 @@ from blumfeld.cluster.raft.core.events import (
 )
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
 from blumfeld.cluster.raft.core.messages import FetchSnapshotRequest, FetchSnapshotResponse
-from blumfeld.cluster.raft.core.roles import Candidate, Download, Follower, Leader, Prospective
+from blumfeld.cluster.raft.core.roles import Candidate, Follower, Leader, Prospective, SnapshotDownload
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
 
@@ -46,7 +46,7 @@ def on_snapshot_taken(core: RaftCore, event: SnapshotTaken) -> None:
         core.log.add_snapshot(event.id)
 
 
-def on_clean(core: RaftCore, event: Clean) -> None:
+def on_clean(core: RaftCore, event: CleanLog) -> None:
     """Advance the log start offset to the given snapshot, which covers all earlier records."""
     if event.id in core.log.snapshots and core.log.start_offset < event.id.offset:
         obsolete = core.log.advance_start(event.id)
@@ -61,7 +61,7 @@ def on_fetch_snapshot_request(core: RaftCore, request: FetchSnapshotRequest, tok
 
     The possible errors are those of Fetch, SNAPSHOT_NOT_FOUND and POSITION_OUT_OF_RANGE.
     """
-    error = replication.refusal_unless_leader(core, request.epoch, request.replica)
+    error = replication.validate_leader_request(core, request.epoch, request.replica)
     leader_id, endpoints = core.known_leader
     if error is None and (request.id == BOOTSTRAP_SNAPSHOT or request.id not in core.log.snapshots):
         error = ErrorCode.SNAPSHOT_NOT_FOUND
@@ -70,7 +70,7 @@ def on_fetch_snapshot_request(core: RaftCore, request: FetchSnapshotRequest, tok
     if error is not None:
         return core.reply(token, FetchSnapshotResponse(error, core.epoch, leader_id, endpoints))
     assert isinstance(core.role, Leader)
-    replication.note_alive(core, core.role, request.replica)
+    replication.record_voter_fetch(core, core.role, request.replica)
     response = FetchSnapshotResponse(
         ErrorCode.NONE, core.epoch, leader_id, endpoints, request.id, position=request.position
     )
@@ -84,20 +84,20 @@ def on_fetch_snapshot_request(core: RaftCore, request: FetchSnapshotRequest, tok
 def begin_download(core: RaftCore, role: Follower, snapshot: OffsetAndEpoch) -> bool:
     """Start downloading the snapshot that the leader named in a fetch response. Return False if its id is invalid."""
     if snapshot.offset < 0 or snapshot.epoch < 0 or snapshot.offset <= core.high_watermark:
-        core.complain(
+        core.warn(
             f"the leader offered snapshot {snapshot}, but the local high watermark is already {core.high_watermark}"
         )
         return False
-    role.download = Download(snapshot)
+    role.download = SnapshotDownload(snapshot)
     return True
 
 
-def fetch_snapshot_request(core: RaftCore, download: Download) -> FetchSnapshotRequest:
+def fetch_snapshot_request(core: RaftCore, download: SnapshotDownload) -> FetchSnapshotRequest:
     return FetchSnapshotRequest(core.epoch, core.key, download.id, download.position, core.options.fetch_max_bytes)
 
 
 def on_fetch_snapshot_response(core: RaftCore, response: FetchSnapshotResponse, in_flight: InFlight) -> bool:
-    handled = core.absorb(response)
+    handled = core.handle_common_response(response)
     if handled is not None:
         return handled
     role = core.role
@@ -109,14 +109,14 @@ def on_fetch_snapshot_response(core: RaftCore, response: FetchSnapshotResponse, 
         role.fetch_deadline = core.now + core.options.fetch_timeout_ms
         return True
     if response.error:
-        return core.unexpected(response, in_flight)
+        return core.handle_unexpected_error(response, in_flight)
     end = response.position + len(response.data)
     if (
         response.id != download.id
         or response.position != download.position
         or not response.position < end <= response.size
     ):
-        core.complain(
+        core.warn(
             f"received bytes {response.position}–{end} of {response.size} of snapshot {response.id}, which do "
             "not match the request"
         )
@@ -153,6 +153,6 @@ def on_snapshot_installed(core: RaftCore, event: SnapshotInstalled) -> None:
 
 def on_snapshot_rejected(core: RaftCore, event: SnapshotRejected) -> None:
     core.installing = None
-    core.complain(f"snapshot {event.id} from the leader is corrupt")
+    core.warn(f"snapshot {event.id} from the leader is corrupt")
     if isinstance(core.role, Follower):
         core.peers.failed(core.role.leader_id, core.now)

@@ -18,14 +18,14 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from blumfeld.cluster.raft.core import replication, voter_changes
-from blumfeld.cluster.raft.core.dispatch import EVENT_HANDLERS, POLLS
+from blumfeld.cluster.raft.core.dispatch import EVENT_HANDLERS, ROLE_POLLERS
 from blumfeld.cluster.raft.core.events import (
     AbandonSnapshot,
     AppendEpochStart,
-    Complaint,
     Effect,
     Event,
     LeaderChanged,
+    LogWarning,
     PersistElection,
     Reply,
     Send,
@@ -40,10 +40,9 @@ from blumfeld.cluster.raft.core.messages import (
     Response,
 )
 from blumfeld.cluster.raft.core.options import RaftOptions
-from blumfeld.cluster.raft.core.peers import InFlight, PeerKey, Peers
+from blumfeld.cluster.raft.core.peers import InFlight, PeerKey, RequestManager
 from blumfeld.cluster.raft.core.roles import (
     NEVER,
-    Ballots,
     Candidate,
     Follower,
     Leader,
@@ -51,6 +50,7 @@ from blumfeld.cluster.raft.core.roles import (
     Resigned,
     Role,
     Unattached,
+    VoteTally,
 )
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter
 from blumfeld.cluster.raft.eligibility import Eligibility
@@ -95,18 +95,18 @@ class RaftCore:
         self.options = options
         self.random = random
         self.bootstrap = tuple(bootstrap)
-        self.peers = Peers(options.retry_backoff_ms)
+        self.peers = RequestManager(options.retry_backoff_ms)
         self.now = 0.0
         self.high_watermark = log.latest_snapshot.offset if log.latest_snapshot else 0
         self.shutting_down = False
         self.flushing = False
         self.installing: OffsetAndEpoch | None = None
         self.lost_elections = 0
-        self.joins = options.auto_join or options.joins_once
+        self.wants_to_join = options.auto_join or options.joins_once
         """Whether this replica asks the leader to add it as a voter."""
         self.joins_rebuilt_quorum = options.joins_rebuilt_quorum and log.end_offset == 0
-        knows_its_past = persisted is not None and (vote_floor != START or persisted.voted is not None)
-        is_blank = options.blank_voter_wait_ms > 0 and log.end_offset == 0 and not knows_its_past
+        has_history = persisted is not None and (vote_floor != START or persisted.voted is not None)
+        is_blank = options.blank_voter_wait_ms > 0 and log.end_offset == 0 and not has_history
         self.eligibility = Eligibility(vote_floor, is_blank=is_blank, always_gives_up=options.loses_log_on_stop)
         self.removed_leader: Voter | None = None
         """The previous leader, if it resigned because it was removed from the voter set.
@@ -117,7 +117,7 @@ class RaftCore:
         self.role: Role = Unattached(0, NEVER)
         self._persisted = persisted
         self._announced: LeaderAndEpoch | None = None
-        self._shutdown_told = False
+        self._shutdown_reported = False
         self._effects: list[Effect] = []
 
     # --- Public interface ---
@@ -127,13 +127,13 @@ class RaftCore:
         self.now = now
         self.eligibility.give_up_at = now + self.options.blank_voter_wait_ms
         state = self._persisted or ElectionState()
-        soon = now + (
+        startup_deadline = now + (
             0 if self.log.voters.is_only(self.key) else self.random() * self.options.startup_election_timeout_ms
         )
-        deadline = soon if self.may_stand else NEVER
+        deadline = startup_deadline if self.can_be_candidate else NEVER
         if state.epoch < self.log.last_epoch:
             self.role = Unattached(self.log.last_epoch, deadline)
-        elif state.leader_id == self.key.id or (state.voted is not None and self.is_me(state.voted)):
+        elif state.leader_id == self.key.id or (state.voted is not None and self.is_local(state.voted)):
             # A restarted leader or candidate must not run again in the same epoch; it can only lead a higher one.
             self.role = Unattached(state.epoch, deadline, None, self.key)
         elif state.leader_id is not None and self._endpoints_of(state.leader_id):
@@ -162,11 +162,11 @@ class RaftCore:
         if isinstance(role, Leader):
             if not self.log.voters.is_only(self.key):
                 deadline = min(deadline, role.begin_quorum_epoch_deadline, role.check_quorum_deadline)
-            for parked in role.parked.values():
-                deadline = min(deadline, parked.deadline)
+            for delayed in role.delayed_fetches.values():
+                deadline = min(deadline, delayed.deadline)
             if role.change is not None:
                 deadline = min(deadline, role.change.deadline)
-        elif self.shutting_down or not (self.may_stand or isinstance(role, Resigned)):
+        elif self.shutting_down or not (self.can_be_candidate or isinstance(role, Resigned)):
             pass
         elif isinstance(role, Follower):
             deadline = min(deadline, role.fetch_deadline)
@@ -183,7 +183,7 @@ class RaftCore:
         return self.key in self.log.voters
 
     @property
-    def may_stand(self) -> bool:
+    def can_be_candidate(self) -> bool:
         """Whether this replica may become a candidate: it is a voter, or its removal is not yet committed.
 
         A removed voter may be the only replica that has the removal record, in which case no other replica can win. It
@@ -192,18 +192,18 @@ class RaftCore:
         log = self.log
         if self.eligibility.floor is not START and not self.eligibility.reaches_floor(log.end):
             return False
-        return self.is_voter or (log.voters_offset >= self.high_watermark and self.key in log.earlier_voters)
+        return self.is_voter or (log.voters_offset >= self.high_watermark and self.key in log.previous_voters)
 
     @property
     def awaited_voters(self) -> frozenset[int]:
         """The voters that this replica must hear from before it votes, because its log is empty."""
         return self.eligibility.awaited(self.log.voters.ids - {self.key.id}, self.now)
 
-    def note_log_of(self, node_id: int, end: OffsetAndEpoch) -> None:
+    def record_peer_log_end(self, node_id: int, end: OffsetAndEpoch) -> None:
         """Record the log end that a request reveals, while this replica's own log is empty."""
         if self.eligibility.is_blank and self.log.end_offset == 0 and node_id in self.log.voters.ids:
             self.eligibility.note_voter(node_id, end)
-            if isinstance(self.role, Prospective | Candidate) and not self.may_stand:
+            if isinstance(self.role, Prospective | Candidate) and not self.can_be_candidate:
                 self.become_unattached(self.epoch, leader_id=self.role.leader_id)
 
     @property
@@ -211,7 +211,7 @@ class RaftCore:
         """Whether this replica is a voter or could become one, and must therefore flush its log before fetching."""
         return self.is_voter or bool(self.endpoints)
 
-    def is_me(self, voter: ReplicaKey) -> bool:
+    def is_local(self, voter: ReplicaKey) -> bool:
         """Return whether `voter` identifies this replica. A key without a directory id is matched by node id."""
         return voter.id == self.key.id and voter.directory_id in (ZERO_UUID, self.key.directory_id)
 
@@ -244,8 +244,8 @@ class RaftCore:
     def reply(self, token: Any, response: Response) -> None:
         self._effects.append(Reply(token, response))
 
-    def complain(self, text: str) -> None:
-        self._effects.append(Complaint(text))
+    def warn(self, text: str) -> None:
+        self._effects.append(LogWarning(text))
 
     def _finish(self) -> list[Effect]:
         """Poll the role until it stops changing, then return the step's effects with any `PersistElection` first."""
@@ -253,7 +253,7 @@ class RaftCore:
             self.eligibility.note_own_log(self.log.end)
         while True:
             role = self.role
-            POLLS[type(role)](self, role)
+            ROLE_POLLERS[type(role)](self, role)
             if self.role is role:
                 break
         leader = self.leader_and_epoch
@@ -261,8 +261,8 @@ class RaftCore:
             self._announced = leader
             start = self.role.epoch_start_offset if isinstance(self.role, Leader) else -1
             self._effects.append(LeaderChanged(leader, start))
-        if self.shutting_down and not self._shutdown_told and self._may_shut_down():
-            self._shutdown_told = True
+        if self.shutting_down and not self._shutdown_reported and self._may_shut_down():
+            self._shutdown_reported = True
             self._effects.append(ShutdownComplete())
         effects, self._effects = self._effects, []
         role = self.role
@@ -293,7 +293,7 @@ class RaftCore:
         """Return the endpoint of the listener used to connect to peers, or the first endpoint if none matches."""
         return next((end for end in endpoints if end.name == self.listener), endpoints[0])
 
-    def fetch_from_anybody(self) -> None:
+    def discover_leader(self) -> None:
         """Send a fetch to a random voter or bootstrap server to discover the leader.
 
         The leader serves the fetch normally. Any other node responds with the leader that it knows.
@@ -325,7 +325,7 @@ class RaftCore:
 
     # --- Leader information in responses ---
 
-    def absorb(self, response: Response) -> bool | None:
+    def handle_common_response(self, response: Response) -> bool | None:
         """Update the epoch and leader from a response, like Kafka's `maybeHandleCommonResponse`.
 
         Returns None if the caller must continue handling the response. Otherwise returns whether the response was
@@ -337,14 +337,14 @@ class RaftCore:
         if epoch < self.epoch or error == ErrorCode.UNKNOWN_LEADER_EPOCH:
             return True
         if epoch > self.epoch or error in (ErrorCode.FENCED_LEADER_EPOCH, ErrorCode.NOT_LEADER_OR_FOLLOWER):
-            return self._learn(epoch, leader_id, endpoints)
+            return self._update_leader(epoch, leader_id, endpoints)
         if leader_id is not None and (self.role.leader_id is None or isinstance(self.role, Unattached)):
             if not self.accept_leader(epoch, leader_id, endpoints):
                 return False
             return None if error == ErrorCode.NONE else True
         return None
 
-    def _learn(self, epoch: int, leader_id: int | None, endpoints: tuple[Endpoint, ...]) -> bool:
+    def _update_leader(self, epoch: int, leader_id: int | None, endpoints: tuple[Endpoint, ...]) -> bool:
         if leader_id is not None:
             return self.accept_leader(epoch, leader_id, endpoints)
         if epoch > self.epoch:
@@ -361,7 +361,7 @@ class RaftCore:
         if leader_id == self.key.id and epoch == role.epoch and isinstance(role, Leader):
             return True
         if leader_id == self.key.id or (epoch == role.epoch and role.leader_id not in (None, leader_id)):
-            self.complain(
+            self.warn(
                 f"a peer reported node {leader_id} as the leader of epoch {epoch}, but the local state is "
                 f"{self.leader_and_epoch}"
             )
@@ -376,8 +376,8 @@ class RaftCore:
             self.become_unattached(epoch, leader_id=leader_id)
         return True
 
-    def unexpected(self, response: Response, in_flight: InFlight) -> bool:
-        self.complain(
+    def handle_unexpected_error(self, response: Response, in_flight: InFlight) -> bool:
+        self.warn(
             f"unexpected error {response.error.name} from {in_flight.peer} in response to "
             f"{type(in_flight.request).__name__}"
         )
@@ -385,15 +385,15 @@ class RaftCore:
 
     # --- Role transitions ---
 
-    def _become(self, role: Role) -> None:
+    def _transition_to(self, role: Role) -> None:
         """Switch to `role` and clean up the previous role. Every transition after `start` uses this method."""
         before = self.role
         assert role.epoch >= before.epoch
         self.role = role
         if isinstance(before, Leader):
             error = ErrorCode.NOT_LEADER_OR_FOLLOWER
-            voter_changes.conclude(self, before, error, error.text)
-            for token in before.parked:
+            voter_changes.complete_change(self, before, error, error.text)
+            for token in before.delayed_fetches:
                 self.reply(token, FetchResponse(error, role.epoch, *self.known_leader))
         elif isinstance(before, Follower):
             self.abandon_download(before)
@@ -405,28 +405,28 @@ class RaftCore:
                 self.emit(AbandonSnapshot(role.download.id))
             role.download = None
 
-    def give_up_on_leader(self, role: Follower) -> None:
+    def suspect_leader(self, role: Follower) -> None:
         """Mark the leader as suspected, so that this follower grants pre-votes and starts an election soon.
 
         The shortened timeout is random, so that followers do not all run at once. A successful fetch clears the
         suspicion.
         """
         role.suspected = True
-        patience_ms = self.options.unreachable_timeout_ms * (0.2 + 0.8 * self.random())
-        role.fetch_deadline = min(role.fetch_deadline, self.now + patience_ms)
+        timeout_ms = self.options.unreachable_timeout_ms * (0.2 + 0.8 * self.random())
+        role.fetch_deadline = min(role.fetch_deadline, self.now + timeout_ms)
 
     def _voted_in(self, epoch: int) -> ReplicaKey | None:
         return self.role.voted if epoch == self.role.epoch else None
 
     def become_unattached(self, epoch: int, *, leader_id: int | None = None) -> None:
         role = self.role
-        if not self.may_stand:
+        if not self.can_be_candidate:
             deadline = NEVER
-        elif isinstance(role, Follower | Leader) or (isinstance(role, Prospective) and role.ballots.is_lost):
+        elif isinstance(role, Follower | Leader) or (isinstance(role, Prospective) and role.tally.is_lost):
             deadline = self.now + self.random_election_timeout_ms()
         else:
             deadline = max(role.election_deadline, self.now)
-        self._become(Unattached(epoch, deadline, leader_id, self._voted_in(epoch)))
+        self._transition_to(Unattached(epoch, deadline, leader_id, self._voted_in(epoch)))
 
     def become_follower(self, epoch: int, leader_id: int, endpoints: tuple[Endpoint, ...]) -> None:
         assert leader_id != self.key.id
@@ -434,25 +434,27 @@ class RaftCore:
         if not isinstance(self.role, Prospective):
             self.lost_elections = 0
         deadline = self.now + self.options.fetch_timeout_ms
-        self._become(Follower(epoch, leader_id, endpoints, deadline, self._voted_in(epoch), update_deadline=deadline))
+        self._transition_to(
+            Follower(epoch, leader_id, endpoints, deadline, self._voted_in(epoch), update_deadline=deadline)
+        )
 
-    def _ballots(self) -> Ballots:
+    def _new_tally(self) -> VoteTally:
         """Create the vote tally for a new election, including this replica's own vote if it is a voter."""
-        return Ballots(self.log.voters, {self.key.id} if self.is_voter else set())
+        return VoteTally(self.log.voters, {self.key.id} if self.is_voter else set())
 
     def become_prospective(self) -> None:
-        assert self.may_stand
+        assert self.can_be_candidate
         leader_id, endpoints = self.known_leader
-        ballots = self._ballots()
+        tally = self._new_tally()
         deadline = self.now + self.random_election_timeout_ms()
-        self._become(Prospective(self.epoch, deadline, ballots, leader_id, endpoints, self.role.voted))
+        self._transition_to(Prospective(self.epoch, deadline, tally, leader_id, endpoints, self.role.voted))
 
     def become_candidate(self) -> None:
-        assert self.may_stand
+        assert self.can_be_candidate
         assert isinstance(self.role, Prospective)
-        ballots = self._ballots()
+        tally = self._new_tally()
         deadline = self.now + self.random_election_timeout_ms()
-        self._become(Candidate(self.epoch + 1, deadline, ballots, voted=self.key))
+        self._transition_to(Candidate(self.epoch + 1, deadline, tally, voted=self.key))
 
     def become_leader(self) -> None:
         """Become the leader and append the epoch's first control batch.
@@ -461,33 +463,33 @@ class RaftCore:
         """
         role = self.role
         assert isinstance(role, Candidate)
-        assert role.ballots.is_won
+        assert role.tally.is_won
         self.lost_elections = 0
         log = self.log
-        granting_ids = tuple(sorted(role.ballots.granted))
+        granting_ids = tuple(sorted(role.tally.granted))
         check_deadline = self.now + self.options.check_quorum_timeout_ms
         leader = Leader(role.epoch, self.key.id, self.key, log.end_offset, granting_ids, check_deadline, self.now)
-        self._become(leader)
+        self._transition_to(leader)
         batch = BatchInfo(log.end_offset, log.end_offset, role.epoch)
-        me = log.voters.get(self.key.id)
-        if log.kraft_version > 0 and me is not None:
-            current = Voter(self.key, self.endpoints or me.endpoints)
-            if log.voters_offset == NOT_IN_THE_LOG or current != me:
+        local_voter = log.voters.get(self.key.id)
+        if log.kraft_version > 0 and local_voter is not None:
+            current = Voter(self.key, self.endpoints or local_voter.endpoints)
+            if log.voters_offset == NOT_IN_THE_LOG or current != local_voter:
                 voters = log.voters.with_voter(current)
                 batch = batch._replace(
                     last_offset=batch.base_offset + 2, voters=voters, kraft_version=log.kraft_version
                 )
         log.append(batch)
         self.emit(AppendEpochStart(batch, self.key.id, tuple(sorted(log.voters.ids)), granting_ids))
-        replication.appended(self, leader)
+        replication.after_append(self, leader)
 
     def become_resigned(self) -> None:
         """Resign the leadership, and rank the other voters as successors by their log end offsets."""
         role = self.role
         assert isinstance(role, Leader)
         voters = self.log.voters
-        others = [voter.key for voter in voters if not self.is_me(voter.key)]
+        others = [voter.key for voter in voters if not self.is_local(voter.key)]
         others.sort(key=lambda key: (-role.progress_of(key, voters).end_offset, key.id))
         deadline = self.now + self.random_election_timeout_ms()
         ids = {key.id for key in others}
-        self._become(Resigned(role.epoch, role.leader_id, role.voted, deadline, tuple(others), ids))
+        self._transition_to(Resigned(role.epoch, role.leader_id, role.voted, deadline, tuple(others), ids))

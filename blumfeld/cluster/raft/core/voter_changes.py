@@ -32,7 +32,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.primitives import ZERO_UUID, uuid_to_text
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft.core.events import Upgrade
+    from blumfeld.cluster.raft.core.events import UpgradeKRaftVersion
     from blumfeld.cluster.raft.core.messages import VersionsResponse
     from blumfeld.cluster.raft.core.peers import InFlight
     from blumfeld.cluster.raft.core.state_machine import RaftCore
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 LATEST_KRAFT_VERSION = 1
 
-_Refusal: TypeAlias = tuple[ErrorCode, str]
+_Rejection: TypeAlias = tuple[ErrorCode, str]
 
 
 # --- Leader side ---
@@ -52,17 +52,17 @@ def on_add_voter_request(core: RaftCore, request: AddVoterRequest, token: Any) -
     The possible errors are DUPLICATE_VOTER and those of `_check_leader`, `_validate_voter` and `_check_change_allowed`.
     """
     voter = request.voter
-    refusal = _unless_leader(core) or _if_unclear(core, voter.key, voter) or _if_early(core)
+    rejection = _check_leader(core) or _validate_voter(core, voter.key, voter) or _check_change_allowed(core)
     known = core.log.voters.get(voter.id)
-    if refusal is None and known is not None:
-        refusal = ErrorCode.DUPLICATE_VOTER, f"node {voter.id} is already a voter: {_named(known.key)}"
-    if refusal is None and not core.peers.is_ready(voter.id, core.now):
-        refusal = (
+    if rejection is None and known is not None:
+        rejection = ErrorCode.DUPLICATE_VOTER, f"node {voter.id} is already a voter: {_describe_key(known.key)}"
+    if rejection is None and not core.peers.is_ready(voter.id, core.now):
+        rejection = (
             ErrorCode.REQUEST_TIMED_OUT,
             f"a recent request to node {voter.id} failed or is still pending; try again",
         )
-    if refusal is not None:
-        return _answer(core, token, *refusal)
+    if rejection is not None:
+        return _respond(core, token, *rejection)
     assert isinstance(core.role, Leader)
     core.role.change = VoterChange(token, core.now + core.options.request_timeout_ms, joining=request)
     return core.send_to_voter(voter, VersionsRequest())
@@ -76,29 +76,29 @@ def on_versions_response(core: RaftCore, response: VersionsResponse, in_flight: 
         return True
     voter, log = change.joining.voter, core.log
     if response.error:
-        text = f"the ApiVersions request to node {voter.id} failed with {response.error.name}"
-        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text)
+        message = f"the ApiVersions request to node {voter.id} failed with {response.error.name}"
+        complete_change(core, role, ErrorCode.REQUEST_TIMED_OUT, message)
     elif not response.min_version <= log.kraft_version <= response.max_version:
-        text = (
+        message = (
             f"node {voter.id} supports kraft.version {response.min_version} to {response.max_version}, but "
             f"this quorum uses {log.kraft_version}"
         )
-        conclude(core, role, ErrorCode.INVALID_REQUEST, text)
+        complete_change(core, role, ErrorCode.INVALID_REQUEST, message)
     elif not _is_caught_up(core, role, voter.key):
-        text = (
-            f"{_named(voter.key)} is not caught up with the metadata log. Check that the node is running, "
+        message = (
+            f"{_describe_key(voter.key)} is not caught up with the metadata log. Check that the node is running, "
             "that its controller.quorum.bootstrap.servers points to this quorum, and that the directory id "
             "matches its meta.properties"
         )
-        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text)
+        complete_change(core, role, ErrorCode.REQUEST_TIMED_OUT, message)
     else:
         voter = voter._replace(min_version=response.min_version, max_version=response.max_version)
-        is_patient = change.joining.ack_when_committed
-        change.joining, change.offset = None, write(core, role, log.voters.with_voter(voter))
+        waits_for_commit = change.joining.ack_when_committed
+        change.joining, change.offset = None, append_voters(core, role, log.voters.with_voter(voter))
         change.deadline = core.now + core.options.request_timeout_ms
-        if not is_patient:
-            _answer(core, change.token, ErrorCode.NONE)
-            change.is_answered = True
+        if not waits_for_commit:
+            _respond(core, change.token, ErrorCode.NONE)
+            change.has_responded = True
     return True
 
 
@@ -107,8 +107,8 @@ def on_versions_failed(core: RaftCore, failure: Failure) -> None:
     if isinstance(role, Leader) and role.change is not None and role.change.joining is not None:
         voter = role.change.joining.voter
         end = core.pick_endpoint(voter.endpoints)
-        text = f"cannot reach node {voter.id} at {end.host}:{end.port}: {failure.value}"
-        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text)
+        message = f"cannot reach node {voter.id} at {end.host}:{end.port}: {failure.value}"
+        complete_change(core, role, ErrorCode.REQUEST_TIMED_OUT, message)
 
 
 def on_remove_voter_request(core: RaftCore, request: RemoveVoterRequest, token: Any) -> None:
@@ -117,18 +117,18 @@ def on_remove_voter_request(core: RaftCore, request: RemoveVoterRequest, token: 
     The possible errors are VOTER_NOT_FOUND and those of `_check_leader`, `_validate_voter` and `_check_change_allowed`.
     """
     voters = core.log.voters
-    refusal = _unless_leader(core) or _if_unclear(core, request.voter) or _if_early(core)
-    if refusal is None and request.voter not in voters:
-        names = ", ".join(_named(voter.key) for voter in voters)
-        refusal = ErrorCode.VOTER_NOT_FOUND, f"{_named(request.voter)} is not a voter; the voters are {names}"
-    if refusal is None and len(voters) == 1:
-        refusal = ErrorCode.VOTER_NOT_FOUND, "cannot remove the last voter; add another voter first"
-    if refusal is not None:
-        return _answer(core, token, *refusal)
+    rejection = _check_leader(core) or _validate_voter(core, request.voter) or _check_change_allowed(core)
+    if rejection is None and request.voter not in voters:
+        names = ", ".join(_describe_key(voter.key) for voter in voters)
+        rejection = ErrorCode.VOTER_NOT_FOUND, f"{_describe_key(request.voter)} is not a voter; the voters are {names}"
+    if rejection is None and len(voters) == 1:
+        rejection = ErrorCode.VOTER_NOT_FOUND, "cannot remove the last voter; add another voter first"
+    if rejection is not None:
+        return _respond(core, token, *rejection)
     role = core.role
     assert isinstance(role, Leader)
     role.change = VoterChange(token, core.now + core.options.request_timeout_ms)
-    role.change.offset = write(core, role, voters.without(request.voter.id))
+    role.change.offset = append_voters(core, role, voters.without(request.voter.id))
     return None
 
 
@@ -138,27 +138,27 @@ def on_update_voter_request(core: RaftCore, request: UpdateVoterRequest, token: 
     The possible errors are VOTER_NOT_FOUND and those of `replication.validate_leader_request`, `_validate_voter` and
     `_check_change_allowed`.
     """
-    error = replication.refusal_unless_leader(core, request.epoch, request.voter.key) or _update(core, request.voter)
+    error = replication.validate_leader_request(core, request.epoch, request.voter.key) or _update(core, request.voter)
     core.reply(token, UpdateVoterResponse(error or ErrorCode.NONE, core.epoch, *core.known_leader))
 
 
 def _update(core: RaftCore, voter: Voter) -> ErrorCode | None:
     role, voters = core.role, core.log.voters
     assert isinstance(role, Leader)
-    refusal = _if_unclear(core, voter.key, voter) or _if_early(core)
-    is_static = refusal is not None and refusal[0] == ErrorCode.UNSUPPORTED_VERSION
-    if refusal is not None and not is_static:
-        return refusal[0]
+    rejection = _validate_voter(core, voter.key, voter) or _check_change_allowed(core)
+    is_static = rejection is not None and rejection[0] == ErrorCode.UNSUPPORTED_VERSION
+    if rejection is not None and not is_static:
+        return rejection[0]
     if voter.key not in voters:
         return ErrorCode.VOTER_NOT_FOUND
     if is_static:
-        role.told[voter.id] = voter  # needed for a later upgrade to kraft.version 1
+        role.reported_voters[voter.id] = voter  # needed for a later upgrade to kraft.version 1
     elif voters.get(voter.id) != voter:
-        write(core, role, voters.with_voter(voter))
+        append_voters(core, role, voters.with_voter(voter))
     return None
 
 
-def on_upgrade(core: RaftCore, event: Upgrade) -> None:
+def on_upgrade(core: RaftCore, event: UpgradeKRaftVersion) -> None:
     """Upgrade kraft.version from 0 to 1 by writing the static voter set to the log. This cannot be undone.
 
     The driver has already checked that this replica leads the epoch and that every voter has reported its directory id.
@@ -166,33 +166,33 @@ def on_upgrade(core: RaftCore, event: Upgrade) -> None:
     role = core.role
     assert isinstance(role, Leader)
     assert role.epoch == event.epoch
-    voters = voters_told(core, role)
+    voters = voters_for_upgrade(core, role)
     assert isinstance(voters, VoterSet)
-    write(core, role, voters, kraft_version=LATEST_KRAFT_VERSION)
+    append_voters(core, role, voters, kraft_version=LATEST_KRAFT_VERSION)
 
 
-def voters_told(core: RaftCore, role: Leader) -> VoterSet | str:
+def voters_for_upgrade(core: RaftCore, role: Leader) -> VoterSet | str:
     """Build the voter set for a kraft.version upgrade from the reports that the static voters sent in this epoch.
 
     Returns an error message instead if a voter has not reported yet or does not support the new version.
     """
-    told = {**role.told, core.key.id: Voter(core.key, core.own_endpoints)}
+    reported = {**role.reported_voters, core.key.id: Voter(core.key, core.own_endpoints)}
     for voter_id in sorted(core.log.voters.ids):
-        if voter_id not in told:
+        if voter_id not in reported:
             return (
                 f"controller {voter_id} has not reported its directory id yet; check that it is running and try again"
             )
-        if not told[voter_id].min_version <= LATEST_KRAFT_VERSION <= told[voter_id].max_version:
+        if not reported[voter_id].min_version <= LATEST_KRAFT_VERSION <= reported[voter_id].max_version:
             return f"controller {voter_id} does not support kraft.version {LATEST_KRAFT_VERSION}"
-    return VoterSet(told[voter_id] for voter_id in core.log.voters.ids)
+    return VoterSet(reported[voter_id] for voter_id in core.log.voters.ids)
 
 
-def _unless_leader(core: RaftCore) -> _Refusal | None:
-    error = replication.refusal_unless_leader(core, core.epoch)
+def _check_leader(core: RaftCore) -> _Rejection | None:
+    error = replication.validate_leader_request(core, core.epoch)
     return None if error is None else (error, error.text)
 
 
-def _if_unclear(core: RaftCore, key: ReplicaKey, voter: Voter | None = None) -> _Refusal | None:
+def _validate_voter(core: RaftCore, key: ReplicaKey, voter: Voter | None = None) -> _Rejection | None:
     """Return INVALID_REQUEST if the voter's key, endpoints or kraft.version range is invalid, and otherwise None."""
     if key.id < 0 or key.directory_id == ZERO_UUID:
         return (
@@ -211,7 +211,7 @@ def _if_unclear(core: RaftCore, key: ReplicaKey, voter: Voter | None = None) -> 
     return None
 
 
-def _if_early(core: RaftCore) -> _Refusal | None:
+def _check_change_allowed(core: RaftCore) -> _Rejection | None:
     """Return an error if the voter set cannot change now, and otherwise None.
 
     The error is REQUEST_TIMED_OUT if another change is or may be uncommitted, and UNSUPPORTED_VERSION for a static
@@ -236,20 +236,20 @@ def _if_early(core: RaftCore) -> _Refusal | None:
 def _is_caught_up(core: RaftCore, role: Leader, key: ReplicaKey) -> bool:
     """Return whether an observer has caught up with this leader at some point and has fetched recently."""
     progress = role.observers.get(key)
-    silence_ms = core.options.check_quorum_timeout_ms
-    return progress is not None and progress.last_caught_up >= 0 and core.now - progress.last_fetch < silence_ms
+    max_idle_ms = core.options.check_quorum_timeout_ms
+    return progress is not None and progress.last_caught_up >= 0 and core.now - progress.last_fetch < max_idle_ms
 
 
-def write(core: RaftCore, role: Leader, voters: VoterSet, *, kraft_version: int | None = None) -> int:
+def append_voters(core: RaftCore, role: Leader, voters: VoterSet, *, kraft_version: int | None = None) -> int:
     """Append a new voter set, and optionally a new kraft.version, and return the offset of the batch."""
     offset = core.log.end_offset
     last_offset = offset if kraft_version is None else offset + 1
     batch = BatchInfo(offset, last_offset, role.epoch, voters=voters, kraft_version=kraft_version)
     core.log.append(batch)
     core.emit(AppendVoters(batch))
-    role.regroup(voters)
+    role.update_voters(voters)
     role.check_quorum_deadline = core.now + core.options.check_quorum_timeout_ms  # give the new majority time to fetch
-    replication.appended(core, role)
+    replication.after_append(core, role)
     return offset
 
 
@@ -258,37 +258,39 @@ def poll_leader(core: RaftCore, role: Leader) -> bool:
     committed = role.high_watermark or 0
     change = role.change
     if change is not None and change.offset is not None and change.offset < committed:
-        conclude(core, role, ErrorCode.NONE)
+        complete_change(core, role, ErrorCode.NONE)
     elif change is not None and core.now >= change.deadline:
         is_written = change.offset is not None
-        text = (
+        message = (
             "the change was appended, but a majority of the new voter set has not replicated it yet"
             if is_written
             else None
         )
-        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text or "the new voter did not respond in time")
+        complete_change(core, role, ErrorCode.REQUEST_TIMED_OUT, message or "the new voter did not respond in time")
     return core.is_voter or core.log.voters_offset >= committed
 
 
-def conclude(core: RaftCore, role: Leader, error: ErrorCode, text: str | None = None) -> None:
+def complete_change(core: RaftCore, role: Leader, error: ErrorCode, message: str | None = None) -> None:
     """End the pending voter change, if there is one, and send its response unless that was already sent."""
     change, role.change = role.change, None
-    if change is not None and not change.is_answered:
-        _answer(core, change.token, error, text)
+    if change is not None and not change.has_responded:
+        _respond(core, change.token, error, message)
 
 
-def _answer(core: RaftCore, token: Any, error: ErrorCode, text: str | None = None) -> None:
-    core.reply(token, ChangeVotersResponse(error, message=text))
+def _respond(core: RaftCore, token: Any, error: ErrorCode, message: str | None = None) -> None:
+    core.reply(token, ChangeVotersResponse(error, message=message))
 
 
-def _named(key: ReplicaKey) -> str:
+def _describe_key(key: ReplicaKey) -> str:
     return f"node {key.id} with directory {uuid_to_text(key.directory_id)}"
 
 
 # --- Follower side ---
 
 
-def request_due(core: RaftCore, role: Follower) -> UpdateVoterRequest | AddVoterRequest | RemoveVoterRequest | None:
+def next_voter_request(
+    core: RaftCore, role: Follower
+) -> UpdateVoterRequest | AddVoterRequest | RemoveVoterRequest | None:
     """Return the request that a follower must send to correct its entry in the voter set, or None.
 
     A voter with outdated endpoints sends UpdateRaftVoter, and an observer that joins automatically sends AddRaftVoter.
@@ -297,18 +299,18 @@ def request_due(core: RaftCore, role: Follower) -> UpdateVoterRequest | AddVoter
     """
     log = core.log
     if core.is_voter and log.end_offset > 0:  # after a later removal, rejoin only if auto-join is enabled
-        core.joins, core.joins_rebuilt_quorum = core.options.auto_join, False
+        core.wants_to_join, core.joins_rebuilt_quorum = core.options.auto_join, False
     if core.now < role.update_deadline or not core.endpoints:
         return None
     role.update_deadline = core.now + core.options.fetch_timeout_ms
     own, known = Voter(core.key, core.endpoints), log.voters.get(core.key.id)
     if core.is_voter:
-        is_known = known == own if log.kraft_version > 0 else role.has_told
+        is_known = known == own if log.kraft_version > 0 else role.has_updated_leader
         return None if is_known else UpdateVoterRequest(core.epoch, own)
     if log.kraft_version == 0:
         return None
-    core.joins = core.joins or (core.options.replaces_itself and known is not None)
-    if not core.joins and not (core.joins_rebuilt_quorum and is_rebuilt_since(0, core.epoch)):
+    core.wants_to_join = core.wants_to_join or (core.options.replaces_lost_voter and known is not None)
+    if not core.wants_to_join and not (core.joins_rebuilt_quorum and is_rebuilt_since(0, core.epoch)):
         return None
     if known is not None:
         return RemoveVoterRequest(known.key)
@@ -316,13 +318,13 @@ def request_due(core: RaftCore, role: Follower) -> UpdateVoterRequest | AddVoter
 
 
 def on_update_voter_response(core: RaftCore, response: UpdateVoterResponse, in_flight: InFlight) -> bool:
-    handled = core.absorb(response)
+    handled = core.handle_common_response(response)
     if handled is not None:
         return handled
     if response.error in (ErrorCode.NONE, ErrorCode.UNSUPPORTED_VERSION) and isinstance(core.role, Follower):
-        core.role.has_told = True
+        core.role.has_updated_leader = True
         return True
-    return response.error == ErrorCode.REQUEST_TIMED_OUT or core.unexpected(response, in_flight)
+    return response.error == ErrorCode.REQUEST_TIMED_OUT or core.handle_unexpected_error(response, in_flight)
 
 
 def on_change_voters_response(core: RaftCore, response: ChangeVotersResponse, in_flight: InFlight) -> bool:
@@ -334,4 +336,4 @@ def on_change_voters_response(core: RaftCore, response: ChangeVotersResponse, in
         ErrorCode.VOTER_NOT_FOUND,
         ErrorCode.NOT_LEADER_OR_FOLLOWER,
     )
-    return response.error in expected or core.unexpected(response, in_flight)
+    return response.error in expected or core.handle_unexpected_error(response, in_flight)

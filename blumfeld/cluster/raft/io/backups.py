@@ -30,8 +30,8 @@ _UNFINISHED = ".unfinished"
 _COPY_BYTES = 4 << 20
 
 
-def back_up(env: Env, directory: str, reason: str, also: Collection[str] = ()) -> str:
-    """Copy the files of a metadata directory, and the files in `also`, and return the path of the backup."""
+def back_up(env: Env, directory: str, reason: str, extra_files: Collection[str] = ()) -> str:
+    """Copy the files of a metadata directory, and the files in `extra_files`, and return the path of the backup."""
     disk = env.disk
     time = compact_utc(env.clock.time_ms())
     names = (f"{time}{f'.{number}' if number else ''}-{reason}" for number in count())
@@ -40,7 +40,7 @@ def back_up(env: Env, directory: str, reason: str, also: Collection[str] = ()) -
     unfinished = paths.join(root, _UNFINISHED)
     disk.remove_tree(unfinished)
     make_durable_directories(disk, unfinished)
-    for path in (*(paths.join(directory, name) for name in _files(disk, directory)), *also):
+    for path in (*(paths.join(directory, name) for name in _files(disk, directory)), *extra_files):
         _copy(disk, path, paths.join(unfinished, path.rpartition("/")[2]))
     disk.sync_directory(unfinished)
     disk.rename(unfinished, target)

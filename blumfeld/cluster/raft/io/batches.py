@@ -71,15 +71,15 @@ def voter_controls(voters: VoterSet, kraft_version: int) -> list[tuple[ControlTy
     ]
 
 
-def inspect(records: Buffer) -> Iterator[BatchInfo]:
+def iter_batch_infos(records: Buffer) -> Iterator[BatchInfo]:
     """Yield a `BatchInfo` for each fetched batch, skipping an incomplete last one. Raises CorruptBatch."""
     for batch in iterate_batches(records, torn_tail=True):
         if not batch.is_valid_crc():
             raise CorruptBatch(f"{batch!r} has an invalid CRC")
-        yield info_of(batch)
+        yield batch_info(batch)
 
 
-def info_of(batch: RecordBatch) -> BatchInfo:
+def batch_info(batch: RecordBatch) -> BatchInfo:
     """Return a batch's offsets and epoch, and the voter set and kraft.version that it contains."""
     voters, kraft_version = voters_in(batch) if batch.is_control else (None, None)
     return BatchInfo(batch.base_offset, batch.last_offset, batch.leader_epoch, batch.length, voters, kraft_version)
@@ -97,7 +97,7 @@ def voters_in(batch: RecordBatch) -> tuple[VoterSet | None, int | None]:
     return voters, kraft_version
 
 
-class _Values:
+class _LazyValues:
     """The record values of a batch, decoded lazily because the active controller does not read its own batches."""
 
     __slots__ = ("_batch",)
@@ -117,7 +117,7 @@ def committed_batches(records: Buffer) -> list[CommittedBatch]:
             batch.last_offset,
             batch.leader_epoch,
             batch.max_timestamp,
-            () if batch.is_control else _Values(batch),
+            () if batch.is_control else _LazyValues(batch),
             batch.length,
         )
         for batch in iterate_batches(records)

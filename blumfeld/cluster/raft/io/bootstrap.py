@@ -19,5 +19,5 @@ if TYPE_CHECKING:
 def write_bootstrap_checkpoint(disk: Disk, directory: str, voters: VoterSet, *, now_ms: int) -> None:
     """Write checkpoint 0-0 durably to the `__cluster_metadata-0` directory, creating the directory if needed."""
     make_durable_directories(disk, directory)
-    contents = checkpoint.Contents(voters, 1, 0, ())
+    contents = checkpoint.SnapshotContents(voters, 1, 0, ())
     checkpoint.write(disk, directory, BOOTSTRAP_SNAPSHOT, contents, now_ms=now_ms)

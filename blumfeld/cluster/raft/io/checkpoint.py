@@ -16,7 +16,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.io.batches import RECORD_VERSION, voter_controls, voters_in
-from blumfeld.cluster.raft.io.recovery import FoundSnapshot
+from blumfeld.cluster.raft.io.recovery import SnapshotInfo
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env import paths
 from blumfeld.protocol.batch import PREFIX_SIZE, CorruptBatch, RecordBatch
@@ -40,8 +40,8 @@ FETCHED = ".fetched"
 BOOTSTRAP_FILE = "bootstrap.checkpoint"
 """The file with the records that the first controller of a new cluster writes to the metadata log."""
 _NAME = re.compile(r"(\d{20})-(\d{10})\.checkpoint(\.part|\.deleted)?")
-_RECORDS_IN_BATCH = 1024
-_BYTES_IN_BATCH = 1 << 20
+_MAX_BATCH_RECORDS = 1024
+_MAX_BATCH_BYTES = 1 << 20
 
 
 def file_name(id_: OffsetAndEpoch) -> str:
@@ -57,7 +57,7 @@ def parse_name(name: str) -> tuple[OffsetAndEpoch, bool] | None:
     return OffsetAndEpoch(int(match[1]), int(match[2])), match[3] is None
 
 
-class Contents(NamedTuple):
+class SnapshotContents(NamedTuple):
     """The data that is written to a snapshot."""
 
     voters: VoterSet
@@ -67,7 +67,7 @@ class Contents(NamedTuple):
 
 
 def write(
-    disk: Disk, directory: str, id_: OffsetAndEpoch, contents: Contents, *, now_ms: int, name: str | None = None
+    disk: Disk, directory: str, id_: OffsetAndEpoch, contents: SnapshotContents, *, now_ms: int, name: str | None = None
 ) -> None:
     """Write a snapshot durably. This blocks, so call it in a thread. `name` overrides the default file name."""
     path = paths.join(directory, name or file_name(id_))
@@ -88,7 +88,7 @@ def write(
     disk.sync_directory(directory)
 
 
-def _batches(id_: OffsetAndEpoch, contents: Contents, now_ms: int) -> Iterator[bytes]:
+def _batches(id_: OffsetAndEpoch, contents: SnapshotContents, now_ms: int) -> Iterator[bytes]:
     header = SnapshotHeaderRecord(
         version=RECORD_VERSION, last_contained_log_timestamp=contents.last_contained_log_timestamp
     )
@@ -103,7 +103,7 @@ def _batches(id_: OffsetAndEpoch, contents: Contents, now_ms: int) -> Iterator[b
         pending.append(Record(offset, now_ms, None, value))
         offset += 1
         size += len(value)
-        if len(pending) == _RECORDS_IN_BATCH or size >= _BYTES_IN_BATCH:
+        if len(pending) == _MAX_BATCH_RECORDS or size >= _MAX_BATCH_BYTES:
             yield build_batch(pending, base_offset=pending[0].offset, leader_epoch=id_.epoch)
             pending, size = [], 0
     if pending:
@@ -131,7 +131,7 @@ class Checkpoint:
         header = SnapshotHeaderRecord.decode(record.value or b"", RECORD_VERSION)
         self._timestamp = header.last_contained_log_timestamp
         voters, kraft_version = voters_in(first)
-        self.found = FoundSnapshot(voters, kraft_version or 0)
+        self.found = SnapshotInfo(voters, kraft_version or 0)
 
     @property
     def id(self) -> OffsetAndEpoch:
@@ -179,17 +179,17 @@ def _read_batch(file: File, position: int) -> bytes:
     return bytes(file.read_at(position, length))
 
 
-def found_in(disk: Disk, directory: str) -> dict[OffsetAndEpoch, FoundSnapshot]:
+def scan_snapshots(disk: Disk, directory: str) -> dict[OffsetAndEpoch, SnapshotInfo]:
     """Return the complete snapshots in `directory`, and remove partial and deleted snapshot files.
 
     Only the latest snapshot and checkpoint 0-0 are opened; the voter sets of the others are reported as None. Raises
     CorruptBatch or OSError.
     """
-    found: dict[OffsetAndEpoch, FoundSnapshot] = {}
+    found: dict[OffsetAndEpoch, SnapshotInfo] = {}
     for name in disk.list(directory):
         parsed = parse_name(name)
         if parsed is not None and parsed[1]:
-            found[parsed[0]] = FoundSnapshot(None, 0)
+            found[parsed[0]] = SnapshotInfo(None, 0)
         elif parsed is not None:
             disk.remove(paths.join(directory, name))
     for id_ in {OffsetAndEpoch(0, 0), max(found, default=OffsetAndEpoch(0, 0))} & found.keys():
@@ -197,7 +197,7 @@ def found_in(disk: Disk, directory: str) -> dict[OffsetAndEpoch, FoundSnapshot]:
     return found
 
 
-def fetched_in(disk: Disk, directory: str) -> OffsetAndEpoch | None:
+def find_fetched_snapshot(disk: Disk, directory: str) -> OffsetAndEpoch | None:
     """Return the id of a fetched snapshot whose installation was interrupted, or None if there is none."""
     fetched = [parse_name(n.removesuffix(FETCHED)) for n in disk.list(directory) if n.endswith(FETCHED)]
     return max((parsed[0] for parsed in fetched if parsed is not None), default=None)

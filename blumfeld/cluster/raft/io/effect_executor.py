@@ -17,7 +17,6 @@ from blumfeld.cluster.raft.core.events import (
     AppendFetched,
     AppendRecords,
     AppendVoters,
-    Complaint,
     Effect,
     Event,
     Flush,
@@ -25,6 +24,7 @@ from blumfeld.cluster.raft.core.events import (
     HighWatermark,
     InstallSnapshot,
     LeaderChanged,
+    LogWarning,
     Reply,
     ReplyWithRecords,
     ReplyWithSnapshot,
@@ -43,7 +43,7 @@ from blumfeld.protocol.errors import ErrorCode
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.state_machine import RaftCore
     from blumfeld.cluster.raft.io.delivery import Delivery
-    from blumfeld.cluster.raft.io.network_channel import Calls
+    from blumfeld.cluster.raft.io.network_channel import NetworkChannel
     from blumfeld.cluster.raft.io.storage import RaftStorage
     from blumfeld.env.clock import Clock
     from blumfeld.storage.log.results import ReadResult
@@ -57,7 +57,7 @@ InThread = Callable[..., None]
 """
 
 
-class Carrier:
+class EffectExecutor:
     """Executes the effects of one replica.
 
     Args:
@@ -71,7 +71,7 @@ class Carrier:
         core: RaftCore,
         storage: RaftStorage,
         delivery: Delivery,
-        calls: Calls,
+        channel: NetworkChannel,
         clock: Clock,
         *,
         post: Callable[[Event], None],
@@ -81,13 +81,13 @@ class Carrier:
         self.core = core
         self.storage = storage
         self.delivery = delivery
-        self.calls = calls
+        self.channel = channel
         self._clock = clock
         self._post = post
         self._in_thread = in_thread
         self._on_bytes = on_bytes
 
-    def carry_out(self, effect: Effect) -> None:
+    def execute(self, effect: Effect) -> None:
         """Execute one effect. Raises OSError."""
         _ACTIONS[type(effect)](self, effect)
 
@@ -133,26 +133,26 @@ class Carrier:
     # --- Requests and responses ---
 
     def _send(self, effect: Send) -> None:
-        self.calls.send(effect)
+        self.channel.send(effect)
 
     def _reply(self, effect: Reply) -> None:
         effect.token(effect.response)
 
     def _reply_with_records(self, effect: ReplyWithRecords) -> None:
-        def answer(result: ReadResult) -> None:
+        def respond(result: ReadResult) -> None:
             if result.error:
                 effect.token(effect.response._replace(error=result.error))
             else:
                 effect.token(effect.response._replace(records=result.records))
 
         result = self.storage.log.read(effect.offset, effect.max_bytes)
-        if result.cold is None:
-            answer(result)
+        if result.blocking_read is None:
+            respond(result)
         else:
-            self._in_thread(result.cold, then=answer)
+            self._in_thread(result.blocking_read, then=respond)
 
     def _reply_with_snapshot(self, effect: ReplyWithSnapshot) -> None:
-        def answer(part: tuple[int, Any] | None) -> None:
+        def respond(part: tuple[int, Any] | None) -> None:
             response = effect.response
             if part is None:
                 response = response._replace(error=ErrorCode.SNAPSHOT_NOT_FOUND, id=None)
@@ -162,7 +162,7 @@ class Carrier:
                 response = response._replace(size=part[0], data=part[1])
             effect.token(response)
 
-        self._in_thread(self.storage.read_snapshot, effect.id, effect.position, effect.max_bytes, then=answer)
+        self._in_thread(self.storage.read_snapshot, effect.id, effect.position, effect.max_bytes, then=respond)
 
     def _leader_changed(self, effect: LeaderChanged) -> None:
         leader_id, epoch = effect.leader
@@ -173,7 +173,7 @@ class Carrier:
         )
         self.delivery.leader_changed(effect)
 
-    def _complain(self, effect: Complaint) -> None:
+    def _log_warning(self, effect: LogWarning) -> None:
         _log.warning("%s", effect.text)
 
     # --- Snapshots ---
@@ -202,23 +202,23 @@ class Carrier:
         self.storage.abandon_snapshot(effect.id)
 
 
-_ACTIONS: dict[type, Callable[[Carrier, Any], None]] = {
-    AppendRecords: Carrier._append_records,
-    AppendEpochStart: Carrier._append_epoch_start,
-    AppendVoters: Carrier._append_voters,
-    AppendFetched: Carrier._append_fetched,
-    Truncate: Carrier._truncate,
-    ResetLog: Carrier._reset_log,
-    AdvanceLogStart: Carrier._advance_log_start,
-    Flush: Carrier._flush,
-    HighWatermark: Carrier._high_watermark,
-    Send: Carrier._send,
-    Reply: Carrier._reply,
-    ReplyWithRecords: Carrier._reply_with_records,
-    ReplyWithSnapshot: Carrier._reply_with_snapshot,
-    LeaderChanged: Carrier._leader_changed,
-    Complaint: Carrier._complain,
-    WriteSnapshotPart: Carrier._write_part,
-    InstallSnapshot: Carrier._install,
-    AbandonSnapshot: Carrier._abandon,
+_ACTIONS: dict[type, Callable[[EffectExecutor, Any], None]] = {
+    AppendRecords: EffectExecutor._append_records,
+    AppendEpochStart: EffectExecutor._append_epoch_start,
+    AppendVoters: EffectExecutor._append_voters,
+    AppendFetched: EffectExecutor._append_fetched,
+    Truncate: EffectExecutor._truncate,
+    ResetLog: EffectExecutor._reset_log,
+    AdvanceLogStart: EffectExecutor._advance_log_start,
+    Flush: EffectExecutor._flush,
+    HighWatermark: EffectExecutor._high_watermark,
+    Send: EffectExecutor._send,
+    Reply: EffectExecutor._reply,
+    ReplyWithRecords: EffectExecutor._reply_with_records,
+    ReplyWithSnapshot: EffectExecutor._reply_with_snapshot,
+    LeaderChanged: EffectExecutor._leader_changed,
+    LogWarning: EffectExecutor._log_warning,
+    WriteSnapshotPart: EffectExecutor._write_part,
+    InstallSnapshot: EffectExecutor._install,
+    AbandonSnapshot: EffectExecutor._abandon,
 }

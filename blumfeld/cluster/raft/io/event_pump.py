@@ -13,20 +13,20 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft.core.events import Effect, Event, PersistElection, Stalled, Tick
+from blumfeld.cluster.raft.core.events import Effect, Event, LoopStalled, PersistElection, Tick
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.state_machine import RaftCore
     from blumfeld.env.clock import Clock
 
-WAKE_AT_LEAST_MS = 250
+MAX_TIMER_INTERVAL_MS = 250
 """The longest timer interval of a replica that has peers. A late wake-up reveals that the event loop was blocked."""
 STALL_MS = 50
 _TIMER_SLACK_S = 0.0005
 _NEVER = float("inf")
 
 
-class Pump:
+class EventPump:
     """Runs the event and effect queues of one Raft core.
 
     Args:
@@ -40,13 +40,13 @@ class Pump:
         core: RaftCore,
         clock: Clock,
         *,
-        carry_out: Callable[[Effect], None],
+        execute: Callable[[Effect], None],
         persist: Callable[[PersistElection, Callable[[], None]], None],
         on_error: Callable[[BaseException], None],
     ) -> None:
         self._core = core
         self._clock = clock
-        self._carry_out = carry_out
+        self._execute = execute
         self._persist = persist
         self._on_error = on_error
         self._events: deque[Event] = deque()
@@ -67,14 +67,14 @@ class Pump:
     def post(self, event: Event) -> None:
         """Queue an event for the core, and process the queues unless that is already in progress."""
         if not self._stopped:
-            self._notice_stall()
+            self._detect_stall()
             self._events.append(event)
             self._run()
 
-    def catch_up(self) -> None:
+    def drain(self) -> None:
         """Process all pending effects and events, extending the core's deadlines if the event loop was blocked."""
         if not self._stopped:
-            self._notice_stall()
+            self._detect_stall()
             self._run()
 
     def step(self, event: Event) -> None:
@@ -100,7 +100,7 @@ class Pump:
                         self._persisting = True
                         self._persist(effect, self._persisted)
                         break
-                    self._carry_out(effect)
+                    self._execute(effect)
                 elif self._events:
                     self._effects.extend(self._core.step(self.now(), self._events.popleft()))
                 else:
@@ -110,26 +110,26 @@ class Pump:
             self._on_error(error)
         finally:
             self._running = False
-        self._arm()
+        self._arm_timer()
 
     def _persisted(self) -> None:
         self._persisting = False
         self._run()
 
-    def _notice_stall(self) -> None:
+    def _detect_stall(self) -> None:
         late = self.now() - self._wake_at
         if late > STALL_MS:
             self._wake_at = _NEVER
-            self._events.append(Stalled(late))
+            self._events.append(LoopStalled(late))
 
-    def _arm(self) -> None:
+    def _arm_timer(self) -> None:
         if self._persisting or self._stopped:
             return
         core = self._core
         now = self.now()
         wake_at = core.next_deadline
         if not core.log.voters.is_only(core.key):
-            wake_at = min(wake_at, now + WAKE_AT_LEAST_MS)
+            wake_at = min(wake_at, now + MAX_TIMER_INTERVAL_MS)
         if wake_at == self._wake_at:
             return
         if self._timer is not None:
@@ -142,6 +142,6 @@ class Pump:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._notice_stall()
+        self._detect_stall()
         self._wake_at = _NEVER
         self.post(Tick())

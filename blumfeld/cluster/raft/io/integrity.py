@@ -40,7 +40,7 @@ def verify(disk: Disk, directory: str) -> int:
     latest = max(snapshots, default=BOOTSTRAP_SNAPSHOT)
     if snapshots:
         checkpoint.Checkpoint(disk, snapshots[latest], latest).verify()
-    if checkpoint.fetched_in(disk, directory) is not None:
+    if checkpoint.find_fetched_snapshot(disk, directory) is not None:
         return 0  # the snapshot replaces the log
     flushed = marks.read(disk, directory, marks.FLUSHED)
     walk = _Walk(disk, flushed or marks.START)

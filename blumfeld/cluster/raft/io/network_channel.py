@@ -10,7 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
-from blumfeld.cluster.raft.core.events import Answered, Event, Failed, Failure, PeerUnreachable, Send
+from blumfeld.cluster.raft.core.events import Event, Failure, PeerUnreachable, RequestFailed, ResponseReceived, Send
 from blumfeld.cluster.raft.rpc import apis
 from blumfeld.cluster.raft.rpc.fetches import read_fetch_response
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -39,7 +39,7 @@ class PeerLinks(Protocol):
         ...
 
 
-class Calls:
+class NetworkChannel:
     """Sends the outgoing requests of one replica, like Kafka's `KafkaNetworkChannel`.
 
     Args:
@@ -54,13 +54,13 @@ class Calls:
         self._tasks: dict[asyncio.Task[None], None] = {}
         self.refusing: set[int] = set()
         """The ids of the nodes that refused the last connection and have sent no message since."""
-        self.troubles: dict[tuple[str, int], str | None] = {}
+        self.last_errors: dict[tuple[str, int], str | None] = {}
         """The error of the last request to each address, or None if that request received a response."""
         self.accepts: Callable[[Endpoint, messages.Response], Awaitable[bool]] | None = None
         """Decides whether the core may see a response. A rejected response counts as lost."""
 
     def send(self, effect: Send) -> None:
-        task = asyncio.get_running_loop().create_task(self._call(effect))
+        task = asyncio.get_running_loop().create_task(self._send_request(effect))
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
 
@@ -74,21 +74,21 @@ class Calls:
     async def fetch(self, endpoint: Endpoint, request: messages.FetchRequest) -> messages.FetchResponse:
         """Send a Fetch request that bypasses the Raft core. Raises LinkError or ProtocolError."""
         wire = apis.write_request(request, self._cluster_id)
-        answer = await self._links.send(endpoint.host, endpoint.port, wire, timeout_ms=_FETCH_TIMEOUT_MS)
-        return read_fetch_response(answer, self._listener)
+        wire_response = await self._links.send(endpoint.host, endpoint.port, wire, timeout_ms=_FETCH_TIMEOUT_MS)
+        return read_fetch_response(wire_response, self._listener)
 
-    async def _call(self, effect: Send) -> None:
+    async def _send_request(self, effect: Send) -> None:
         endpoint = effect.endpoint
         request = apis.write_request(effect.request, self._cluster_id)
         failure = Failure.LOST
         try:
-            answer = await self._links.send(endpoint.host, endpoint.port, request, timeout_ms=effect.timeout_ms)
-            if getattr(answer, "error_code", None) == ErrorCode.INCONSISTENT_CLUSTER_ID:
-                raise OtherCluster(f"{endpoint.host}:{endpoint.port}: belongs to another cluster")
-            response = apis.read_response(answer, self._listener)
+            wire_response = await self._links.send(endpoint.host, endpoint.port, request, timeout_ms=effect.timeout_ms)
+            if getattr(wire_response, "error_code", None) == ErrorCode.INCONSISTENT_CLUSTER_ID:
+                raise InconsistentClusterError(f"{endpoint.host}:{endpoint.port}: belongs to another cluster")
+            response = apis.read_response(wire_response, self._listener)
         except Refused as error:
             failure = Failure.REFUSED
-            self._note(endpoint, error)
+            self._record_error(endpoint, error)
             if effect.node_id is not None:
                 self.refusing.add(effect.node_id)
                 self._post(PeerUnreachable(effect.node_id, str(error)))
@@ -96,24 +96,24 @@ class Calls:
             _log.info("Node %s does not support %s: %s", effect.node_id, type(request).__name__, error)
             failure = Failure.UNSUPPORTED
         except LinkError as error:
-            self._note(endpoint, error)
+            self._record_error(endpoint, error)
             _log.debug("No response to %s: %s", type(request).__name__, error)
         except (ProtocolError, ValueError) as error:
             _log.warning(
                 "Invalid response from %s:%d to %s: %s", endpoint.host, endpoint.port, type(request).__name__, error
             )
         else:
-            self.troubles[endpoint.host, endpoint.port] = None
+            self.last_errors[endpoint.host, endpoint.port] = None
             if effect.node_id is not None:
                 self.refusing.discard(effect.node_id)
             if self.accepts is None or await self.accepts(endpoint, response):
-                self._post(Answered(effect.correlation_id, response))
+                self._post(ResponseReceived(effect.correlation_id, response))
                 return
-        self._post(Failed(effect.correlation_id, failure))
+        self._post(RequestFailed(effect.correlation_id, failure))
 
-    def _note(self, endpoint: Endpoint, error: LinkError) -> None:
-        self.troubles[endpoint.host, endpoint.port] = str(error)
+    def _record_error(self, endpoint: Endpoint, error: LinkError) -> None:
+        self.last_errors[endpoint.host, endpoint.port] = str(error)
 
 
-class OtherCluster(LinkError):
+class InconsistentClusterError(LinkError):
     """The peer responded with INCONSISTENT_CLUSTER_ID, so it belongs to another cluster."""

@@ -19,7 +19,7 @@ class InconsistentLogError(Exception):
     """The metadata log cannot be used, for example because no snapshot covers the records before its start offset."""
 
 
-class FoundSnapshot(NamedTuple):
+class SnapshotInfo(NamedTuple):
     """The voter set and kraft.version in a snapshot's header. `voters` is None if it is absent or was not read."""
 
     voters: VoterSet | None
@@ -43,7 +43,7 @@ def recover(
     start_offset: int,
     end_offset: int,
     epochs: Iterable[tuple[int, int]],
-    snapshots: Mapping[OffsetAndEpoch, FoundSnapshot],
+    snapshots: Mapping[OffsetAndEpoch, SnapshotInfo],
     control_batches: Iterable[BatchInfo],
     static_voters: VoterSet = NO_VOTERS,
 ) -> Recovered:
@@ -69,7 +69,7 @@ def recover(
             )
         if usable[0].offset > start_offset:
             advance_to = usable[0].offset
-    found = snapshots[latest] if latest is not None else FoundSnapshot(None, 0)
+    found = snapshots[latest] if latest is not None else SnapshotInfo(None, 0)
     bootstrap = snapshots.get(BOOTSTRAP_SNAPSHOT)
     voters, kraft_version = static_voters, 0
     if start_offset == 0 and bootstrap is not None and bootstrap.voters is not None:
@@ -83,17 +83,19 @@ def recover(
         kraft_version=kraft_version,
     )
     if latest is not None and latest.offset > 0 and found.voters is not None:
-        at = BatchInfo(latest.offset - 1, latest.offset - 1, latest.epoch, 0, found.voters, found.kraft_version)
-        below = latest.offset
+        snapshot_voters = BatchInfo(
+            latest.offset - 1, latest.offset - 1, latest.epoch, 0, found.voters, found.kraft_version
+        )
+        snapshot_end = latest.offset
     else:
-        at, below = None, 0
+        snapshot_voters, snapshot_end = None, 0
     for batch in control_batches:
-        if at is not None and batch.base_offset >= below:
-            outline.note(at)
-            at = None
-        outline.note(batch)
-    if at is not None:
-        outline.note(at)
+        if snapshot_voters is not None and batch.base_offset >= snapshot_end:
+            outline.apply_control_batch(snapshot_voters)
+            snapshot_voters = None
+        outline.apply_control_batch(batch)
+    if snapshot_voters is not None:
+        outline.apply_control_batch(snapshot_voters)
     if advance_to is not None:
         outline.advance_start(usable[0])
     kept = set(outline.snapshots)

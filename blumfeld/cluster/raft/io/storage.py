@@ -53,7 +53,7 @@ class RaftStorage:
         self.log: Log
         self.vote_floor = marks.START
         """The end of a damaged log that this replica discarded and has not fetched again yet."""
-        self._marking = threading.Lock()
+        self._flushed_mark_lock = threading.Lock()
         """Keeps a flush from raising `flushed-offset` during a truncation."""
 
     # --- Opening and closing ---
@@ -67,11 +67,11 @@ class RaftStorage:
         make_durable_directories(disk, directory)
         start_offset = integrity.verify(disk, directory)
         election = self._read_election_state()
-        fetched = checkpoint.fetched_in(disk, directory)
+        fetched = checkpoint.find_fetched_snapshot(disk, directory)
         if fetched is not None:
             self._lower_flushed_mark(marks.START)
             self._drop_log()
-        snapshots = checkpoint.found_in(disk, directory)
+        snapshots = checkpoint.scan_snapshots(disk, directory)
         latest = max(snapshots, default=BOOTSTRAP_SNAPSHOT)
         options = self._options
         config = LogConfig(
@@ -95,7 +95,7 @@ class RaftStorage:
         if fetched is not None:
             log.flush()
             self._complete_reset(fetched)
-            snapshots = checkpoint.found_in(disk, directory)
+            snapshots = checkpoint.scan_snapshots(disk, directory)
             latest = fetched
         recovered = recover(
             start_offset=log.log_start_offset,
@@ -133,7 +133,9 @@ class RaftStorage:
         found = []
         while offset < self.log.log_end_offset:
             result = self.log.read(offset, _READ_BYTES)
-            for info in batches.inspect((result.cold() if result.cold is not None else result).records):
+            for info in batches.iter_batch_infos(
+                (result.blocking_read() if result.blocking_read is not None else result).records
+            ):
                 offset = info.last_offset + 1
                 if info.voters is not None or info.kraft_version is not None:
                     found.append(info)
@@ -147,7 +149,7 @@ class RaftStorage:
     def read_batch(self, offset: int) -> RecordBatch:
         """Return the batch that starts at `offset`."""
         result = self.log.read(offset, 1)
-        return next(iterate_batches((result.cold() if result.cold is not None else result).records))
+        return next(iterate_batches((result.blocking_read() if result.blocking_read is not None else result).records))
 
     # --- Election state ---
 
@@ -179,12 +181,12 @@ class RaftStorage:
 
     def _check(self, result: AppendResult, last: BatchInfo) -> None:
         if result.error is ErrorCode.KAFKA_STORAGE_ERROR:
-            raise OSError(f"the metadata log is offline: {result.message or self.log.home.error}")
+            raise OSError(f"the metadata log is offline: {result.message or self.log.log_dir.error}")
         assert result.error is ErrorCode.NONE, result.message
         assert self.log.log_end_offset == last.last_offset + 1, f"{self.log} should end after {last}"
 
     def truncate(self, offset: int) -> None:
-        with self._marking:
+        with self._flushed_mark_lock:
             self._lower_flushed_mark(self._position_at(min(offset, self.log.recovery_point)))
             self.log.truncate_to(offset)
 
@@ -196,7 +198,7 @@ class RaftStorage:
         """
         self._disk.rename(self._path(id_) + checkpoint.PARTIAL, self._path(id_) + checkpoint.FETCHED)
         self._disk.sync_directory(self.directory)
-        with self._marking:
+        with self._flushed_mark_lock:
             self._lower_flushed_mark(marks.START)
             self.log.truncate_and_start_at(id_.offset)
         self._complete_reset(id_)
@@ -236,7 +238,7 @@ class RaftStorage:
 
     def empty_trash(self) -> None:
         """Remove the files of deleted segments. Blocks on disk I/O."""
-        self.log.home.empty_trash(self._clock.time_ms())
+        self.log.log_dir.delete_due_files(self._clock.time_ms())
 
     def flush(self, up_to: int | None = None) -> None:
         """Flush the log and record the flushed offset. Blocks on disk I/O."""
@@ -244,7 +246,7 @@ class RaftStorage:
         self._raise_flushed_mark()
 
     def _raise_flushed_mark(self) -> None:
-        with self._marking:
+        with self._flushed_mark_lock:
             position = self._position_at(self.log.recovery_point)
             marks.overwrite(self._disk, self.directory, marks.FLUSHED, position, sync=False)
 
@@ -268,7 +270,7 @@ class RaftStorage:
     def open_snapshot(self, id_: OffsetAndEpoch) -> checkpoint.Checkpoint:
         return checkpoint.Checkpoint(self._disk, self._path(id_), id_)
 
-    def write_snapshot(self, id_: OffsetAndEpoch, contents: checkpoint.Contents) -> None:
+    def write_snapshot(self, id_: OffsetAndEpoch, contents: checkpoint.SnapshotContents) -> None:
         """Flush the log up to the snapshot's end offset, then write the snapshot durably. Blocks on disk I/O."""
         self.flush(id_.offset)
         checkpoint.write(self._disk, self.directory, id_, contents, now_ms=self._clock.time_ms())
@@ -323,7 +325,7 @@ class RaftStorage:
         if self._disk.exists(partial):
             self._disk.remove(partial)
 
-    def to_be_cleaned(self, outline: LogOutline, now_ms: int) -> OffsetAndEpoch | None:
+    def retention_start(self, outline: LogOutline, now_ms: int) -> OffsetAndEpoch | None:
         """Return the snapshot to which retention should advance the log start, or None if no limit is exceeded.
 
         The oldest snapshot is dropped while it is too old or the log and snapshots together are too large. The latest

@@ -21,36 +21,36 @@ from blumfeld.protocol.messages.vote import VoteRequest, VoteResponse
 from blumfeld.protocol.schema import Request, Response
 
 
-class _Kind(NamedTuple):
+class _ApiCodec(NamedTuple):
     """The functions that convert one Raft API between wire messages and core messages."""
 
     partition: Callable[[Any], Any | None]
     """A function that returns the metadata partition's entry in a wire request, or None if the request is invalid."""
     read: Callable[[Any, Any], core.Request]
     write_response: Callable[[Any, int], Response]
-    refuse: Callable[[ErrorCode], Response]
+    error_response: Callable[[ErrorCode], Response]
 
 
 def read_request(request: Request, cluster_id: str) -> core.Request | ErrorCode:
     """Convert a wire request to a core request, or return the top-level error with which to reject it."""
-    theirs: str | None = getattr(request, "cluster_id", None)
-    if theirs is not None and theirs != cluster_id:
+    request_cluster_id: str | None = getattr(request, "cluster_id", None)
+    if request_cluster_id is not None and request_cluster_id != cluster_id:
         return ErrorCode.INCONSISTENT_CLUSTER_ID
-    kind = _kind_of(request)
+    kind = _codec_for(request)
     partition = kind.partition(request)
     if partition is None:
         return ErrorCode.INVALID_REQUEST
     return kind.read(request, partition)
 
 
-def refuse(request: Request, error: ErrorCode) -> Response:
+def error_response(request: Request, error: ErrorCode) -> Response:
     """Build the response to `request` that contains only a top-level error."""
-    return _kind_of(request).refuse(error)
+    return _codec_for(request).error_response(error)
 
 
 def write_response(request: Request, response: core.Response, version: int) -> Response:
     """Convert a core response to the wire response for `request` in the given API version."""
-    return _kind_of(request).write_response(response, version)
+    return _codec_for(request).write_response(response, version)
 
 
 def write_request(request: core.Request, cluster_id: str) -> Request:
@@ -72,54 +72,54 @@ def read_response(response: Response, listener: str) -> core.Response:
     if isinstance(response, UpdateRaftVoterResponse):
         return update_voter.read_update_response(response, listener)
     if isinstance(response, VoteResponse | BeginQuorumEpochResponse | EndQuorumEpochResponse):
-        answer: core.Response = elections.read_response(response, listener)
-        return answer
+        result: core.Response = elections.read_response(response, listener)
+        return result
     from blumfeld.cluster.raft.rpc import add_remove_voter
 
     return add_remove_voter.read_response(response)
 
 
-def _kind_of(request: Request) -> _Kind:
-    kind = _KINDS.get(type(request))
+def _codec_for(request: Request) -> _ApiCodec:
+    kind = _CODECS.get(type(request))
     if kind is None:
         from blumfeld.cluster.raft.rpc.add_remove_voter import read_request
 
-        answer: Any = type(request).RESPONSE
-        kind = _Kind(
+        response_class: Any = type(request).RESPONSE
+        kind = _ApiCodec(
             lambda request: request,
             read_request,
-            lambda response, _: answer(error_code=response.error, error_message=response.message),
-            lambda error: answer(error_code=error, error_message=error.text),
+            lambda response, _: response_class(error_code=response.error, error_message=response.message),
+            lambda error: response_class(error_code=error, error_message=error.text),
         )
     return kind
 
 
-def _election(read: Callable[[Any, Any], core.Request], kind: type[elections.Response]) -> _Kind:
-    return _Kind(
-        lambda request: elections.the_partition(request.topics),
+def _election(read: Callable[[Any, Any], core.Request], kind: type[elections.Response]) -> _ApiCodec:
+    return _ApiCodec(
+        lambda request: elections.metadata_partition(request.topics),
         read,
         lambda response, version: elections.write_response(kind, response, with_endpoints=version >= 1),
         lambda error: kind(error_code=error, topics=[]),
     )
 
 
-_KINDS: dict[type, _Kind] = {
+_CODECS: dict[type, _ApiCodec] = {
     VoteRequest: _election(elections.read_vote, VoteResponse),
     BeginQuorumEpochRequest: _election(elections.read_begin, BeginQuorumEpochResponse),
     EndQuorumEpochRequest: _election(elections.read_end, EndQuorumEpochResponse),
-    FetchRequest: _Kind(
+    FetchRequest: _ApiCodec(
         lambda request: fetches.fetched_partition(request.topics, "partition"),
         fetches.read_fetch,
         fetches.write_fetch_response,
         lambda error: FetchResponse(error_code=error, responses=[]),
     ),
-    FetchSnapshotRequest: _Kind(
+    FetchSnapshotRequest: _ApiCodec(
         lambda request: fetches.snapshot_partition(request.topics),
         fetches.read_fetch_snapshot,
         fetches.write_fetch_snapshot_response,
         lambda error: FetchSnapshotResponse(error_code=error, topics=[]),
     ),
-    UpdateRaftVoterRequest: _Kind(
+    UpdateRaftVoterRequest: _ApiCodec(
         lambda request: request,
         update_voter.read_update,
         update_voter.write_update_response,

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft.core.replication import forget_observers
-from blumfeld.cluster.raft.core.roles import Candidate, Follower, Leader, Progress, Prospective
-from blumfeld.cluster.raft.rpc.elections import the_partition
+from blumfeld.cluster.raft.core.replication import expire_observers
+from blumfeld.cluster.raft.core.roles import Candidate, Follower, Leader, Prospective, ReplicaState
+from blumfeld.cluster.raft.rpc.elections import metadata_partition
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 
@@ -46,16 +46,16 @@ def describe_quorum(
 
     `wall_ms` converts the core's monotonic time to wall-clock time.
     """
-    if the_partition(request.topics) is None:
-        return _refusals(request, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    if metadata_partition(request.topics) is None:
+        return _error_response(request, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     role = core.role
     if not isinstance(role, Leader):
-        return _refusals(request, ErrorCode.NOT_LEADER_OR_FOLLOWER)
-    forget_observers(core, role)
+        return _error_response(request, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    expire_observers(core, role)
     voters = core.log.voters
 
-    def state(key: ReplicaKey, progress: Progress | None) -> _ReplicaState:
-        if core.is_me(key):
+    def state(key: ReplicaKey, progress: ReplicaState | None) -> _ReplicaState:
+        if core.is_local(key):
             end, fetched, caught_up = core.log.end_offset, core.now, core.now
         elif progress is None:
             end, fetched, caught_up = -1, -1.0, -1.0
@@ -97,7 +97,7 @@ def describe_quorum(
     return response
 
 
-def _refusals(request: DescribeQuorumRequest, error: ErrorCode) -> DescribeQuorumResponse:
+def _error_response(request: DescribeQuorumRequest, error: ErrorCode) -> DescribeQuorumResponse:
     """Build a response with `error` for every requested partition."""
     return DescribeQuorumResponse(
         error_code=ErrorCode.NONE,

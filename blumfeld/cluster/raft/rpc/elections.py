@@ -22,7 +22,7 @@ NO_LEADER = -1
 Response: TypeAlias = VoteResponse | BeginQuorumEpochResponse | EndQuorumEpochResponse
 
 
-def the_partition(topics: list[Any], name: str = "topic_name", index: str = "partition_index") -> Any | None:
+def metadata_partition(topics: list[Any], name: str = "topic_name", index: str = "partition_index") -> Any | None:
     """Return the metadata partition's entry in a message, or None unless that is the only entry."""
     if len(topics) != 1 or getattr(topics[0], name) != TOPIC:
         return None
@@ -171,7 +171,7 @@ def write_response(kind: type[Any], response: core.Response, *, with_endpoints: 
 def read_response(response: Response, listener: str) -> Any:
     """Convert a wire response to a core response. A top-level error or a wrong partition gives epoch -1."""
     kind = _CORE_RESPONSES[type(response)]
-    partition = the_partition(response.topics)
+    partition = metadata_partition(response.topics)
     if response.error_code or partition is None:
         return kind(ErrorCode(response.error_code or ErrorCode.INVALID_REQUEST), -1, None)
     fields: dict[str, Any] = {

@@ -10,7 +10,7 @@ from typing import Any
 
 from blumfeld.cluster.raft.core import messages as core
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey
-from blumfeld.cluster.raft.io.batches import inspect
+from blumfeld.cluster.raft.io.batches import iter_batch_infos
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.rpc.elections import (
     NO_LEADER,
@@ -18,15 +18,15 @@ from blumfeld.cluster.raft.rpc.elections import (
     TOPIC_ID,
     leader_endpoints,
     leader_id_of,
+    metadata_partition,
     node_endpoints,
-    the_partition,
 )
 from blumfeld.protocol.batch import CorruptBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.messages.fetch_snapshot import FetchSnapshotRequest, FetchSnapshotResponse
 
-FIRST_VERSION_OF_QUORUMS = 12
+FIRST_QUORUM_VERSION = 12
 FIRST_VERSION_WITH_ENDPOINTS = 16
 _MAX_INT32 = 0x7FFF_FFFF
 
@@ -85,7 +85,7 @@ def write_fetch_response(response: core.FetchResponse, version: int) -> FetchRes
         aborted_transactions=None,
         records=response.records,
     )
-    if version >= FIRST_VERSION_OF_QUORUMS:  # older versions lack the quorum fields
+    if version >= FIRST_QUORUM_VERSION:  # older versions lack the quorum fields
         partition.current_leader = kind.LeaderIdAndEpoch(
             leader_id=NO_LEADER if response.leader_id is None else response.leader_id, leader_epoch=response.epoch
         )
@@ -111,7 +111,7 @@ def read_fetch_response(response: FetchResponse, listener: str) -> core.FetchRes
     batches: list[core.BatchInfo] = []
     error = ErrorCode(partition.error_code)
     try:
-        batches.extend(inspect(records))
+        batches.extend(iter_batch_infos(records))
     except CorruptBatch:
         error = error or (ErrorCode.NONE if batches else ErrorCode.CORRUPT_MESSAGE)
     leader = partition.current_leader
@@ -131,7 +131,7 @@ def read_fetch_response(response: FetchResponse, listener: str) -> core.FetchRes
 
 
 def snapshot_partition(topics: list[Any]) -> Any | None:
-    return the_partition(topics, "name", "partition")
+    return metadata_partition(topics, "name", "partition")
 
 
 def read_fetch_snapshot(
@@ -186,7 +186,7 @@ def write_fetch_snapshot_response(response: core.FetchSnapshotResponse, version:
 
 
 def read_fetch_snapshot_response(response: FetchSnapshotResponse, listener: str) -> core.FetchSnapshotResponse:
-    partition = the_partition(response.topics, "name", "index")
+    partition = metadata_partition(response.topics, "name", "index")
     if response.error_code or partition is None:
         return core.FetchSnapshotResponse(ErrorCode(response.error_code or ErrorCode.INVALID_REQUEST), -1, None)
     leader = partition.current_leader

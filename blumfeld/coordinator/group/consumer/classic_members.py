@@ -13,9 +13,9 @@ from blumfeld.coordinator.group.consumer import conversion, protocol
 from blumfeld.coordinator.group.consumer.member import ClassicMembership, ConsumerMember, MemberState
 from blumfeld.coordinator.group.consumer.membership import KIND, Membership, check_instance
 from blumfeld.coordinator.group.join import FIRST_VERSION_WITH_MEMBER_IDS, Join
-from blumfeld.coordinator.group.modern.refusing import Refused
-from blumfeld.coordinator.group.rebalance import refused_sync
-from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.rebalance import sync_error
+from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.join_group import JoinGroupResponse
 from blumfeld.protocol.messages.leave_group import LeaveGroupResponse
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from blumfeld.coordinator.group.consumer.group import ConsumerGroup
-    from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.group.modern.kind import GroupShardState
     from blumfeld.coordinator.runtime.decision import LogRecord, Ticket
     from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
     from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
@@ -40,14 +40,14 @@ class ClassicMembers:
 
     def __init__(
         self,
-        partition: Partition,
+        shard: GroupShardState,
         membership: Membership,
-        fence: Callable[[ConsumerGroup, Collection[ConsumerMember], list[Answer], str, int], Decision],
+        fence: Callable[[ConsumerGroup, Collection[ConsumerMember], list[Completion], str, int], Decision],
     ) -> None:
-        self._partition = partition
+        self._shard = shard
         self._membership = membership
         self._fence = fence
-        self._timers = partition.timers
+        self._timers = shard.timers
         self._rejoining: set[tuple[str, str]] = set()
 
     # --- JoinGroup -------------------------------------------------------------------------------------------------
@@ -55,29 +55,29 @@ class ClassicMembers:
     def join(self, join: Join, group: ConsumerGroup, now_ms: int) -> Decision:
         """Add or update a classic member and reconcile its assignment, without waiting for other members."""
         request = join.request
-        if self._partition.config.consumer_migration_policy == "disabled":
-            return join.refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
-        member_id = request.member_id or uuid_to_text(self._partition.entropy.uuid())
-        if len(group.members) >= self._partition.config.consumer_max_size and member_id not in group.members:
-            return join.refused(ErrorCode.GROUP_MAX_SIZE_REACHED)
+        if self._shard.config.consumer_migration_policy == "disabled":
+            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
+        member_id = request.member_id or uuid_to_text(self._shard.entropy.uuid())
+        if len(group.members) >= self._shard.config.consumer_max_size and member_id not in group.members:
+            return join.reject(ErrorCode.GROUP_MAX_SIZE_REACHED)
         if request.protocol_type != PROTOCOL_TYPE or not _is_supported(group, join):
-            return join.refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
+            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
         needs_id = join.version >= FIRST_VERSION_WITH_MEMBER_IDS and request.group_instance_id is None
         if needs_id and not request.member_id:
-            return join.refused(ErrorCode.MEMBER_ID_REQUIRED, member_id)
+            return join.reject(ErrorCode.MEMBER_ID_REQUIRED, member_id)
         try:
             return self._join(join, group, member_id, now_ms)
-        except Refused as refused:
-            return join.refused(refused.error, request.member_id)
+        except RequestRejected as rejection:
+            return join.reject(rejection.error, request.member_id)
         except ProtocolError:
-            return join.refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
+            return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
 
     def _join(self, join: Join, group: ConsumerGroup, member_id: str, now_ms: int) -> Decision:
         request = join.request
         subscription = protocol.subscription(join.protocols[0].metadata)
         to_write: list[LogRecord] = []
         replaced = group.static_member(request.group_instance_id)
-        before = self._membership.new_or_known(
+        before = self._membership.get_or_create_member(
             group,
             member_id,
             request.group_instance_id,
@@ -97,31 +97,31 @@ class ClassicMembers:
             client_host=join.client.host,
             classic=ClassicMembership(request.session_timeout_ms, join.protocols),
         )
-        metadata = self._partition.metadata
-        held = {
+        metadata = self._shard.metadata
+        owned = {
             topic.id: part.partitions
             for part in subscription.owned_partitions
             if (topic := metadata.topic(part.topic)) is not None
         }
-        after = self._membership.change(group, before, after, held, now_ms, to_write)
+        after = self._membership.update_member(group, before, after, owned, now_ms, to_write)
 
         def joined() -> Decision:
-            place = (group.group_id, member_id)
-            self._timers.cancel((KIND, "join", *place))
-            self._rejoining.discard(place)
-            self._membership.hear_of(*place, request.session_timeout_ms)
-            self._timers.schedule((KIND, "sync", *place), join.rebalance_timeout_ms)
+            key = (group.group_id, member_id)
+            self._timers.cancel((KIND, "join", *key))
+            self._rejoining.discard(key)
+            self._membership.renew_session(*key, request.session_timeout_ms)
+            self._timers.schedule((KIND, "sync", *key), join.rebalance_timeout_ms)
             return NOTHING
 
-        answers = [Answer(join.ticket, _joined(join, after))]
+        responses = [Completion(join.ticket, _join_response(join, after))]
         if to_write:
-            return Decision(to_write, answers, then=joined)
+            return Decision(to_write, responses, then=joined)
         joined()
-        return Decision(answers=answers, settled=True)
+        return Decision(responses=responses, await_commit=True)
 
     def _becomes_classic(self, group: ConsumerGroup) -> bool:
         """Return whether exactly one member uses the consumer protocol and the group may be downgraded without it."""
-        config = self._partition.config
+        config = self._shard.config
         are_classic = group.classic_members == len(group.members) - 1
         return are_classic and config.can_downgrade and len(group.members) <= config.max_size
 
@@ -130,25 +130,25 @@ class ClassicMembers:
 
         The member then joins the classic group as a new member.
         """
-        joining = self._partition.joining
+        joining = self._shard.join_handler
         if len(group.members) == 1:
             return joining.create(join, now_ms, group.tombstones())
-        to_write, spoken = conversion.downgrade(self._partition, group, [replaced], now_ms)
+        to_write, memberships = conversion.downgrade(self._shard, group, [replaced], now_ms)
 
-        def taken_over() -> Decision:
-            conversion.take_over(self._partition, group.group_id, spoken, now_ms)
+        def finish_downgrade() -> Decision:
+            conversion.complete_downgrade(self._shard, group.group_id, memberships, now_ms)
             return joining.join(join, now_ms)
 
-        return Decision(to_write, then=taken_over)
+        return Decision(to_write, then=finish_downgrade)
 
     # --- SyncGroup and Heartbeat -----------------------------------------------------------------------------------
 
     def sync(self, request: SyncGroupRequest, group: ConsumerGroup, ticket: Ticket) -> Decision:
         """Return the member's current assignment in a SyncGroup response."""
         try:
-            member, classic = _known(group, request.member_id, request.group_instance_id)
-        except Refused as refused:
-            return Decision(answers=[Answer(ticket, refused_sync(refused.error))])
+            member, classic = _get_classic_member(group, request.member_id, request.group_instance_id)
+        except RequestRejected as rejection:
+            return Decision(responses=[Completion(ticket, sync_error(rejection.error))])
         error = ErrorCode.NONE
         name = classic.protocols[0].name
         if member.member_epoch != request.generation_id:
@@ -159,34 +159,34 @@ class ClassicMembers:
             self._await_join(group, member)
             error = ErrorCode.REBALANCE_IN_PROGRESS
         if error is not ErrorCode.NONE:
-            return Decision(answers=[Answer(ticket, refused_sync(error))])
-        place = (group.group_id, member.member_id)
-        self._timers.cancel((KIND, "sync", *place))
-        self._membership.hear_of(*place, classic.session_timeout_ms)
+            return Decision(responses=[Completion(ticket, sync_error(error))])
+        key = (group.group_id, member.member_id)
+        self._timers.cancel((KIND, "sync", *key))
+        self._membership.renew_session(*key, classic.session_timeout_ms)
         owned = {topic_id: tuple(epochs) for topic_id, epochs in member.owned.items()}
         response = SyncGroupResponse(
             error_code=ErrorCode.NONE,
             protocol_type=request.protocol_type,
             protocol_name=request.protocol_name,
-            assignment=protocol.assignment(self._partition.metadata, owned, classic.protocols[0].metadata),
+            assignment=protocol.assignment(self._shard.metadata, owned, classic.protocols[0].metadata),
         )
-        return Decision(answers=[Answer(ticket, response)], settled=True)
+        return Decision(responses=[Completion(ticket, response)], await_commit=True)
 
     def heartbeat(self, request: HeartbeatRequest, group: ConsumerGroup) -> ErrorCode:
         """Extend the member's session. Return REBALANCE_IN_PROGRESS if its assignment must be reconciled."""
         try:
-            member, classic = _known(group, request.member_id, request.group_instance_id)
-        except Refused as refused:
-            return refused.error
+            member, classic = _get_classic_member(group, request.member_id, request.group_instance_id)
+        except RequestRejected as rejection:
+            return rejection.error
         if member.member_epoch != request.generation_id:
             return ErrorCode.ILLEGAL_GENERATION
-        self._membership.hear_of(group.group_id, member.member_id, classic.session_timeout_ms)
-        if group.has_metadata_changed:
+        self._membership.renew_session(group.group_id, member.member_id, classic.session_timeout_ms)
+        if group.needs_metadata_refresh:
             self._timers.schedule((KIND, "refresh", group.group_id), 0)
         is_behind = (
             member.member_epoch < group.assignment_epoch
             or member.state is MemberState.UNREVOKED_PARTITIONS
-            or (member.state is MemberState.UNRELEASED_PARTITIONS and not group.waits_for_others(member))
+            or (member.state is MemberState.UNRELEASED_PARTITIONS and not group.has_unreleased_partitions(member))
         )
         if not is_behind:
             return ErrorCode.NONE
@@ -195,37 +195,39 @@ class ClassicMembers:
 
     def _await_join(self, group: ConsumerGroup, member: ConsumerMember) -> None:
         """Start the member's rebalance timeout, unless it is already running."""
-        place = (group.group_id, member.member_id)
-        if place not in self._rejoining:
-            self._rejoining.add(place)
-            self._timers.schedule((KIND, "join", *place), member.rebalance_timeout_ms)
+        key = (group.group_id, member.member_id)
+        if key not in self._rejoining:
+            self._rejoining.add(key)
+            self._timers.schedule((KIND, "join", *key), member.rebalance_timeout_ms)
 
-    def forget(self, group_id: str, member_id: str) -> None:
+    def on_member_removed(self, group_id: str, member_id: str) -> None:
         """Discard the rejoin state of a member that was removed."""
         self._rejoining.discard((group_id, member_id))
 
     # --- LeaveGroup ------------------------------------------------------------------------------------------------
 
-    def leave(self, request: LeaveGroupRequest, group: ConsumerGroup, ticket: Ticket, now_ms: int) -> Decision:
+    def remove(self, request: LeaveGroupRequest, group: ConsumerGroup, ticket: Ticket, now_ms: int) -> Decision:
         """Remove members of either protocol. Administrators use this request to remove static members."""
         response = LeaveGroupResponse(error_code=ErrorCode.NONE)
         leaving: dict[str, ConsumerMember] = {}
-        for leaver in request.members:
-            error, member = ErrorCode.UNKNOWN_MEMBER_ID, group.members.get(leaver.member_id)
-            if leaver.group_instance_id is not None:
-                member = group.static_member(leaver.group_instance_id)
-            if member is not None and leaver.member_id and member.member_id != leaver.member_id:
+        for leaving_member in request.members:
+            error, member = ErrorCode.UNKNOWN_MEMBER_ID, group.members.get(leaving_member.member_id)
+            if leaving_member.group_instance_id is not None:
+                member = group.static_member(leaving_member.group_instance_id)
+            if member is not None and leaving_member.member_id and member.member_id != leaving_member.member_id:
                 error = ErrorCode.FENCED_INSTANCE_ID
             elif member is not None:
                 error = ErrorCode.NONE
                 leaving[member.member_id] = member
             response.members.append(
                 LeaveGroupResponse.Member(
-                    member_id=leaver.member_id, group_instance_id=leaver.group_instance_id, error_code=error
+                    member_id=leaving_member.member_id,
+                    group_instance_id=leaving_member.group_instance_id,
+                    error_code=error,
                 )
             )
         return self._fence(
-            group, list(leaving.values()), [Answer(ticket, response)], "it sent a LeaveGroup request", now_ms
+            group, list(leaving.values()), [Completion(ticket, response)], "it sent a LeaveGroup request", now_ms
         )
 
 
@@ -235,19 +237,21 @@ def _is_supported(group: ConsumerGroup, join: Join) -> bool:
     return any(group.classic_protocols.get(name, 0) == group.classic_members for name in names)
 
 
-def _known(group: ConsumerGroup, member_id: str, instance_id: str | None) -> tuple[ConsumerMember, ClassicMembership]:
+def _get_classic_member(
+    group: ConsumerGroup, member_id: str, instance_id: str | None
+) -> tuple[ConsumerMember, ClassicMembership]:
     member = group.members.get(member_id) if instance_id is None else group.static_member(instance_id)
     if member is not None and instance_id is not None:
         check_instance(member, member_id, instance_id)
     if member is None or member.classic is None:
-        raise Refused(
+        raise RequestRejected(
             ErrorCode.UNKNOWN_MEMBER_ID,
             f"Member {member_id} is not a classic-protocol member of group {group.group_id}.",
         )
     return member, member.classic
 
 
-def _joined(join: Join, member: ConsumerMember) -> JoinGroupResponse:
+def _join_response(join: Join, member: ConsumerMember) -> JoinGroupResponse:
     return JoinGroupResponse(
         error_code=ErrorCode.NONE,
         generation_id=member.member_epoch,

@@ -17,15 +17,15 @@ from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.member import ClassicMembership, ConsumerMember
 from blumfeld.coordinator.group.member import Client, Member
 from blumfeld.coordinator.group.modern.group import NO_PARTITIONS
-from blumfeld.coordinator.group.modern.refusing import Refused
-from blumfeld.coordinator.group.rebalance import refused_join, refused_sync
-from blumfeld.coordinator.runtime.decision import Answer, Decision
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.rebalance import join_error, sync_error
+from blumfeld.coordinator.runtime.decision import Completion, Decision
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.group.modern.kind import GroupShardState
     from blumfeld.coordinator.runtime.decision import LogRecord
 
 _log = logging.getLogger(__name__)
@@ -40,26 +40,24 @@ class Upgraded(NamedTuple):
     """The original classic group, whose pending JoinGroup and SyncGroup requests still need responses."""
 
 
-def upgrade(partition: Partition, classic: ClassicGroup) -> Upgraded:
+def upgrade(shard: GroupShardState, classic: ClassicGroup) -> Upgraded:
     """Convert a non-empty classic group. Raise RequestRejected if the upgrade is not allowed or not possible."""
-    config, group_id = partition.config, classic.group_id
+    config, group_id = shard.config, classic.group_id
     if not config.can_upgrade:
-        raise _stays_classic(group_id, "group.consumer.migration.policy does not allow upgrades")
+        raise _upgrade_error(group_id, "group.consumer.migration.policy does not allow upgrades")
     if not classic.is_consumer_group:
-        raise _stays_classic(group_id, "its protocol type is not 'consumer'")
+        raise _upgrade_error(group_id, "its protocol type is not 'consumer'")
     if len(classic.members) > config.consumer_max_size:
-        raise _stays_classic(group_id, "it has more members than group.consumer.max.size")
-    chosen = classic.protocol_name or classic.chosen_protocol()
+        raise _upgrade_error(group_id, "it has more members than group.consumer.max.size")
+    chosen = classic.protocol_name or classic.select_protocol()
     taken: set[tuple[bytes, int]] = set()
     try:
-        members = [
-            _as_consumer_member(partition, classic, member, chosen, taken) for member in classic.members.values()
-        ]
+        members = [_as_consumer_member(shard, classic, member, chosen, taken) for member in classic.members.values()]
     except ProtocolError:
-        raise _stays_classic(group_id, "the subscriptions or assignments of its members cannot be decoded") from None
+        raise _upgrade_error(group_id, "the subscriptions or assignments of its members cannot be decoded") from None
     epoch = classic.generation
     to_write = [records.member(group_id, member) for member in members]
-    to_write.append(records.group_epoch(group_id, epoch, _assigned_hash(partition, members)))
+    to_write.append(records.group_epoch(group_id, epoch, _assigned_hash(shard, members)))
     for member in members:
         target = {topic_id: tuple(sorted(epochs)) for topic_id, epochs in member.owned.items()}
         to_write.append(records.target(group_id, member.member_id, target))
@@ -72,22 +70,22 @@ def upgrade(partition: Partition, classic: ClassicGroup) -> Upgraded:
     return Upgraded(group, [classic_records.group_tombstone(group_id), *to_write], classic)
 
 
-def _assigned_hash(partition: Partition, members: list[ConsumerMember]) -> int:
+def _assigned_hash(shard: GroupShardState, members: list[ConsumerMember]) -> int:
     """Return the metadata hash of the subscribed topics, or 0 to force a rebalance if partitions are unassigned."""
     names = {name for member in members for name in member.subscribed_topics}
-    topics = [topic for name in names if (topic := partition.metadata.topic(name)) is not None]
+    topics = [topic for name in names if (topic := shard.metadata.topic(name)) is not None]
     assigned = sum(len(partitions) for member in members for partitions in member.owned.values())
-    is_whole = assigned == sum(topic.partition_count for topic in topics)
-    return partition.hashes.of_topics(names) if is_whole else 0
+    is_complete = assigned == sum(topic.partition_count for topic in topics)
+    return shard.hashes.of_topics(names) if is_complete else 0
 
 
 def _as_consumer_member(
-    partition: Partition, classic: ClassicGroup, member: Member, chosen: str, taken: set[tuple[bytes, int]]
+    shard: GroupShardState, classic: ClassicGroup, member: Member, chosen: str, taken: set[tuple[bytes, int]]
 ) -> ConsumerMember:
     """Convert a classic member. Partitions in `taken`, which the leader assigned twice, are left out."""
     subscription = protocol.subscription(member.metadata(chosen) or member.protocols[0].metadata)
     owned: dict[bytes, dict[int, int]] = {}
-    for topic_id, partitions in protocol.partitions(partition.metadata, member.assignment).items():
+    for topic_id, partitions in protocol.partitions(shard.metadata, member.assignment).items():
         own = {p: classic.generation for p in partitions if (topic_id, p) not in taken}
         taken.update((topic_id, p) for p in own)
         if own:
@@ -107,35 +105,39 @@ def _as_consumer_member(
     )
 
 
-def sent_back(classic: ClassicGroup) -> list[Answer]:
+def fail_pending_requests(classic: ClassicGroup) -> list[Completion]:
     """Fail the pending JoinGroup and SyncGroup requests of a classic group with REBALANCE_IN_PROGRESS."""
-    answers = []
+    responses = []
     for member in classic.members.values():
         if member.join_ticket is not None:
-            answers.append(Answer(member.join_ticket, refused_join(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id)))
+            responses.append(
+                Completion(member.join_ticket, join_error(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
+            )
             classic.await_join(member, None)
         if member.sync_ticket is not None:
-            answers.append(Answer(member.sync_ticket, refused_sync(ErrorCode.REBALANCE_IN_PROGRESS)))
+            responses.append(Completion(member.sync_ticket, sync_error(ErrorCode.REBALANCE_IN_PROGRESS)))
             member.sync_ticket = None
-    return answers
+    return responses
 
 
-def _stays_classic(group_id: str, why: str) -> Refused:
-    return Refused(ErrorCode.GROUP_ID_NOT_FOUND, f"Cannot upgrade classic group {group_id} to a consumer group: {why}.")
+def _upgrade_error(group_id: str, reason: str) -> RequestRejected:
+    return RequestRejected(
+        ErrorCode.GROUP_ID_NOT_FOUND, f"Cannot upgrade classic group {group_id} to a consumer group: {reason}."
+    )
 
 
 # --- Downgrade ---
 
 
-def can_downgrade(partition: Partition, group: ConsumerGroup, leaving: Collection[ConsumerMember]) -> bool:
+def can_downgrade(shard: GroupShardState, group: ConsumerGroup, leaving: Collection[ConsumerMember]) -> bool:
     """Return whether the group may be downgraded once the given members leave and only classic members remain."""
-    left = len(group.members) - len(leaving)
+    remaining_count = len(group.members) - len(leaving)
     classic = group.classic_members - sum(member.classic is not None for member in leaving)
-    return 0 < left <= partition.config.max_size and classic == left and partition.config.can_downgrade
+    return 0 < remaining_count <= shard.config.max_size and classic == remaining_count and shard.config.can_downgrade
 
 
 def downgrade(
-    partition: Partition,
+    shard: GroupShardState,
     group: ConsumerGroup,
     leaving: Collection[ConsumerMember],
     now_ms: int,
@@ -144,25 +146,25 @@ def downgrade(
 
     The record has no leader, which makes a coordinator that loads it rebalance the incomplete assignment.
     """
-    stays = {m.member_id: m for m in group.members.values() if m not in leaving}
+    remaining = {m.member_id: m for m in group.members.values() if m not in leaving}
     classic = ClassicGroup(group.group_id)
     classic.generation = group.epoch
     classic.protocol_type = "consumer"
-    spoken = {}
-    for member in stays.values():
+    memberships = {}
+    for member in remaining.values():
         assert member.classic is not None
-        spoken[member.member_id] = member.classic
+        memberships[member.member_id] = member.classic
         classic.add(_as_classic_member(member, member.classic), None)
-    classic.protocol_name = classic.chosen_protocol()
+    classic.protocol_name = classic.select_protocol()
     assignments = []
     for kept in classic.members.values():
         target = group.targets.get(kept.member_id, NO_PARTITIONS)
         subscription = kept.metadata(classic.protocol_name) or b""
-        assignments.append((kept, protocol.assignment(partition.metadata, target, subscription)))
+        assignments.append((kept, protocol.assignment(shard.metadata, target, subscription)))
     to_write = list(group.tombstones())
     to_write.append(classic_records.stable_group(classic, assignments, leader=None, timestamp_ms=now_ms))
-    _log.info("Downgrading group %s to a classic group with %d members", group.group_id, len(stays))
-    return to_write, spoken
+    _log.info("Downgrading group %s to a classic group with %d members", group.group_id, len(remaining))
+    return to_write, memberships
 
 
 def _as_classic_member(member: ConsumerMember, classic: ClassicMembership) -> Member:
@@ -176,15 +178,17 @@ def _as_classic_member(member: ConsumerMember, classic: ClassicMembership) -> Me
     )
 
 
-def take_over(partition: Partition, group_id: str, spoken: dict[str, ClassicMembership], now_ms: int) -> Decision:
+def complete_downgrade(
+    shard: GroupShardState, group_id: str, memberships: dict[str, ClassicMembership], now_ms: int
+) -> Decision:
     """Complete a downgrade: restore the members' protocols, start their sessions and trigger a rebalance."""
-    group = partition.classic[group_id]
+    group = shard.classic[group_id]
     for member in list(group.members.values()):
         group.update(
             member,
-            spoken[member.member_id].protocols,
+            memberships[member.member_id].protocols,
             rebalance_timeout_ms=member.rebalance_timeout_ms,
             session_timeout_ms=member.session_timeout_ms,
         )
-        partition.rebalances.hear_of(group, member)
-    return partition.rebalances.prepare(group, now_ms, [], "the group was downgraded from the consumer protocol")
+        shard.rebalances.renew_session(group, member)
+    return shard.rebalances.prepare(group, now_ms, [], "the group was downgraded from the consumer protocol")

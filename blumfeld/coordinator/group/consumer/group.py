@@ -43,7 +43,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
         self.static_members: dict[str, str] = {}
-        self.holders: dict[bytes, dict[int, str]] = {}
+        self.partition_owners: dict[bytes, dict[int, str]] = {}
         self.assignors: dict[str, int] = {}
         """The number of members that prefer each server-side assignor."""
         self.classic_members = 0
@@ -53,7 +53,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         self.regex_topics: dict[str, int] = {}
         """The number of resolved regular expressions that match each topic."""
         self.has_old_metadata_record = False
-        self.regexes_looked_at_ms = 0
+        self.regexes_refreshed_ms = 0
         """The time at which this coordinator last started to resolve the group's regexes. Not persisted."""
 
     # --- ModernGroup interface ---
@@ -70,7 +70,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
     def is_subscribed_to(self, topic: str) -> bool:
         return topic in self.subscribers or topic in self.regex_topics
 
-    def commit_refusal(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
+    def validate_offset_commit(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
         epoch = request.generation_id_or_member_epoch
         if epoch < 0 and not self.members:
             return ErrorCode.NONE
@@ -82,11 +82,11 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         is_classic = member.classic is not None
         if not in_transaction and not is_classic and version < FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS:
             return ErrorCode.UNSUPPORTED_VERSION
-        if epoch == member.member_epoch or (epoch < member.member_epoch and _had_all(member, request, epoch)):
+        if epoch == member.member_epoch or (epoch < member.member_epoch and _owned_all_since(member, request, epoch)):
             return ErrorCode.NONE
         return ErrorCode.ILLEGAL_GENERATION if is_classic or in_transaction else ErrorCode.STALE_MEMBER_EPOCH
 
-    def fetch_refusal(self, member_id: str | None, member_epoch: int) -> ErrorCode:
+    def validate_offset_fetch(self, member_id: str | None, member_epoch: int) -> ErrorCode:
         if member_id is None and member_epoch < 0:
             return ErrorCode.NONE
         member = self.members.get(member_id or "")
@@ -111,7 +111,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         yield records.group_tombstone(group_id)
 
     def durable_state(self) -> object:
-        return (super().durable_state(), self.static_members, self.holders, self.regexes, self.regex_topics)
+        return (super().durable_state(), self.static_members, self.partition_owners, self.regexes, self.regex_topics)
 
     # --- Queries ---
 
@@ -130,14 +130,14 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
             member_id = self.static_members.get(member.instance_id, member_id)
         return self.targets.get(member_id, NO_PARTITIONS)
 
-    def is_held(self, topic_id: bytes, partition: int) -> bool:
+    def has_owner(self, topic_id: bytes, partition: int) -> bool:
         """Return whether a partition is assigned to a member or is pending revocation."""
-        return partition in self.holders.get(topic_id, ())
+        return partition in self.partition_owners.get(topic_id, ())
 
-    def waits_for_others(self, member: ConsumerMember) -> bool:
+    def has_unreleased_partitions(self, member: ConsumerMember) -> bool:
         """Return whether another member still owns a partition in this member's target assignment."""
         return member.state is MemberState.UNRELEASED_PARTITIONS and any(
-            partition not in member.owned.get(topic_id, ()) and self.is_held(topic_id, partition)
+            partition not in member.owned.get(topic_id, ()) and self.has_owner(topic_id, partition)
             for topic_id, partitions in self.targets.get(member.member_id, NO_PARTITIONS).items()
             for partition in partitions
         )
@@ -151,10 +151,10 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
     def topics_with(self, before: ConsumerMember, after: ConsumerMember) -> Collection[str]:
         """Return the topics that the group would subscribe to if member `before` were replaced by `after`."""
         names = self.subscribers_with(before, after)
-        gone = before.subscribed_regex
-        if not gone or gone == after.subscribed_regex or self.regex_subscribers.get(gone) != 1:
-            gone = None
-        return self._with_regexes(names, () if gone is None else (gone,))
+        removed = before.subscribed_regex
+        if not removed or removed == after.subscribed_regex or self.regex_subscribers.get(removed) != 1:
+            removed = None
+        return self._with_regexes(names, () if removed is None else (removed,))
 
     def topics_without(self, members: Collection[ConsumerMember]) -> Collection[str]:
         """Return the topics that the group would subscribe to without the given members."""
@@ -169,11 +169,11 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         count(counts, (member.subscribed_regex for member in members if member.subscribed_regex), 1)
         return [pattern for pattern, number in counts.items() if self.regex_subscribers.get(pattern) == number]
 
-    def _with_regexes(self, names: Mapping[str, int], gone: Collection[str]) -> Collection[str]:
-        if not gone:
+    def _with_regexes(self, names: Mapping[str, int], removed: Collection[str]) -> Collection[str]:
+        if not removed:
             return names.keys() | self.regex_topics.keys() if self.regex_topics else names
-        left = (resolved.topics for pattern, resolved in self.regexes.items() if pattern not in gone)
-        return names.keys() | set().union(*left)
+        remaining = (resolved.topics for pattern, resolved in self.regexes.items() if pattern not in removed)
+        return names.keys() | set().union(*remaining)
 
     # --- Replay ---
 
@@ -203,18 +203,18 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
             self.classic_members += change
             count(self.classic_protocols, (name for name, _ in member.classic.protocols), change)
         for owned in (member.owned, member.revoking):
-            self._hold(member.member_id, owned, change)
+            self._update_owners(member.member_id, owned, change)
 
-    def _hold(self, member_id: str, owned: Owned, change: int) -> None:
+    def _update_owners(self, member_id: str, owned: Owned, change: int) -> None:
         for topic_id, partitions in owned.items():
-            holders = self.holders.setdefault(topic_id, {})
+            partition_owners = self.partition_owners.setdefault(topic_id, {})
             for partition in partitions:
                 if change > 0:
-                    holders[partition] = member_id
-                elif holders.get(partition) == member_id:
-                    del holders[partition]
-            if not holders:
-                del self.holders[topic_id]
+                    partition_owners[partition] = member_id
+                elif partition_owners.get(partition) == member_id:
+                    del partition_owners[partition]
+            if not partition_owners:
+                del self.partition_owners[topic_id]
 
     def _replay_epoch(self, _: log.ConsumerGroupMetadataKey, value: log.ConsumerGroupMetadataValue | None) -> None:
         assert value is not None, "group tombstones are handled by ModernGroups.replay"
@@ -248,14 +248,14 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
     }
 
 
-def _had_all(member: ConsumerMember, request: OffsetCommitRequest, epoch: int) -> bool:
+def _owned_all_since(member: ConsumerMember, request: OffsetCommitRequest, epoch: int) -> bool:
     """Return whether every partition in the request was assigned to the member in `epoch` or earlier (KIP-1251)."""
     for topic in request.topics:
         owned = member.owned.get(topic.topic_id, {})
         revoking = member.revoking.get(topic.topic_id, {})
         for partition in topic.partitions:
             index = partition.partition_index
-            since = owned.get(index, revoking.get(index))
-            if since is None or epoch < since:
+            assigned_epoch = owned.get(index, revoking.get(index))
+            if assigned_epoch is None or epoch < assigned_epoch:
                 return False
     return True

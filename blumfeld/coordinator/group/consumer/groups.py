@@ -21,9 +21,9 @@ from blumfeld.coordinator.group.consumer.classic_members import ClassicMembers
 from blumfeld.coordinator.group.consumer.conversion import (
     Upgraded,
     can_downgrade,
+    complete_downgrade,
     downgrade,
-    sent_back,
-    take_over,
+    fail_pending_requests,
     upgrade,
 )
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
@@ -37,9 +37,9 @@ from blumfeld.coordinator.group.consumer.member import (
 from blumfeld.coordinator.group.consumer.membership import KIND, Membership, check_instance
 from blumfeld.coordinator.group.consumer.regexes import Regexes
 from blumfeld.coordinator.group.modern.groups import RETRY_MS, ModernGroups
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.group.records import group_tombstone
-from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, Ticket
+from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeResponse
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatResponse
@@ -49,10 +49,10 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from blumfeld.coordinator.group.consumer.member import Owned
-    from blumfeld.coordinator.group.consumer.reconciling import Held
+    from blumfeld.coordinator.group.consumer.reconciling import ReportedPartitions
     from blumfeld.coordinator.group.member import Client
     from blumfeld.coordinator.group.modern.group import Assignment
-    from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.group.modern.kind import GroupShardState
     from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 
 _log = logging.getLogger(__name__)
@@ -62,7 +62,7 @@ _Described = ConsumerGroupDescribeResponse.Group
 _DescribedAssignment = _Described.Member.Assignment
 
 
-def refused_heartbeat(error: ErrorCode, message: str | None = None) -> ConsumerGroupHeartbeatResponse:
+def heartbeat_error(error: ErrorCode, message: str | None = None) -> ConsumerGroupHeartbeatResponse:
     """Return a ConsumerGroupHeartbeat error response."""
     return ConsumerGroupHeartbeatResponse(
         error_code=error, error_message=message, member_epoch=0, heartbeat_interval_ms=0
@@ -72,11 +72,11 @@ def refused_heartbeat(error: ErrorCode, message: str | None = None) -> ConsumerG
 class ConsumerGroups(ModernGroups[ConsumerGroup]):
     """The request handlers and timers for the consumer groups of one shard."""
 
-    def __init__(self, partition: Partition) -> None:
-        super().__init__(partition, ConsumerGroup)
-        self._regexes = Regexes(partition)
-        self._membership = Membership(partition, self._regexes)
-        self.classic = ClassicMembers(partition, self._membership, self.fence)
+    def __init__(self, shard: GroupShardState) -> None:
+        super().__init__(shard, ConsumerGroup)
+        self._regexes = Regexes(shard)
+        self._membership = Membership(shard, self._regexes)
+        self.classic = ClassicMembers(shard, self._membership, self.fence)
 
     # --- ConsumerGroupHeartbeat ------------------------------------------------------------------------------------
 
@@ -84,17 +84,17 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         self, request: ConsumerGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int
     ) -> Decision:
         """Handle a ConsumerGroupHeartbeat request. The response is sent once all earlier writes are committed."""
-        settled = self.settled(request, client.client_id, client.host)
-        if settled is not None:
-            return Decision(answers=[Answer(ticket, settled)], settled=True)
+        fast_response = self.fast_heartbeat(request, client.client_id, client.host)
+        if fast_response is not None:
+            return Decision(responses=[Completion(ticket, fast_response)], await_commit=True)
         try:
             if request.member_epoch in (LEAVING_EPOCH, STATIC_LEAVING_EPOCH):
                 return self._leave(request, ticket, now_ms)
-            return self._go_on(request, client, ticket, now_ms)
-        except Refused as refused:
-            return Decision(answers=[Answer(ticket, refused_heartbeat(refused.error, refused.message))])
+            return self._handle_heartbeat(request, client, ticket, now_ms)
+        except RequestRejected as rejection:
+            return Decision(responses=[Completion(ticket, heartbeat_error(rejection.error, rejection.message))])
 
-    def settled(
+    def fast_heartbeat(
         self, request: ConsumerGroupHeartbeatRequest, client_id: str, host: str
     ) -> ConsumerGroupHeartbeatResponse | None:
         """Return the response to a heartbeat that changes nothing, or None if the request needs full processing.
@@ -119,11 +119,11 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
             or member.classic is not None
             or member.client_id != client_id
             or member.client_host != host
-            or group.has_metadata_changed
+            or group.needs_metadata_refresh
             or group.regex_subscribers
         ):
             return None
-        self._membership.hear_of(group.group_id, member.member_id)
+        self._membership.renew_session(group.group_id, member.member_id)
         return self._response(group.group_id, member)
 
     def _response(self, group_id: str, member: ConsumerMember) -> ConsumerGroupHeartbeatResponse:
@@ -131,40 +131,42 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
             error_code=ErrorCode.NONE,
             member_id=member.member_id,
             member_epoch=member.member_epoch,
-            heartbeat_interval_ms=self._partition.setting(group_id, "consumer.heartbeat.interval.ms"),
+            heartbeat_interval_ms=self._shard.setting(group_id, "consumer.heartbeat.interval.ms"),
         )
 
-    def _go_on(self, request: ConsumerGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int) -> Decision:
-        joins = request.member_epoch == JOINING_EPOCH
+    def _handle_heartbeat(
+        self, request: ConsumerGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int
+    ) -> Decision:
+        is_joining = request.member_epoch == JOINING_EPOCH
         group, to_write, classic = (
-            self._join_group(request.group_id) if joins else Upgraded(self.of_member(request.group_id), [])
+            self._join_group(request.group_id) if is_joining else Upgraded(self.get_for_member(request.group_id), [])
         )
         converted = [] if classic is None else list(group.members.values())
-        member_id = request.member_id or uuid_to_text(self._partition.entropy.uuid())
-        if len(group.members) >= self._partition.config.consumer_max_size and member_id not in group.members:
-            raise Refused(
+        member_id = request.member_id or uuid_to_text(self._shard.entropy.uuid())
+        if len(group.members) >= self._shard.config.consumer_max_size and member_id not in group.members:
+            raise RequestRejected(
                 ErrorCode.GROUP_MAX_SIZE_REACHED,
                 f"Group {group.group_id} has reached its maximum size (group.consumer.max.size).",
             )
-        before = self._membership.new_or_known(
-            group, member_id, request.instance_id, may_join=joins, is_classic=False, to_write=to_write
+        before = self._membership.get_or_create_member(
+            group, member_id, request.instance_id, may_join=is_joining, is_classic=False, to_write=to_write
         )
-        held: Held = None
+        reported: ReportedPartitions = None
         if request.topic_partitions is not None:
-            held = {topic.topic_id: topic.partitions for topic in request.topic_partitions}
-        if not joins:
-            _check_epoch(before, request.member_epoch, held)
+            reported = {topic.topic_id: topic.partitions for topic in request.topic_partitions}
+        if not is_joining:
+            _check_epoch(before, request.member_epoch, reported)
         after = _updated(before, request, client)
-        after = self._membership.change(group, before, after, held, now_ms, to_write)
-        if client.sees_topic is not None:
-            self._regexes.asked_by(group.group_id, client.sees_topic)
+        after = self._membership.update_member(group, before, after, reported, now_ms, to_write)
+        if client.can_describe_topic is not None:
+            self._regexes.set_topic_filter(group.group_id, client.can_describe_topic)
         response = self._response(group.group_id, after)
-        says_all = (
+        is_full_request = (
             request.rebalance_timeout_ms != -1
             and (request.subscribed_topic_names is not None or request.subscribed_topic_regex is not None)
-            and held is not None
+            and reported is not None
         )
-        if joins or says_all or after.owned != before.owned:
+        if is_joining or is_full_request or after.owned != before.owned:
             response.assignment = _Assignment(
                 topic_partitions=[
                     _Assignment.TopicPartitions(topic_id=topic_id, partitions=list(partitions))
@@ -172,36 +174,36 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
                 ]
             )
 
-        def heard() -> Decision:
+        def start_timers() -> Decision:
             for member in converted:
                 assert member.classic is not None
-                self._membership.hear_of(group.group_id, member.member_id, member.classic.session_timeout_ms)
-            self._membership.hear_of(group.group_id, member_id)
+                self._membership.renew_session(group.group_id, member.member_id, member.classic.session_timeout_ms)
+            self._membership.renew_session(group.group_id, member_id)
             if after.revoking is not before.revoking:
                 self._membership.await_revocation(group.group_id, after)
             return NOTHING
 
         if to_write:
-            answers = [] if classic is None else sent_back(classic)
-            return Decision(to_write, [*answers, Answer(ticket, response)], then=heard)
-        heard()
-        return Decision(answers=[Answer(ticket, response)], settled=True)
+            responses = [] if classic is None else fail_pending_requests(classic)
+            return Decision(to_write, [*responses, Completion(ticket, response)], then=start_timers)
+        start_timers()
+        return Decision(responses=[Completion(ticket, response)], await_commit=True)
 
     def _join_group(self, group_id: str) -> Upgraded:
         """Return the group to join: the existing consumer group, an upgraded classic group, or a new group."""
         group = self.group(group_id)
         if group is not None:
             return Upgraded(group, [])
-        classic = self._partition.classic.get(group_id)
-        if group_id in self._partition.modern:
-            raise self.of_another_kind(group_id)
+        classic = self._shard.classic.get(group_id)
+        if group_id in self._shard.modern:
+            raise self.wrong_type_error(group_id)
         if classic is not None and classic.members:
-            return upgrade(self._partition, classic)
+            return upgrade(self._shard, classic)
         return Upgraded(ConsumerGroup(group_id), [] if classic is None else [group_tombstone(group_id)])
 
     def _leave(self, request: ConsumerGroupHeartbeatRequest, ticket: Ticket, now_ms: int) -> Decision:
         """Remove a member, or mark a static member as temporarily absent so that it keeps its assignment."""
-        group = self.known(request.group_id)
+        group = self.get_or_raise(request.group_id)
         response = ConsumerGroupHeartbeatResponse(
             error_code=ErrorCode.NONE,
             member_id=request.member_id,
@@ -212,65 +214,67 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
             member = group.members.get(request.member_id)
             if member is None:
                 text = f"Member {request.member_id} is not a member of group {group.group_id}."
-                raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, text)
+                raise RequestRejected(ErrorCode.UNKNOWN_MEMBER_ID, text)
         else:
             member = group.static_member(request.instance_id)
             if member is None:
                 text = f"Instance ID {request.instance_id} is unknown in group {group.group_id}."
-                raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, text)
+                raise RequestRejected(ErrorCode.UNKNOWN_MEMBER_ID, text)
             check_instance(member, request.member_id, request.instance_id)
             if request.member_epoch == STATIC_LEAVING_EPOCH:
                 _log.info("Static member %s temporarily left group %s", request.instance_id, group.group_id)
-                return Decision([records.current(group.group_id, _away(member))], [Answer(ticket, response)])
-        return self.fence(group, [member], [Answer(ticket, response)], "it left the group", now_ms)
+                return Decision(
+                    [records.current(group.group_id, _temporarily_left(member))], [Completion(ticket, response)]
+                )
+        return self.fence(group, [member], [Completion(ticket, response)], "it left the group", now_ms)
 
     def fence(
         self,
         group: ConsumerGroup,
         members: Collection[ConsumerMember],
-        answers: list[Answer],
-        why: str,
+        responses: list[Completion],
+        reason: str,
         now_ms: int,
     ) -> Decision:
         """Remove members from the group, and downgrade the group if only classic members remain."""
         if not members:
-            return Decision(answers=answers)
+            return Decision(responses=responses)
         for member in members:
-            _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, why)
-            self._partition.config.causes.note(group.group_id, f"member {member.member_id} was removed: {why}")
-        if not can_downgrade(self._partition, group, members):
+            _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, reason)
+            self._shard.config.causes.record(group.group_id, f"member {member.member_id} was removed: {reason}")
+        if not can_downgrade(self._shard, group, members):
             if group.classic_members:  # Classic heartbeats do not trigger a new target assignment.
-                self._partition.timers.schedule((KIND, "assign", group.group_id), 0)
-            return Decision(self._membership.removal(group, members), answers)
-        to_write, spoken = downgrade(self._partition, group, members, now_ms)
+                self._shard.timers.schedule((KIND, "assign", group.group_id), 0)
+            return Decision(self._membership.removal_records(group, members), responses)
+        to_write, memberships = downgrade(self._shard, group, members, now_ms)
 
-        def taken_over() -> Decision:
-            return take_over(self._partition, group.group_id, spoken, now_ms)
+        def finish_downgrade() -> Decision:
+            return complete_downgrade(self._shard, group.group_id, memberships, now_ms)
 
-        return Decision(to_write, answers, then=taken_over)
+        return Decision(to_write, responses, then=finish_downgrade)
 
     # --- ConsumerGroupDescribe ---
 
     def describe(self, group_id: str) -> ConsumerGroupDescribeResponse.Group:
         """Return the ConsumerGroupDescribe result for one group."""
         try:
-            group = self.known(group_id)
-        except Refused as refused:
-            return undescribed(group_id, refused.error, refused.message)
-        wishes = group.assignors
+            group = self.get_or_raise(group_id)
+        except RequestRejected as rejection:
+            return describe_error(group_id, rejection.error, rejection.message)
+        preferences = group.assignors
         return _Described(
             error_code=ErrorCode.NONE,
             group_id=group_id,
             group_state=group.state,
             group_epoch=group.epoch,
             assignment_epoch=group.assignment_epoch,
-            assignor_name=max(wishes, key=lambda name: wishes[name])
-            if wishes
-            else self._partition.config.consumer_assignors[0],
-            members=[self._described(group, member) for member in group.members.values()],
+            assignor_name=max(preferences, key=lambda name: preferences[name])
+            if preferences
+            else self._shard.config.consumer_assignors[0],
+            members=[self._describe_member(group, member) for member in group.members.values()],
         )
 
-    def _described(self, group: ConsumerGroup, member: ConsumerMember) -> _Described.Member:
+    def _describe_member(self, group: ConsumerGroup, member: ConsumerMember) -> _Described.Member:
         owned: dict[bytes, tuple[int, ...]] = {}
         for part in (member.owned, member.revoking):
             for topic_id, partitions in part.items():
@@ -284,19 +288,19 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
             client_host=member.client_host,
             subscribed_topic_names=list(member.subscribed_topics),
             subscribed_topic_regex=member.subscribed_regex,
-            assignment=self._named(owned),
-            target_assignment=self._named(group.target_of(member)),
+            assignment=self._describe_assignment(owned),
+            target_assignment=self._describe_assignment(group.target_of(member)),
             member_type=0 if member.classic is not None else 1,
         )
 
-    def _named(self, assignment: Assignment) -> _DescribedAssignment:
+    def _describe_assignment(self, assignment: Assignment) -> _DescribedAssignment:
         return _DescribedAssignment(
             topic_partitions=[
                 _DescribedAssignment.TopicPartitions(
                     topic_id=topic_id, topic_name=topic.name, partitions=list(partitions)
                 )
                 for topic_id, partitions in assignment.items()
-                if (topic := self._partition.metadata.topic_by_id(topic_id)) is not None
+                if (topic := self._shard.metadata.topic_by_id(topic_id)) is not None
             ]
         )
 
@@ -307,21 +311,21 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         for group in self.all():
             # Classic heartbeats do not trigger an assignment.
             if group.classic_members and group.assignment_epoch < group.epoch:
-                self._partition.timers.schedule((KIND, "assign", group.group_id), 0)
+                self._shard.timers.schedule((KIND, "assign", group.group_id), 0)
             for member in group.members.values():
-                self._membership.hear_of(group.group_id, member.member_id)
+                self._membership.renew_session(group.group_id, member.member_id)
                 if member.state is MemberState.UNREVOKED_PARTITIONS and member.classic is None:
                     deadline = (KIND, "rebalance", group.group_id, member.member_id)
-                    self._partition.timers.schedule(deadline, member.rebalance_timeout_ms)
+                    self._shard.timers.schedule(deadline, member.rebalance_timeout_ms)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
         """Handle an expired timer."""
         deadline, group_id = key[1], key[2]
         group = self.group(group_id)
         if deadline == "assign":
-            return self._membership.assigner.go_on(group, group_id, now_ms)
+            return self._membership.assigner.resume(group, group_id, now_ms)
         if deadline == "regex":
-            return self._regexes.go_on(group, group_id, now_ms)
+            return self._regexes.resume(group, group_id, now_ms)
         if deadline == "refresh":
             return NOTHING if group is None else self._membership.refresh(group)
         member = None if group is None else group.members.get(key[3])
@@ -330,22 +334,22 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         if deadline == "rebalance" and not member.revoking:
             return NOTHING  # The revocation is complete, or the static member has temporarily left.
         # Retry if the write fails; replaying the removal cancels this timer.
-        self._partition.timers.schedule(key, RETRY_MS)
-        return self.fence(group, [member], [], _WHY_LATE[deadline], now_ms)
+        self._shard.timers.schedule(key, RETRY_MS)
+        return self.fence(group, [member], [], _TIMEOUT_REASONS[deadline], now_ms)
 
     def topics_changed(self, names: Collection[str]) -> None:
         """Mark the groups that subscribe to the changed topics for a metadata refresh on their next heartbeat."""
         self._regexes.topics_changed()
         for group in self.all():
             if any(group.is_subscribed_to(name) for name in names):
-                group.look_at_metadata()
+                group.request_metadata_refresh()
 
-    def forget(self, group_id: str, member_id: str) -> None:
-        self._membership.forget_deadlines(group_id, member_id)
-        self.classic.forget(group_id, member_id)
+    def on_member_removed(self, group_id: str, member_id: str) -> None:
+        self._membership.cancel_timers(group_id, member_id)
+        self.classic.on_member_removed(group_id, member_id)
 
 
-_WHY_LATE = {
+_TIMEOUT_REASONS = {
     "session": "its session timed out",
     "rebalance": "it did not revoke its partitions within the rebalance timeout",
     "join": "it did not rejoin within the rebalance timeout",
@@ -353,7 +357,7 @@ _WHY_LATE = {
 }
 
 
-def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> ConsumerGroupDescribeResponse.Group:
+def describe_error(group_id: str, error: ErrorCode, message: str | None = None) -> ConsumerGroupDescribeResponse.Group:
     """Return the ConsumerGroupDescribe error result for one group."""
     return _Described(
         error_code=error,
@@ -367,23 +371,23 @@ def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> 
     )
 
 
-def _check_epoch(member: ConsumerMember, epoch: int, held: Held) -> None:
+def _check_epoch(member: ConsumerMember, epoch: int, reported: ReportedPartitions) -> None:
     """Reject a heartbeat with the wrong member epoch. The previous epoch is accepted if a response was lost."""
     if epoch == member.member_epoch:
         return
-    if epoch == member.previous_epoch and epoch < member.member_epoch and _is_part_of(held, member.owned):
+    if epoch == member.previous_epoch and epoch < member.member_epoch and _is_subset(reported, member.owned):
         return
-    than = "greater" if epoch > member.member_epoch else "smaller"
-    raise Refused(
+    comparison = "greater" if epoch > member.member_epoch else "smaller"
+    raise RequestRejected(
         ErrorCode.FENCED_MEMBER_EPOCH,
-        f"The member epoch ({epoch}) is {than} than the epoch known to the coordinator "
+        f"The member epoch ({epoch}) is {comparison} than the epoch known to the coordinator "
         f"({member.member_epoch}). The member must revoke all its partitions and rejoin.",
     )
 
 
-def _is_part_of(held: Held, owned: Owned) -> bool:
-    return held is not None and all(
-        partition in owned.get(topic_id, ()) for topic_id, partitions in held.items() for partition in partitions
+def _is_subset(reported: ReportedPartitions, owned: Owned) -> bool:
+    return reported is not None and all(
+        partition in owned.get(topic_id, ()) for topic_id, partitions in reported.items() for partition in partitions
     )
 
 
@@ -407,7 +411,7 @@ def _updated(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest, cli
     )
 
 
-def _away(member: ConsumerMember) -> ConsumerMember:
+def _temporarily_left(member: ConsumerMember) -> ConsumerMember:
     """Return the state of a static member after a temporary leave: assignment kept, no pending revocations."""
     return member._replace(
         member_epoch=STATIC_LEAVING_EPOCH,

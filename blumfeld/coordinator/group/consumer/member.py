@@ -84,7 +84,7 @@ class ConsumerMember(NamedTuple):
 
     # --- Records ---
 
-    def described_by(self, value: ConsumerGroupMemberMetadataValue) -> ConsumerMember:
+    def with_metadata(self, value: ConsumerGroupMemberMetadataValue) -> ConsumerMember:
         """Return a copy of the member with the fields of a member metadata record."""
         classic = value.classic_member_metadata
         return self._replace(
@@ -104,7 +104,7 @@ class ConsumerMember(NamedTuple):
             ),
         )
 
-    def owning(self, value: ConsumerGroupCurrentMemberAssignmentValue | None) -> ConsumerMember:
+    def with_assignment(self, value: ConsumerGroupCurrentMemberAssignmentValue | None) -> ConsumerMember:
         """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
         if value is None:
             return self._replace(member_epoch=-1, previous_epoch=-1, owned={}, revoking={})

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 from blumfeld.coordinator.group.consumer import records
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.member import ConsumerMember, MemberState
-from blumfeld.coordinator.group.consumer.reconciling import Held, Target, reconciled
-from blumfeld.coordinator.group.modern.assigning import Assigner
+from blumfeld.coordinator.group.consumer.reconciling import ReportedPartitions, Target, reconciled
+from blumfeld.coordinator.group.modern.assigning import TargetAssignmentBuilder
 from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec
 from blumfeld.coordinator.group.modern.group import NO_EPOCH, NO_PARTITIONS, Assignment
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.protocol.errors import ErrorCode
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from blumfeld.coordinator.group.consumer.regexes import Regexes
     from blumfeld.coordinator.group.modern.assignors.spec import Assignor
-    from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.group.modern.kind import GroupShardState
     from blumfeld.coordinator.runtime.decision import LogRecord
 
 _log = logging.getLogger(__name__)
@@ -36,15 +36,17 @@ KIND = ConsumerGroup.KIND
 class Membership:
     """The logic for adding, updating and removing the members of consumer groups."""
 
-    def __init__(self, partition: Partition, regexes: Regexes) -> None:
-        self._partition = partition
+    def __init__(self, shard: GroupShardState, regexes: Regexes) -> None:
+        self._shard = shard
         self._regexes = regexes
-        self._timers = partition.timers
-        self.assigner: Assigner[ConsumerGroup] = Assigner(KIND, Assignments(partition), partition.timers)
+        self._timers = shard.timers
+        self.assigner: TargetAssignmentBuilder[ConsumerGroup] = TargetAssignmentBuilder(
+            KIND, Assignments(shard), shard.timers
+        )
 
     # --- Member lookup ---
 
-    def new_or_known(
+    def get_or_create_member(
         self,
         group: ConsumerGroup,
         member_id: str,
@@ -58,49 +60,49 @@ class Membership:
         if instance_id is None:
             member = group.members.get(member_id)
             if member is None and not may_join:
-                raise Refused(
+                raise RequestRejected(
                     ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} is not a member of group {group.group_id}."
                 )
             return member or ConsumerMember(member_id)
-        known = group.static_member(instance_id)
+        existing = group.static_member(instance_id)
         if not may_join:
-            if known is None:
-                raise Refused(
+            if existing is None:
+                raise RequestRejected(
                     ErrorCode.UNKNOWN_MEMBER_ID, f"Instance ID {instance_id} is unknown in group {group.group_id}."
                 )
-            check_instance(known, member_id, instance_id)
-            return known
-        if known is None:
+            check_instance(existing, member_id, instance_id)
+            return existing
+        if existing is None:
             return group.members.get(member_id) or ConsumerMember(member_id)
-        if not is_classic and known.classic is None and known.member_epoch != -2:
-            raise Refused(
+        if not is_classic and existing.classic is None and existing.member_epoch != -2:
+            raise RequestRejected(
                 ErrorCode.UNRELEASED_INSTANCE_ID,
-                f"Instance ID {instance_id} is in use by member {known.member_id}, which has not left the group.",
+                f"Instance ID {instance_id} is in use by member {existing.member_id}, which has not left the group.",
             )
-        member = known._replace(member_id=member_id, member_epoch=0, previous_epoch=0)
-        to_write += _removal(group.group_id, known.member_id)
+        member = existing._replace(member_id=member_id, member_epoch=0, previous_epoch=0)
+        to_write += _member_tombstones(group.group_id, existing.member_id)
         to_write.append(records.member(group.group_id, member))
-        to_write.append(records.target(group.group_id, member_id, group.targets.get(known.member_id, NO_PARTITIONS)))
+        to_write.append(records.target(group.group_id, member_id, group.targets.get(existing.member_id, NO_PARTITIONS)))
         to_write.append(records.current(group.group_id, member))
         return member
 
     # --- Updates ---
 
-    def change(
+    def update_member(
         self,
         group: ConsumerGroup,
         before: ConsumerMember,
         after: ConsumerMember,
-        held: Held,
+        reported: ReportedPartitions,
         now_ms: int,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
         """Append the records for a member update, reconcile the member by one step, and return its new state."""
-        epoch, has_subscription_changed = self.describe(group, before, after, now_ms, to_write)
+        epoch, has_subscription_changed = self.update_metadata(group, before, after, now_ms, to_write)
         target_epoch, target = self._target(group, epoch, after, now_ms, to_write)
-        return self.reconcile(group, after, target_epoch, target, held, has_subscription_changed, to_write)
+        return self.reconcile(group, after, target_epoch, target, reported, has_subscription_changed, to_write)
 
-    def describe(
+    def update_metadata(
         self,
         group: ConsumerGroup,
         before: ConsumerMember,
@@ -113,31 +115,31 @@ class Membership:
             to_write.append(records.member(group.group_id, after))
         has_names_changed = after.subscribed_topics != before.subscribed_topics
         regex = self._regexes.change(group, before, after, now_ms, to_write)
-        rises = has_names_changed or regex.is_resolved
+        bumps_epoch = has_names_changed or regex.is_resolved
         epoch = group.epoch
-        if rises or group.has_metadata_changed:
-            digest = self._partition.hashes.of_topics(group.topics_with(before, after))
-            if rises or digest != group.metadata_hash:
+        if bumps_epoch or group.needs_metadata_refresh:
+            metadata_hash = self._shard.hashes.of_topics(group.topics_with(before, after))
+            if bumps_epoch or metadata_hash != group.metadata_hash:
                 epoch += 1
-                to_write.append(records.group_epoch(group.group_id, epoch, digest))
+                to_write.append(records.group_epoch(group.group_id, epoch, metadata_hash))
                 _log.info("Bumped the epoch of group %s to %d", group.group_id, epoch)
-                self._partition.config.causes.note(group.group_id, _why(group, after, has_names_changed))
-            group.metadata_was_looked_at(epoch)
+                self._shard.config.causes.record(group.group_id, _bump_reason(group, after, has_names_changed))
+            group.mark_metadata_refreshed(epoch)
             if group.has_old_metadata_record:
                 to_write.append(records.subscription_metadata_tombstone(group.group_id))
         return epoch, has_names_changed or regex.has_changed
 
     def refresh(self, group: ConsumerGroup) -> Decision:
         """Bump the group epoch if the topic metadata has changed. Classic heartbeats need this as they cannot write."""
-        if not group.has_metadata_changed:
+        if not group.needs_metadata_refresh:
             return NOTHING
-        digest = self._partition.hashes.of_topics(group.topics_without(()))
-        is_new = digest != group.metadata_hash
-        group.metadata_was_looked_at(group.epoch + is_new)
+        metadata_hash = self._shard.hashes.of_topics(group.topics_without(()))
+        is_new = metadata_hash != group.metadata_hash
+        group.mark_metadata_refreshed(group.epoch + is_new)
         if not is_new:
             return NOTHING
         self._timers.schedule((KIND, "assign", group.group_id), 0)
-        return Decision([records.group_epoch(group.group_id, group.epoch + 1, digest)])
+        return Decision([records.group_epoch(group.group_id, group.epoch + 1, metadata_hash)])
 
     def reconcile(
         self,
@@ -145,19 +147,19 @@ class Membership:
         member: ConsumerMember,
         epoch: int,
         target: Assignment,
-        held: Held,
+        reported: ReportedPartitions,
         has_subscription_changed: bool,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
         """Move the member one step toward its target assignment and return its new state."""
         if not has_subscription_changed and member.is_reconciled_to(epoch):
             return member
-        topics = self._partition.metadata
+        topics = self._shard.metadata
         topic_ids = {topic.id for name in group.topics_of(member) if (topic := topics.topic(name)) is not None}
         after = reconciled(
             member,
-            Target(epoch, target, topic_ids, group.is_held),
-            held,
+            Target(epoch, target, topic_ids, group.has_owner),
+            reported,
             has_subscription_changed=has_subscription_changed,
         )
         if after == member:
@@ -177,30 +179,32 @@ class Membership:
             replaced = group.static_member(member.instance_id)
             if replaced is not None and replaced.member_id != member.member_id:
                 del members[replaced.member_id]
-            made = self.assigner.make(group, epoch, members, now_ms)
-            if made is not None:
-                to_write += made.records
-                return epoch, made.targets.get(member.member_id, NO_PARTITIONS)
+            computed = self.assigner.compute(group, epoch, members, now_ms)
+            if computed is not None:
+                to_write += computed.records
+                return epoch, computed.targets.get(member.member_id, NO_PARTITIONS)
             if group.assignment_epoch == NO_EPOCH:  # Use an empty assignment until the first one is computed.
-                digest = self._partition.hashes.of_topics(group.topics_with(ConsumerMember(member.member_id), member))
+                metadata_hash = self._shard.hashes.of_topics(
+                    group.topics_with(ConsumerMember(member.member_id), member)
+                )
                 to_write.append(records.target_epoch(group.group_id, epoch, now_ms))
-                to_write.append(records.group_epoch(group.group_id, epoch + 1, digest))
-                group.metadata_was_looked_at(epoch + 1)
+                to_write.append(records.group_epoch(group.group_id, epoch + 1, metadata_hash))
+                group.mark_metadata_refreshed(epoch + 1)
                 return epoch, NO_PARTITIONS
         return group.assignment_epoch, group.target_of(member)
 
     def _assignment_wait_ms(self, group: ConsumerGroup, now_ms: int) -> int:
         """Return the time until the next assignment may be computed; 0 if the last one has a future timestamp."""
-        interval_ms = self._partition.setting(group.group_id, "consumer.assignment.interval.ms")
+        interval_ms = self._shard.setting(group.group_id, "consumer.assignment.interval.ms")
         since_ms = group.assignment_timestamp_ms
         return max(since_ms + interval_ms - now_ms, 0) if since_ms <= now_ms else 0
 
     # --- Timers and removal ---
 
-    def hear_of(self, group_id: str, member_id: str, timeout_ms: int | None = None) -> None:
+    def renew_session(self, group_id: str, member_id: str, timeout_ms: int | None = None) -> None:
         """Restart the member's session timer."""
         if timeout_ms is None:
-            timeout_ms = self._partition.setting(group_id, "consumer.session.timeout.ms")
+            timeout_ms = self._shard.setting(group_id, "consumer.session.timeout.ms")
         self._timers.schedule((KIND, "session", group_id, member_id), timeout_ms)
 
     def await_revocation(self, group_id: str, member: ConsumerMember) -> None:
@@ -211,22 +215,22 @@ class Membership:
         else:
             self._timers.cancel(deadline)
 
-    def forget_deadlines(self, group_id: str, member_id: str) -> None:
+    def cancel_timers(self, group_id: str, member_id: str) -> None:
         for deadline in ("session", "rebalance", "join", "sync"):
             self._timers.cancel((KIND, deadline, group_id, member_id))
 
-    def removal(self, group: ConsumerGroup, members: Collection[ConsumerMember]) -> list[LogRecord]:
+    def removal_records(self, group: ConsumerGroup, members: Collection[ConsumerMember]) -> list[LogRecord]:
         """Return the records that remove members and bump the group epoch."""
-        to_write = [record for member in members for record in _removal(group.group_id, member.member_id)]
+        to_write = [record for member in members for record in _member_tombstones(group.group_id, member.member_id)]
         topics = group.topics_without(members)
         to_write += [records.regex_tombstone(group.group_id, pattern) for pattern in group.regexes_only_of(members)]
         epoch = group.epoch + 1
-        to_write.append(records.group_epoch(group.group_id, epoch, self._partition.hashes.of_topics(topics)))
+        to_write.append(records.group_epoch(group.group_id, epoch, self._shard.hashes.of_topics(topics)))
         _log.info("Bumped the epoch of group %s to %d after removing %d member(s)", group.group_id, epoch, len(members))
         return to_write
 
 
-def _why(group: ConsumerGroup, member: ConsumerMember, has_names_changed: bool) -> str:
+def _bump_reason(group: ConsumerGroup, member: ConsumerMember, has_names_changed: bool) -> str:
     """Describe the reason for a group epoch bump."""
     if member.member_id not in group.members:
         return f"member {member.member_id} of client {member.client_id} joined"
@@ -238,8 +242,8 @@ def _why(group: ConsumerGroup, member: ConsumerMember, has_names_changed: bool) 
 class Assignments:
     """The assignor input and the target assignment records for consumer groups."""
 
-    def __init__(self, partition: Partition) -> None:
-        self._partition = partition
+    def __init__(self, shard: GroupShardState) -> None:
+        self._shard = shard
 
     def spec(self, group: ConsumerGroup, members: Mapping[str, ConsumerMember]) -> GroupSpec:
         counts: dict[bytes, int] = {}
@@ -251,7 +255,7 @@ class Assignments:
             if ids is None:
                 ids = topic_ids[subscription] = []
                 for name in sorted(group.topics_of(member)):
-                    topic = self._partition.metadata.topic(name)
+                    topic = self._shard.metadata.topic(name)
                     if topic is not None:
                         counts[topic.id] = topic.partition_count
                         ids.append(topic.id)
@@ -260,11 +264,15 @@ class Assignments:
 
     def assignor(self, group: ConsumerGroup, members: Mapping[str, ConsumerMember]) -> Assignor:
         """Return the assignor that most members prefer, or the broker's first assignor if there is no preference."""
-        wishes: dict[str, int] = {}
+        preferences: dict[str, int] = {}
         for member in members.values():
             if member.server_assignor is not None:
-                wishes[member.server_assignor] = wishes.get(member.server_assignor, 0) + 1
-        name = max(wishes, key=lambda name: wishes[name]) if wishes else self._partition.config.consumer_assignors[0]
+                preferences[member.server_assignor] = preferences.get(member.server_assignor, 0) + 1
+        name = (
+            max(preferences, key=lambda name: preferences[name])
+            if preferences
+            else self._shard.config.consumer_assignors[0]
+        )
         return assignor(name)
 
     def target_record(self, group_id: str, member_id: str, target: Assignment) -> LogRecord:
@@ -288,13 +296,13 @@ def assignor(name: str) -> Assignor:
 def check_instance(member: ConsumerMember, member_id: str, instance_id: str) -> None:
     """Raise FENCED_INSTANCE_ID if the instance ID now belongs to another member ID."""
     if member.member_id != member_id:
-        raise Refused(
+        raise RequestRejected(
             ErrorCode.FENCED_INSTANCE_ID,
             f"Member {member_id} was fenced: instance ID {instance_id} now belongs to member {member.member_id}.",
         )
 
 
-def _removal(group_id: str, member_id: str) -> list[LogRecord]:
+def _member_tombstones(group_id: str, member_id: str) -> list[LogRecord]:
     return [
         records.current_tombstone(group_id, member_id),
         records.target_tombstone(group_id, member_id),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from blumfeld.protocol.messages.coordinator_log import encode_versioned
@@ -35,20 +35,22 @@ def partitions(metadata: Metadata, data: bytes) -> dict[bytes, tuple[int, ...]]:
     """Decode an assignment into the existing partitions by topic ID. Reject an assignment with user data."""
     if not data:
         return {}
-    found = ConsumerProtocolAssignment.decode(memoryview(data)[2:], _version(data))
-    if found.user_data:
-        raise Refused(
+    decoded = ConsumerProtocolAssignment.decode(memoryview(data)[2:], _version(data))
+    if decoded.user_data:
+        raise RequestRejected(
             ErrorCode.GROUP_ID_NOT_FOUND,
             "Cannot upgrade the classic group to a consumer group: its assignor uses custom user data, "
             "which would be lost.",
         )
-    known = {}
-    for part in found.assigned_partitions:
+    by_topic_id = {}
+    for part in decoded.assigned_partitions:
         topic = metadata.topic(part.topic)
-        there = () if topic is None else tuple(sorted({p for p in part.partitions if 0 <= p < topic.partition_count}))
-        if topic is not None and there:
-            known[topic.id] = there
-    return known
+        existing = (
+            () if topic is None else tuple(sorted({p for p in part.partitions if 0 <= p < topic.partition_count}))
+        )
+        if topic is not None and existing:
+            by_topic_id[topic.id] = existing
+    return by_topic_id
 
 
 def assignment(metadata: Metadata, target: Assignment, subscription: bytes) -> bytes:

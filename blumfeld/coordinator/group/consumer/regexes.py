@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.consumer import records
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup, ResolvedRegex
-from blumfeld.coordinator.group.modern.refusing import Refused
-from blumfeld.coordinator.patterns import complaint, matcher
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.patterns import error_message, matcher
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.protocol.errors import ErrorCode
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from blumfeld.coordinator.group.consumer.member import ConsumerMember
-    from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.group.modern.kind import GroupShardState
     from blumfeld.coordinator.runtime.decision import LogRecord
 
 REFRESH_INTERVAL_MS = 600_000
@@ -35,30 +35,30 @@ class RegexChange(NamedTuple):
     """Whether the expression has changed and its topics are already known."""
 
 
-class _Resolving(NamedTuple):
+class _Resolution(NamedTuple):
     version: int
     started_ms: int
     parts: Iterator[None]
-    found: dict[str, set[str]]
+    topics_by_pattern: dict[str, set[str]]
 
 
 class Regexes:
     """The regular expression resolver for the consumer groups of one shard."""
 
-    def __init__(self, partition: Partition) -> None:
-        self._partition = partition
-        self._topics_version = partition.metadata.version
-        self._under_way: dict[str, _Resolving | None] = {}
-        self._asked_by: dict[str, Callable[[str], bool]] = {}
+    def __init__(self, shard: GroupShardState) -> None:
+        self._shard = shard
+        self._topics_version = shard.metadata.version
+        self._in_progress: dict[str, _Resolution | None] = {}
+        self._topic_filters: dict[str, Callable[[str], bool]] = {}
 
-    def asked_by(self, group_id: str, sees_topic: Callable[[str], bool]) -> None:
+    def set_topic_filter(self, group_id: str, sees_topic: Callable[[str], bool]) -> None:
         """Limit the pending resolution to the topics that the requesting member is authorized to describe."""
-        if group_id in self._under_way and self._under_way[group_id] is None:
-            self._asked_by[group_id] = sees_topic
+        if group_id in self._in_progress and self._in_progress[group_id] is None:
+            self._topic_filters[group_id] = sees_topic
 
     def topics_changed(self) -> None:
         """Mark all resolved expressions as stale, so that each group refreshes them on a later heartbeat."""
-        self._topics_version = self._partition.metadata.version
+        self._topics_version = self._shard.metadata.version
 
     def change(
         self,
@@ -81,19 +81,21 @@ class Regexes:
             else:
                 must_resolve = True
                 if matcher(new) is None:
-                    raise Refused(ErrorCode.INVALID_REGULAR_EXPRESSION, complaint(new))
-        if must_resolve or (group.regex_subscribers and self._is_old(group, now_ms)):
-            self._under_way.setdefault(group.group_id, None)
-            self._partition.timers.schedule((group.KIND, "regex", group.group_id), 0)
+                    raise RequestRejected(ErrorCode.INVALID_REGULAR_EXPRESSION, error_message(new))
+        if must_resolve or (group.regex_subscribers and self._needs_refresh(group, now_ms)):
+            self._in_progress.setdefault(group.group_id, None)
+            self._shard.timers.schedule((group.KIND, "regex", group.group_id), 0)
         return RegexChange(old != new, is_resolved)
 
-    def _is_old(self, group: ConsumerGroup, now_ms: int) -> bool:
+    def _needs_refresh(self, group: ConsumerGroup, now_ms: int) -> bool:
         """Return whether a refresh is due. Refreshes are at least two heartbeat intervals apart (10 s by default)."""
-        if group.group_id in self._under_way:
+        if group.group_id in self._in_progress:
             return False
         last = next(iter(group.regexes.values()), None)
-        pause_ms = 2 * self._partition.config.settings["consumer.heartbeat.interval.ms"]
-        if now_ms <= group.regexes_looked_at_ms + pause_ms or (last and now_ms <= last.timestamp_ms + pause_ms):
+        min_interval_ms = 2 * self._shard.config.settings["consumer.heartbeat.interval.ms"]
+        if now_ms <= group.regexes_refreshed_ms + min_interval_ms or (
+            last and now_ms <= last.timestamp_ms + min_interval_ms
+        ):
             return False
         return (
             last is None
@@ -102,28 +104,28 @@ class Regexes:
             or now_ms > last.timestamp_ms + REFRESH_INTERVAL_MS
         )
 
-    def go_on(self, group: ConsumerGroup | None, group_id: str, now_ms: int) -> Decision:
+    def resume(self, group: ConsumerGroup | None, group_id: str, now_ms: int) -> Decision:
         """Run the next slice of a resolution. After the last slice, return the records to write."""
-        work = self._under_way.pop(group_id, None)
-        sees = self._asked_by.pop(group_id, None)
+        work = self._in_progress.pop(group_id, None)
+        is_visible = self._topic_filters.pop(group_id, None)
         if group is None or not group.regex_subscribers:
             return NOTHING
         if work is None:
-            work = self._begin(group, sees, now_ms)
+            work = self._begin(group, is_visible, now_ms)
         for _ in work.parts:
-            self._under_way[group_id] = work
-            self._partition.timers.schedule((group.KIND, "regex", group_id), 0)
+            self._in_progress[group_id] = work
+            self._shard.timers.schedule((group.KIND, "regex", group_id), 0)
             return NOTHING
         return self._finish(group, work)
 
-    def _begin(self, group: ConsumerGroup, sees: Callable[[str], bool] | None, now_ms: int) -> _Resolving:
-        group.regexes_looked_at_ms = now_ms
-        found: dict[str, set[str]] = {pattern: set() for pattern in group.regex_subscribers}
-        names = list(self._partition.metadata.names())
+    def _begin(self, group: ConsumerGroup, is_visible: Callable[[str], bool] | None, now_ms: int) -> _Resolution:
+        group.regexes_refreshed_ms = now_ms
+        topics_by_pattern: dict[str, set[str]] = {pattern: set() for pattern in group.regex_subscribers}
+        names = list(self._shard.metadata.names())
 
         def in_slices() -> Iterator[None]:
             characters = 0
-            for pattern, matching in found.items():
+            for pattern, matching in topics_by_pattern.items():
                 matches = matcher(pattern)
                 if matches is None:
                     continue
@@ -132,25 +134,25 @@ class Regexes:
                         characters = 0
                         yield
                     characters += len(name)
-                    if matches(name) and (sees is None or sees(name)):
+                    if matches(name) and (is_visible is None or is_visible(name)):
                         matching.add(name)
 
-        return _Resolving(self._partition.metadata.version, now_ms, in_slices(), found)
+        return _Resolution(self._shard.metadata.version, now_ms, in_slices(), topics_by_pattern)
 
-    def _finish(self, group: ConsumerGroup, work: _Resolving) -> Decision:
+    def _finish(self, group: ConsumerGroup, work: _Resolution) -> Decision:
         to_write: list[LogRecord] = []
         regexes = dict(group.regexes)
-        rises = False
-        for pattern, names in work.found.items():
+        bumps_epoch = False
+        for pattern, names in work.topics_by_pattern.items():
             if pattern in group.regex_subscribers:
                 before = regexes.get(pattern)
-                rises |= names != (frozenset() if before is None else before.topics)
+                bumps_epoch |= names != (frozenset() if before is None else before.topics)
                 regexes[pattern] = resolved = ResolvedRegex(frozenset(names), work.version, work.started_ms)
                 to_write.append(records.regex(group.group_id, pattern, resolved))
         topics = set(group.subscribers).union(*(resolved.topics for resolved in regexes.values()))
-        digest = self._partition.hashes.of_topics(topics)
-        if rises or digest != group.metadata_hash:
+        metadata_hash = self._shard.hashes.of_topics(topics)
+        if bumps_epoch or metadata_hash != group.metadata_hash:
             epoch = group.epoch + 1
-            to_write.append(records.group_epoch(group.group_id, epoch, digest))
-            group.metadata_was_looked_at(epoch)
+            to_write.append(records.group_epoch(group.group_id, epoch, metadata_hash))
+            group.mark_metadata_refreshed(epoch)
         return Decision(to_write)

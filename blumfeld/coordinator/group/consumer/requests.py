@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.coordinator.group.consumer.member import JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVING_EPOCH
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -13,16 +13,16 @@ if TYPE_CHECKING:
 
     from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 
-FIRST_VERSION_WITH_OWN_MEMBER_IDS = 1
+FIRST_VERSION_WITH_CLIENT_MEMBER_IDS = 1
 
 
 def check(request: ConsumerGroupHeartbeatRequest, version: int, assignors: Collection[str]) -> None:
     """Raise RequestRejected if the request is invalid."""
     epoch = request.member_epoch
-    says_little = request.instance_id is None and request.rack_id is None and request.server_assignor is None
-    if epoch > JOINING_EPOCH and says_little and request.member_id and request.group_id:
+    has_no_optional_fields = request.instance_id is None and request.rack_id is None and request.server_assignor is None
+    if epoch > JOINING_EPOCH and has_no_optional_fields and request.member_id and request.group_id:
         return  # Fast path for a regular heartbeat.
-    if version >= FIRST_VERSION_WITH_OWN_MEMBER_IDS or epoch > 0 or epoch == LEAVING_EPOCH:
+    if version >= FIRST_VERSION_WITH_CLIENT_MEMBER_IDS or epoch > 0 or epoch == LEAVING_EPOCH:
         _check_text(request.member_id, "MemberId")
     _check_text(request.group_id, "GroupId")
     _check_text(request.instance_id, "InstanceId")
@@ -39,7 +39,7 @@ def check(request: ConsumerGroupHeartbeatRequest, version: int, assignors: Colle
     elif epoch < STATIC_LEAVING_EPOCH:
         raise _invalid(f"MemberEpoch {epoch} is invalid.")
     if request.server_assignor is not None and request.server_assignor not in assignors:
-        raise Refused(
+        raise RequestRejected(
             ErrorCode.UNSUPPORTED_ASSIGNOR,
             f"Server assignor {request.server_assignor} is not supported. The broker supports "
             f"{' and '.join(assignors)}.",
@@ -51,5 +51,5 @@ def _check_text(text: str | None, name: str) -> None:
         raise _invalid(f"{name} must not be empty.")
 
 
-def _invalid(message: str) -> Refused:
-    return Refused(ErrorCode.INVALID_REQUEST, message)
+def _invalid(message: str) -> RequestRejected:
+    return RequestRejected(ErrorCode.INVALID_REQUEST, message)

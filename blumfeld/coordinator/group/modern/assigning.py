@@ -11,7 +11,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 from blumfeld.concurrency import budgets
-from blumfeld.coordinator.group.modern.assignors.spec import Assignor, GroupSpec, at_once
+from blumfeld.coordinator.group.modern.assignors.spec import Assignor, GroupSpec, run_to_completion
 from blumfeld.coordinator.group.modern.group import NO_PARTITIONS, Assignment, ModernGroup
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 
@@ -43,7 +43,7 @@ class Assignments(Protocol[G_contra]):
     def epoch_record(self, group_id: str, epoch: int, now_ms: int) -> LogRecord: ...
 
 
-class Made(NamedTuple):
+class ComputedAssignment(NamedTuple):
     """A computed target assignment and the records that will persist it."""
 
     targets: Mapping[str, Assignment]
@@ -56,7 +56,7 @@ class _Work(NamedTuple):
     written: list[bool]
 
 
-class Assigner(Generic[G]):
+class TargetAssignmentBuilder(Generic[G]):
     """The builder of target assignments for the groups of one type.
 
     Args:
@@ -70,7 +70,7 @@ class Assigner(Generic[G]):
         self._timers = timers
         self._work: dict[str, _Work] = {}
 
-    def make(self, group: G, epoch: int, members: Mapping[str, Any], now_ms: int) -> Made | None:
+    def compute(self, group: G, epoch: int, members: Mapping[str, Any], now_ms: int) -> ComputedAssignment | None:
         """Compute the target assignment for `epoch`. Return None if it is computed in the background instead."""
         if group.group_id in self._work:
             return None
@@ -78,11 +78,11 @@ class Assigner(Generic[G]):
         if spec is None or sum(spec.partition_counts.values()) > budgets.INLINE_ASSIGNMENT_PARTITIONS:
             self._timers.schedule((self._kind, "assign", group.group_id), 0)
             return None
-        targets = at_once(self._assignments.assignor(group, members)(spec))
+        targets = run_to_completion(self._assignments.assignor(group, members)(spec))
         changed = self._changed(group, members, targets, members)
-        return Made(targets, [*changed, self._assignments.epoch_record(group.group_id, epoch, now_ms)])
+        return ComputedAssignment(targets, [*changed, self._assignments.epoch_record(group.group_id, epoch, now_ms)])
 
-    def go_on(self, group: G | None, group_id: str, now_ms: int) -> Decision:
+    def resume(self, group: G | None, group_id: str, now_ms: int) -> Decision:
         """Run the next slice of a background computation when its timer fires."""
         work = self._work.pop(group_id, None)
         if group is None or (work is None and group.assignment_epoch >= group.epoch):
@@ -102,22 +102,22 @@ class Assigner(Generic[G]):
         written = work.written
         written[0] = False
 
-        def go_on() -> Decision:
+        def resume() -> Decision:
             written[0] = True
             self._timers.schedule(deadline, 0)
             return NOTHING
 
-        return Decision(records, then=go_on)
+        return Decision(records, then=resume)
 
     def _in_slices(self, group: G) -> Generator[list[LogRecord], int, None]:
         """Yield the records to write, or an empty list to end a slice. The caller sends in the current time."""
         yield []
         epoch, members = group.epoch, dict(group.members)
         parts: list[GroupSpec] = []
-        for some in _portions(members, budgets.ASSIGNMENT_MEMBERS):
-            parts.append(self._assignments.spec(group, some))
+        for batch in _batches(members, budgets.ASSIGNMENT_MEMBERS):
+            parts.append(self._assignments.spec(group, batch))
             yield []
-        spec = _joined(parts)
+        spec = _merge_specs(parts)
         assigning = self._assignments.assignor(group, members)(spec)
         while True:
             try:
@@ -147,16 +147,16 @@ class Assigner(Generic[G]):
                 yield self._assignments.target_record(group.group_id, member_id, target)
 
 
-def _portions(members: Mapping[str, Any], size: int) -> Iterator[dict[str, Any]]:
+def _batches(members: Mapping[str, Any], size: int) -> Iterator[dict[str, Any]]:
     items = iter(members.items())
-    while some := dict(islice(items, size)):
-        yield some
+    while batch := dict(islice(items, size)):
+        yield batch
 
 
-def _joined(parts: list[GroupSpec]) -> GroupSpec:
+def _merge_specs(parts: list[GroupSpec]) -> GroupSpec:
     """Merge the specs that were built from batches of one group's members."""
     members = {member_id: member for part in parts for member_id, member in part.members.items()}
     counts = {topic_id: count for part in parts for topic_id, count in part.partition_counts.items()}
     firsts = [next(iter(part.members.values())).topic_ids for part in parts]
-    are_alike = all(part.all_subscribe_alike for part in parts) and all(first == firsts[0] for first in firsts)
-    return GroupSpec(members, counts, are_alike)
+    is_homogeneous = all(part.is_homogeneous for part in parts) and all(first == firsts[0] for first in firsts)
+    return GroupSpec(members, counts, is_homogeneous)

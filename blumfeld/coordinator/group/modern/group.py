@@ -50,11 +50,11 @@ class ModernMember(Protocol):
         """The distinct names of the subscribed topics."""
         ...
 
-    def described_by(self, value: Any) -> Self:
+    def with_metadata(self, value: Any) -> Self:
         """Return a copy of the member with the fields of a member metadata record."""
         ...
 
-    def owning(self, value: Any) -> Self:
+    def with_assignment(self, value: Any) -> Self:
         """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
         ...
 
@@ -85,7 +85,7 @@ class ModernGroup(Generic[M]):
         self.members: dict[str, M] = {}
         self.targets: dict[str, Assignment] = {}
         self.subscribers: dict[str, int] = {}
-        self._looked_at_epoch = -1
+        self._refreshed_epoch = -1
 
     # --- Interface for offsets, listing and expiry ---
 
@@ -102,16 +102,16 @@ class ModernGroup(Generic[M]):
         """Return whether any member subscribes to the topic."""
         return topic in self.subscribers
 
-    def commit_refusal(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
+    def validate_offset_commit(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
         """Validate an offset commit and return an error code or NONE. `version` is the OffsetCommit version."""
         raise NotImplementedError
 
-    def fetch_refusal(self, member_id: str | None, member_epoch: int) -> ErrorCode:
+    def validate_offset_fetch(self, member_id: str | None, member_epoch: int) -> ErrorCode:
         """Validate an offset fetch and return an error code or NONE."""
         raise NotImplementedError
 
     @property
-    def delete_offsets_refusal(self) -> ErrorCode:
+    def offset_delete_error(self) -> ErrorCode:
         """The error code for OffsetDelete, or NONE if offsets of unsubscribed topics may be deleted."""
         return ErrorCode.NONE
 
@@ -151,12 +151,12 @@ class ModernGroup(Generic[M]):
         if value is None:
             self.remove_member(key.member_id)
         else:
-            self.put_member((self.members.get(key.member_id) or self.new_member(key.member_id)).described_by(value))
+            self.put_member((self.members.get(key.member_id) or self.new_member(key.member_id)).with_metadata(value))
 
     def replay_current(self, key: Any, value: Any) -> None:
         member = self.members.get(key.member_id)
         if value is not None or member is not None:
-            self.put_member((member or self.new_member(key.member_id)).owning(value))
+            self.put_member((member or self.new_member(key.member_id)).with_assignment(value))
 
     def replay_target(self, key: Any, value: Any) -> None:
         if value is None:
@@ -194,17 +194,17 @@ class ModernGroup(Generic[M]):
     # --- Topic metadata ---
 
     @property
-    def has_metadata_changed(self) -> bool:
+    def needs_metadata_refresh(self) -> bool:
         """Whether the next heartbeat must recompute the hash of the group's topic metadata."""
-        return self._looked_at_epoch < 0 or self.epoch < self._looked_at_epoch
+        return self._refreshed_epoch < 0 or self.epoch < self._refreshed_epoch
 
-    def metadata_was_looked_at(self, epoch: int) -> None:
+    def mark_metadata_refreshed(self, epoch: int) -> None:
         """Record that the metadata hash is current as of `epoch`, which may not be written yet."""
-        self._looked_at_epoch = epoch
+        self._refreshed_epoch = epoch
 
-    def look_at_metadata(self) -> None:
+    def request_metadata_refresh(self) -> None:
         """Make the next heartbeat recompute the metadata hash."""
-        self._looked_at_epoch = -1
+        self._refreshed_epoch = -1
 
     # --- Previews of changes ---
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from blumfeld.coordinator.group.config import GroupConfig
-    from blumfeld.coordinator.group.join import Joining
+    from blumfeld.coordinator.group.join import JoinHandler
     from blumfeld.coordinator.group.modern.group import ModernGroup
     from blumfeld.coordinator.group.modern.metadata import Metadata, TopicHashes
     from blumfeld.coordinator.group.offset_store import OffsetStore
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from blumfeld.env.entropy import Entropy
 
 
-class Partition(NamedTuple):
+class GroupShardState(NamedTuple):
     """The state and services of one `__consumer_offsets` partition that all group types share."""
 
     # A group ID is in either `classic` or `modern`, never in both.
@@ -35,7 +35,7 @@ class Partition(NamedTuple):
     """The consumer, share and streams groups."""
     offsets: OffsetStore
     rebalances: Rebalances
-    joining: Joining
+    join_handler: JoinHandler
     """The classic JoinGroup handler. This and `rebalances` are needed to downgrade a group."""
     timers: Timers
     """The shard's timers. A group type's keys start with its name: ("consumer", "session", group, member)."""
@@ -47,8 +47,8 @@ class Partition(NamedTuple):
 
     def setting(self, group_id: str, name: str) -> int:
         """Return the group's override of a config, or the broker's default."""
-        own = self.metadata.configs(group_id).get(name)
-        return self.config.settings[name] if own is None else int(own)
+        override = self.metadata.configs(group_id).get(name)
+        return self.config.settings[name] if override is None else int(override)
 
     def put(self, group: ModernGroup[Any]) -> None:
         """Add a group, replacing any classic group with the same ID."""
@@ -70,10 +70,10 @@ class Partition(NamedTuple):
         group = self.classic.pop(group_id, None)
         if group is not None:
             for member_id in [*group.members, *group.pending_joins]:
-                self.rebalances.forget_session(group, member_id)
+                self.rebalances.cancel_session(group, member_id)
 
 
-class Kind(Protocol):
+class GroupTypeManager(Protocol):
     """The manager of all groups of one type in a shard."""
 
     def replay(self, record: LogRecord) -> None:

@@ -54,29 +54,29 @@ class TopicHashes:
 
     def __init__(self, metadata: Metadata) -> None:
         self._metadata = metadata
-        self._known: dict[str, bytes] = {}
+        self._cache: dict[str, bytes] = {}
 
-    def forget(self, names: Iterable[str]) -> None:
+    def invalidate(self, names: Iterable[str]) -> None:
         """Discard the cached hashes of topics that have changed."""
         for name in names:
-            self._known.pop(name, None)
+            self._cache.pop(name, None)
 
     def of_topics(self, names: Iterable[str]) -> int:
         """Return the metadata hash of a group that subscribes to these topics. Missing topics are ignored."""
-        found = [digest for name in sorted(names) if (digest := self._of_topic(name)) is not None]
-        return _signed(_xxh3(b"".join(found))) if found else 0
+        digests = [digest for name in sorted(names) if (digest := self._of_topic(name)) is not None]
+        return _signed(_xxh3(b"".join(digests))) if digests else 0
 
     def _of_topic(self, name: str) -> bytes | None:
-        digest = self._known.get(name)
+        digest = self._cache.get(name)
         if digest is None:
             topic = self._metadata.topic(name)
             if topic is None:
                 return None
-            digest = self._known[name] = _xxh3(_described(topic, self._metadata.racks(topic.id)))[::-1]
+            digest = self._cache[name] = _xxh3(_hash_input(topic, self._metadata.racks(topic.id)))[::-1]
         return digest
 
 
-def _described(topic: Topic, racks: Iterator[Sequence[str]]) -> bytes:
+def _hash_input(topic: Topic, racks: Iterator[Sequence[str]]) -> bytes:
     """Return the bytes to hash for a topic. Values are little-endian, to match Kafka's Java hashing library."""
     parts = [
         HASH_VERSION,

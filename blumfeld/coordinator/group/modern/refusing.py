@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.errors import ErrorCode
 
 
-class Refused(Exception):
+class RequestRejected(Exception):
     """A request was rejected without changing any state. The error code and message are returned to the client."""
 
     def __init__(self, error: ErrorCode, message: str) -> None:

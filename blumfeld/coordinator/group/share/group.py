@@ -27,7 +27,7 @@ class ShareMember(NamedTuple):
     subscribed_topics: tuple[str, ...] = ()
     assigned: Assignment = NO_PARTITIONS
 
-    def described_by(self, value: log.ShareGroupMemberMetadataValue) -> ShareMember:
+    def with_metadata(self, value: log.ShareGroupMemberMetadataValue) -> ShareMember:
         """Return a copy of the member with the fields of a member metadata record."""
         return self._replace(
             rack_id=value.rack_id,
@@ -36,7 +36,7 @@ class ShareMember(NamedTuple):
             subscribed_topics=tuple(sorted(set(value.subscribed_topic_names))),
         )
 
-    def owning(self, value: log.ShareGroupCurrentMemberAssignmentValue | None) -> ShareMember:
+    def with_assignment(self, value: log.ShareGroupCurrentMemberAssignmentValue | None) -> ShareMember:
         """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
         if value is None:
             return self._replace(member_epoch=-1, previous_epoch=-1, assigned=NO_PARTITIONS)
@@ -58,16 +58,16 @@ StateTopics = Mapping[bytes, StateTopic]
 """Topics by topic ID."""
 
 
-class States(NamedTuple):
+class StatePartitionMetadata(NamedTuple):
     """The status of a group's partitions in the share coordinator (Kafka's ShareGroupStatePartitionMetadata)."""
 
-    beginning: StateTopics
-    begun: StateTopics
-    ending: Mapping[bytes, str]
+    initializing: StateTopics
+    initialized: StateTopics
+    deleting: Mapping[bytes, str]
     """The names, by ID, of the topics whose share state is being deleted."""
 
 
-NO_STATES = States({}, {}, {})
+NO_STATES = StatePartitionMetadata({}, {}, {})
 
 
 class ShareGroup(ModernGroup[ShareMember]):
@@ -79,21 +79,21 @@ class ShareGroup(ModernGroup[ShareMember]):
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
         self.states = NO_STATES
-        self.assigned_all: tuple[States, int] | None = None
+        self.fully_assigned_at: tuple[StatePartitionMetadata, int] | None = None
         """The partition metadata and assignment epoch for which all partitions were last found to be assigned."""
 
     @property
     def state(self) -> str:
         return "Stable" if self.members else "Empty"
 
-    def commit_refusal(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
+    def validate_offset_commit(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
         return ErrorCode.GROUP_ID_NOT_FOUND
 
-    def fetch_refusal(self, member_id: str | None, member_epoch: int) -> ErrorCode:
+    def validate_offset_fetch(self, member_id: str | None, member_epoch: int) -> ErrorCode:
         return ErrorCode.GROUP_ID_NOT_FOUND
 
     @property
-    def delete_offsets_refusal(self) -> ErrorCode:
+    def offset_delete_error(self) -> ErrorCode:
         return ErrorCode.GROUP_ID_NOT_FOUND
 
     @property
@@ -129,7 +129,7 @@ class ShareGroup(ModernGroup[ShareMember]):
         if value is None:
             self.states = NO_STATES
             return
-        self.states = States(
+        self.states = StatePartitionMetadata(
             {t.topic_id: StateTopic(t.topic_name, frozenset(t.partitions)) for t in value.initializing_topics},
             {t.topic_id: StateTopic(t.topic_name, frozenset(t.partitions)) for t in value.initialized_topics},
             {t.topic_id: t.topic_name for t in value.deleting_topics},

@@ -14,15 +14,15 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.modern.assigning import Assigner
+from blumfeld.coordinator.group.modern.assigning import TargetAssignmentBuilder
 from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec
 from blumfeld.coordinator.group.modern.group import NO_EPOCH, NO_PARTITIONS, Assignment
 from blumfeld.coordinator.group.modern.groups import RETRY_MS, ModernGroups
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.group.share import records, states
 from blumfeld.coordinator.group.share.group import ShareGroup, ShareMember, StateTopics
-from blumfeld.coordinator.group.share.simple import assign_simply
-from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket
+from blumfeld.coordinator.group.share.simple import assign_simple
+from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeResponse
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatResponse
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
     from blumfeld.coordinator.group.member import Client
     from blumfeld.coordinator.group.modern.assignors.spec import Assignor
-    from blumfeld.coordinator.group.modern.kind import Partition
-    from blumfeld.coordinator.group.share.group import States
+    from blumfeld.coordinator.group.modern.kind import GroupShardState
+    from blumfeld.coordinator.group.share.group import StatePartitionMetadata
     from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 
 _log = logging.getLogger(__name__)
@@ -48,7 +48,7 @@ _Described = ShareGroupDescribeResponse.Group
 _DescribedAssignment = _Described.Member.Assignment
 
 
-def refused_heartbeat(error: ErrorCode, message: str | None = None) -> ShareGroupHeartbeatResponse:
+def heartbeat_error(error: ErrorCode, message: str | None = None) -> ShareGroupHeartbeatResponse:
     """Return a ShareGroupHeartbeat error response."""
     return ShareGroupHeartbeatResponse(
         error_code=error, error_message=message or error.text, member_epoch=0, heartbeat_interval_ms=0
@@ -58,9 +58,11 @@ def refused_heartbeat(error: ErrorCode, message: str | None = None) -> ShareGrou
 class ShareGroups(ModernGroups[ShareGroup]):
     """The request handlers and timers for the share groups of one shard."""
 
-    def __init__(self, partition: Partition) -> None:
-        super().__init__(partition, ShareGroup)
-        self._assigner: Assigner[ShareGroup] = Assigner(KIND, _Assignments(partition), partition.timers)
+    def __init__(self, shard: GroupShardState) -> None:
+        super().__init__(shard, ShareGroup)
+        self._assigner: TargetAssignmentBuilder[ShareGroup] = TargetAssignmentBuilder(
+            KIND, _Assignments(shard), shard.timers
+        )
 
     # --- ShareGroupHeartbeat ---------------------------------------------------------------------------------------
 
@@ -69,17 +71,19 @@ class ShareGroups(ModernGroups[ShareGroup]):
         try:
             if request.member_epoch == LEAVING_EPOCH:
                 return self._leave(request, ticket)
-            return self._go_on(request, client, ticket, now_ms)
-        except Refused as refused:
-            return Decision(answers=[Answer(ticket, refused_heartbeat(refused.error, refused.message))])
+            return self._handle_heartbeat(request, client, ticket, now_ms)
+        except RequestRejected as rejection:
+            return Decision(responses=[Completion(ticket, heartbeat_error(rejection.error, rejection.message))])
 
-    def _go_on(self, request: ShareGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int) -> Decision:
-        joins = request.member_epoch == JOINING_EPOCH
+    def _handle_heartbeat(
+        self, request: ShareGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int
+    ) -> Decision:
+        is_joining = request.member_epoch == JOINING_EPOCH
         group = self.group(request.group_id)
-        if group is None and joins and request.group_id not in self._partition.classic:
-            group = None if request.group_id in self._partition.modern else ShareGroup(request.group_id)
-        group = group or self.of_member(request.group_id)
-        before = self._member(group, request, may_join=joins)
+        if group is None and is_joining and request.group_id not in self._shard.classic:
+            group = None if request.group_id in self._shard.modern else ShareGroup(request.group_id)
+        group = group or self.get_for_member(request.group_id)
+        before = self._member(group, request, may_join=is_joining)
         after = before._replace(
             rack_id=before.rack_id if request.rack_id is None else request.rack_id,
             client_id=client.client_id,
@@ -89,19 +93,19 @@ class ShareGroups(ModernGroups[ShareGroup]):
             else tuple(sorted(set(request.subscribed_topic_names))),
         )
         to_write: list[LogRecord] = []
-        epoch, has_changed = self._describe(group, before, after, to_write)
+        epoch, has_changed = self._update_metadata(group, before, after, to_write)
         target_epoch, target = self._target(group, epoch, after, now_ms, to_write)
         after = self._reconcile(group, after, target_epoch, target, has_changed, to_write)
-        wanted = states.missing(group.states, group.subscribers_with(before, after), self._partition.metadata)
-        if wanted:
-            to_write.append(records.states(group.group_id, states.to_begin(group.states, wanted)))
+        uninitialized = states.missing(group.states, group.subscribers_with(before, after), self._shard.metadata)
+        if uninitialized:
+            to_write.append(records.states(group.group_id, states.mark_initializing(group.states, uninitialized)))
         response = ShareGroupHeartbeatResponse(
             error_code=ErrorCode.NONE,
             member_id=after.member_id,
             member_epoch=after.member_epoch,
-            heartbeat_interval_ms=self._partition.setting(group.group_id, "share.heartbeat.interval.ms"),
+            heartbeat_interval_ms=self._shard.setting(group.group_id, "share.heartbeat.interval.ms"),
         )
-        if joins or request.subscribed_topic_names is not None or after.assigned != before.assigned:
+        if is_joining or request.subscribed_topic_names is not None or after.assigned != before.assigned:
             response.assignment = _Assignment(
                 topic_partitions=[
                     _Assignment.TopicPartitions(topic_id=topic_id, partitions=list(partitions))
@@ -109,77 +113,77 @@ class ShareGroups(ModernGroups[ShareGroup]):
                 ]
             )
 
-        def heard() -> Decision:
-            self._hear_of(group.group_id, after.member_id)
+        def start_timers() -> Decision:
+            self._renew_session(group.group_id, after.member_id)
             return NOTHING
 
         if to_write:
-            return Decision(to_write, [Answer(ticket, response)], then=heard)
-        heard()
-        return Decision(answers=[Answer(ticket, response)], settled=True)
+            return Decision(to_write, [Completion(ticket, response)], then=start_timers)
+        start_timers()
+        return Decision(responses=[Completion(ticket, response)], await_commit=True)
 
     def _member(self, group: ShareGroup, request: ShareGroupHeartbeatRequest, *, may_join: bool) -> ShareMember:
         """Validate the member ID and epoch, and return the member's state before this request."""
         member = group.members.get(request.member_id)
-        if member is None and len(group.members) >= self._partition.config.share_max_size:
-            raise Refused(
+        if member is None and len(group.members) >= self._shard.config.share_max_size:
+            raise RequestRejected(
                 ErrorCode.GROUP_MAX_SIZE_REACHED,
                 f"Group {group.group_id} has reached its maximum size (group.share.max.size).",
             )
         if member is None and not may_join:
-            raise Refused(
+            raise RequestRejected(
                 ErrorCode.UNKNOWN_MEMBER_ID, f"Member {request.member_id} is not a member of group {group.group_id}."
             )
         if member is None:
             return ShareMember(request.member_id)
         if not may_join and request.member_epoch not in (member.member_epoch, member.previous_epoch):
-            raise Refused(
+            raise RequestRejected(
                 ErrorCode.FENCED_MEMBER_EPOCH,
                 f"The member epoch ({request.member_epoch}) does not match the epoch known to the "
                 f"coordinator ({member.member_epoch}). The member must rejoin.",
             )
         return member
 
-    def _describe(
+    def _update_metadata(
         self, group: ShareGroup, before: ShareMember, after: ShareMember, to_write: list[LogRecord]
     ) -> tuple[int, bool]:
         """Append the member metadata records. Return the group epoch and whether it was bumped."""
         if after != before or after.member_id not in group.members:
             to_write.append(records.member(group.group_id, after))
-        rises = after.subscribed_topics != before.subscribed_topics
-        rises = rises or (group.assignment_epoch >= group.epoch and self._has_more_to_assign(group))
-        if not (rises or group.has_metadata_changed):
+        bumps_epoch = after.subscribed_topics != before.subscribed_topics
+        bumps_epoch = bumps_epoch or (group.assignment_epoch >= group.epoch and self._has_unassigned_partitions(group))
+        if not (bumps_epoch or group.needs_metadata_refresh):
             return group.epoch, False
         epoch = group.epoch
-        digest = self._partition.hashes.of_topics(group.subscribers_with(before, after))
-        if rises or digest != group.metadata_hash:
+        metadata_hash = self._shard.hashes.of_topics(group.subscribers_with(before, after))
+        if bumps_epoch or metadata_hash != group.metadata_hash:
             epoch += 1
-            rises = True
-            to_write.append(records.group_epoch(group.group_id, epoch, digest))
+            bumps_epoch = True
+            to_write.append(records.group_epoch(group.group_id, epoch, metadata_hash))
             _log.info("Bumped the epoch of group %s to %d", group.group_id, epoch)
-            joins = after.member_id not in group.members
-            why = (
+            is_joining = after.member_id not in group.members
+            reason = (
                 f"member {after.member_id} joined"
-                if joins
+                if is_joining
                 else "a subscription, topic or set of initialized partitions changed"
             )
-            self._partition.config.causes.note(group.group_id, why)
-        group.metadata_was_looked_at(epoch)
-        return epoch, rises
+            self._shard.config.causes.record(group.group_id, reason)
+        group.mark_metadata_refreshed(epoch)
+        return epoch, bumps_epoch
 
-    def _has_more_to_assign(self, group: ShareGroup) -> bool:
+    def _has_unassigned_partitions(self, group: ShareGroup) -> bool:
         """Return whether an initialized partition of a subscribed topic is not assigned to any member."""
-        seen = group.assigned_all
+        seen = group.fully_assigned_at
         if not group.members or (seen and seen[0] is group.states and seen[1] == group.assignment_epoch):
             return False
-        begun = {i: topic for i, topic in group.states.begun.items() if topic.name in group.subscribers}
+        initialized = {i: topic for i, topic in group.states.initialized.items() if topic.name in group.subscribers}
         assigned: dict[bytes, set[int]] = {}
         for target in group.targets.values():
             for topic_id, partitions in target.items():
                 assigned.setdefault(topic_id, set()).update(partitions)
-        if any(assigned.get(topic_id, set()) != topic.partitions for topic_id, topic in begun.items()):
+        if any(assigned.get(topic_id, set()) != topic.partitions for topic_id, topic in initialized.items()):
             return True
-        group.assigned_all = group.states, group.assignment_epoch
+        group.fully_assigned_at = group.states, group.assignment_epoch
         return False
 
     def _target(
@@ -187,21 +191,21 @@ class ShareGroups(ModernGroups[ShareGroup]):
     ) -> tuple[int, Assignment]:
         """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
         if group.assignment_epoch < epoch and self._may_assign(group, now_ms):
-            made = self._assigner.make(group, epoch, {**group.members, member.member_id: member}, now_ms)
-            if made is not None:
-                to_write += made.records
-                return epoch, made.targets.get(member.member_id, NO_PARTITIONS)
+            computed = self._assigner.compute(group, epoch, {**group.members, member.member_id: member}, now_ms)
+            if computed is not None:
+                to_write += computed.records
+                return epoch, computed.targets.get(member.member_id, NO_PARTITIONS)
             if group.assignment_epoch == NO_EPOCH:  # Use an empty assignment until the first one is computed.
-                digest = self._partition.hashes.of_topics(group.subscribers_with(None, member))
+                metadata_hash = self._shard.hashes.of_topics(group.subscribers_with(None, member))
                 to_write.append(records.target_epoch(group.group_id, epoch, now_ms))
-                to_write.append(records.group_epoch(group.group_id, epoch + 1, digest))
-                group.metadata_was_looked_at(epoch + 1)
+                to_write.append(records.group_epoch(group.group_id, epoch + 1, metadata_hash))
+                group.mark_metadata_refreshed(epoch + 1)
                 return epoch, NO_PARTITIONS
         return group.assignment_epoch, group.targets.get(member.member_id, NO_PARTITIONS)
 
     def _may_assign(self, group: ShareGroup, now_ms: int) -> bool:
         """Return whether the assignment interval has passed. An empty assignment may be replaced at any time."""
-        interval_ms = self._partition.setting(group.group_id, "share.assignment.interval.ms")
+        interval_ms = self._shard.setting(group.group_id, "share.assignment.interval.ms")
         is_due = not 0 <= now_ms - group.assignment_timestamp_ms < interval_ms  # A future timestamp also counts as due.
         return is_due or not any(group.targets.values())
 
@@ -217,7 +221,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
         """Give the member its target assignment, limited to the topics that it subscribes to."""
         if epoch == member.member_epoch and not has_changed:
             return member
-        topic_by_id = self._partition.metadata.topic_by_id
+        topic_by_id = self._shard.metadata.topic_by_id
         assigned = {
             topic_id: partitions
             for topic_id, partitions in target.items()
@@ -231,10 +235,10 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return after
 
     def _leave(self, request: ShareGroupHeartbeatRequest, ticket: Ticket) -> Decision:
-        group = self.known(request.group_id)
+        group = self.get_or_raise(request.group_id)
         member = group.members.get(request.member_id)
         if member is None:
-            raise Refused(
+            raise RequestRejected(
                 ErrorCode.UNKNOWN_MEMBER_ID, f"Member {request.member_id} is not a member of group {group.group_id}."
             )
         response = ShareGroupHeartbeatResponse(
@@ -243,52 +247,52 @@ class ShareGroups(ModernGroups[ShareGroup]):
             member_epoch=request.member_epoch,
             heartbeat_interval_ms=0,
         )
-        return self._remove(group, member, [Answer(ticket, response)], "it left the group")
+        return self._remove(group, member, [Completion(ticket, response)], "it left the group")
 
-    def _remove(self, group: ShareGroup, member: ShareMember, answers: list[Answer], why: str) -> Decision:
+    def _remove(self, group: ShareGroup, member: ShareMember, responses: list[Completion], reason: str) -> Decision:
         """Remove a member and bump the group epoch."""
-        _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, why)
-        self._partition.config.causes.note(group.group_id, f"member {member.member_id} was removed: {why}")
-        digest = self._partition.hashes.of_topics(group.subscribers_with(member, None))
+        _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, reason)
+        self._shard.config.causes.record(group.group_id, f"member {member.member_id} was removed: {reason}")
+        metadata_hash = self._shard.hashes.of_topics(group.subscribers_with(member, None))
         to_write = [
             records.current_tombstone(group.group_id, member.member_id),
             records.target_tombstone(group.group_id, member.member_id),
             records.member_tombstone(group.group_id, member.member_id),
-            records.group_epoch(group.group_id, group.epoch + 1, digest),
+            records.group_epoch(group.group_id, group.epoch + 1, metadata_hash),
         ]
-        return Decision(to_write, answers)
+        return Decision(to_write, responses)
 
-    def _hear_of(self, group_id: str, member_id: str) -> None:
+    def _renew_session(self, group_id: str, member_id: str) -> None:
         """Restart the member's session timer."""
-        timeout_ms = self._partition.setting(group_id, "share.session.timeout.ms")
-        self._partition.timers.schedule((KIND, "session", group_id, member_id), timeout_ms)
+        timeout_ms = self._shard.setting(group_id, "share.session.timeout.ms")
+        self._shard.timers.schedule((KIND, "session", group_id, member_id), timeout_ms)
 
     # --- State partition metadata ---
 
-    def change_states(self, group_id: str, changed: States, *answers: Answer) -> Decision:
+    def change_states(self, group_id: str, changed: StatePartitionMetadata, *responses: Completion) -> Decision:
         """Write a group's new state partition metadata. The record creates the group if it does not exist."""
         group = self.group(group_id)
         if group is not None and group.states == changed:
-            return Decision(answers=answers, settled=True)
-        return Decision([records.states(group_id, changed)], answers)
+            return Decision(responses=responses, await_commit=True)
+        return Decision([records.states(group_id, changed)], responses)
 
-    def begun(self, group_id: str, topics: StateTopics) -> Decision:
+    def mark_initialized(self, group_id: str, topics: StateTopics) -> Decision:
         """Record that the share state of the given partitions is initialized."""
         group = self.group(group_id)
-        return NOTHING if group is None else self.change_states(group_id, states.begun(group.states, topics))
+        return NOTHING if group is None else self.change_states(group_id, states.mark_initialized(group.states, topics))
 
-    def forget_missing_topics(self) -> Decision:
+    def remove_missing_topics(self) -> Decision:
         """Remove the topics that were deleted while the shard had no coordinator."""
         topic_ids = {topic_id for group in self.all() for topics in group.states for topic_id in topics}
-        return self.forget_topics({i for i in topic_ids if self._partition.metadata.topic_by_id(i) is None})
+        return self.on_topics_deleted({i for i in topic_ids if self._shard.metadata.topic_by_id(i) is None})
 
-    def forget_topics(self, topic_ids: Collection[bytes]) -> Decision:
+    def on_topics_deleted(self, topic_ids: Collection[bytes]) -> Decision:
         """Remove deleted topics from all groups. The share coordinators delete the topics' state on their own."""
         to_write = []
         for group in self.all():
-            left = states.ended(group.states, topic_ids)
-            if left != group.states:
-                to_write.append(records.states(group.group_id, left))
+            remaining = states.remove_topics(group.states, topic_ids)
+            if remaining != group.states:
+                to_write.append(records.states(group.group_id, remaining))
         return Decision(to_write, atomic=False)
 
     # --- ShareGroupDescribe ---
@@ -296,11 +300,11 @@ class ShareGroups(ModernGroups[ShareGroup]):
     def describe(self, group_id: str) -> ShareGroupDescribeResponse.Group:
         """Return the ShareGroupDescribe result for one group."""
         if not group_id:
-            return undescribed(group_id, ErrorCode.INVALID_GROUP_ID)
+            return describe_error(group_id, ErrorCode.INVALID_GROUP_ID)
         try:
-            group = self.known(group_id)
-        except Refused as refused:
-            return undescribed(group_id, refused.error, refused.message)
+            group = self.get_or_raise(group_id)
+        except RequestRejected as rejection:
+            return describe_error(group_id, rejection.error, rejection.message)
         return _Described(
             error_code=ErrorCode.NONE,
             group_id=group_id,
@@ -316,20 +320,20 @@ class ShareGroups(ModernGroups[ShareGroup]):
                     client_id=member.client_id,
                     client_host=member.client_host,
                     subscribed_topic_names=list(member.subscribed_topics),
-                    assignment=self._named(member.assigned),
+                    assignment=self._describe_assignment(member.assigned),
                 )
                 for member in group.members.values()
             ],
         )
 
-    def _named(self, assignment: Assignment) -> _DescribedAssignment:
+    def _describe_assignment(self, assignment: Assignment) -> _DescribedAssignment:
         return _DescribedAssignment(
             topic_partitions=[
                 _DescribedAssignment.TopicPartitions(
                     topic_id=topic_id, topic_name=topic.name, partitions=list(partitions)
                 )
                 for topic_id, partitions in assignment.items()
-                if (topic := self._partition.metadata.topic_by_id(topic_id)) is not None
+                if (topic := self._shard.metadata.topic_by_id(topic_id)) is not None
             ]
         )
 
@@ -339,29 +343,29 @@ class ShareGroups(ModernGroups[ShareGroup]):
         """Start the session timers of all members after the shard has loaded."""
         for group in self.all():
             for member_id in group.members:
-                self._hear_of(group.group_id, member_id)
+                self._renew_session(group.group_id, member_id)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
         """Handle an expired timer."""
         deadline, group_id = key[1], key[2]
         group = self.group(group_id)
         if deadline == "assign":
-            return self._assigner.go_on(group, group_id, now_ms)
+            return self._assigner.resume(group, group_id, now_ms)
         member = None if group is None else group.members.get(key[3])
         if group is None or member is None:
             return NOTHING
         # Retry if the write fails; replaying the removal cancels this timer.
-        self._partition.timers.schedule(key, RETRY_MS)
+        self._shard.timers.schedule(key, RETRY_MS)
         return self._remove(group, member, [], "its session timed out")
 
     def topics_changed(self, names: Collection[str]) -> None:
         """Mark the groups that subscribe to the changed topics for a metadata refresh on their next heartbeat."""
         for group in self.all():
             if not group.subscribers.keys().isdisjoint(names):
-                group.look_at_metadata()
+                group.request_metadata_refresh()
 
 
-def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> ShareGroupDescribeResponse.Group:
+def describe_error(group_id: str, error: ErrorCode, message: str | None = None) -> ShareGroupDescribeResponse.Group:
     """Return the ShareGroupDescribe error result for one group."""
     return _Described(
         error_code=error,
@@ -378,8 +382,8 @@ def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> 
 class _Assignments:
     """The assignor input and the target assignment records for share groups."""
 
-    def __init__(self, partition: Partition) -> None:
-        self._metadata = partition.metadata
+    def __init__(self, shard: GroupShardState) -> None:
+        self._metadata = shard.metadata
 
     def spec(self, group: ShareGroup, members: Mapping[str, ShareMember]) -> GroupSpec:
         counts: dict[bytes, int] = {}
@@ -388,14 +392,14 @@ class _Assignments:
         for member_id, member in members.items():
             ids = topic_ids.get(member.subscribed_topics)
             if ids is None:
-                known = [topic for name in member.subscribed_topics if (topic := self._metadata.topic(name))]
-                ids = topic_ids[member.subscribed_topics] = [topic.id for topic in known]
-                counts.update((topic.id, topic.partition_count) for topic in known)
+                topics = [topic for name in member.subscribed_topics if (topic := self._metadata.topic(name))]
+                ids = topic_ids[member.subscribed_topics] = [topic.id for topic in topics]
+                counts.update((topic.id, topic.partition_count) for topic in topics)
             specs[member_id] = MemberSpec(ids, group.targets.get(member_id, NO_PARTITIONS))
         return GroupSpec(specs, counts, len(topic_ids) <= 1)
 
     def assignor(self, group: ShareGroup, members: Mapping[str, ShareMember]) -> Assignor:
-        return partial(assign_simply, assignable={i: topic.partitions for i, topic in group.states.begun.items()})
+        return partial(assign_simple, assignable={i: topic.partitions for i, topic in group.states.initialized.items()})
 
     def target_record(self, group_id: str, member_id: str, target: Assignment) -> LogRecord:
         return records.target(group_id, member_id, target)

@@ -22,7 +22,7 @@ from blumfeld.protocol.messages.offsets_log import (
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.group.modern.group import Assignment
-    from blumfeld.coordinator.group.share.group import ShareMember, States, StateTopics
+    from blumfeld.coordinator.group.share.group import ShareMember, StatePartitionMetadata, StateTopics
     from blumfeld.coordinator.runtime.decision import LogRecord
 
 _VERSION = 0
@@ -95,14 +95,14 @@ def current_tombstone(group_id: str, member_id: str) -> LogRecord:
     return tombstone(ShareGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member_id))
 
 
-def states(group_id: str, states: States) -> LogRecord:
+def states(group_id: str, states: StatePartitionMetadata) -> LogRecord:
     """Return the record that lists a group's initializing, initialized and deleting topics."""
     value = ShareGroupStatePartitionMetadataValue(
-        initializing_topics=_topics(states.beginning),
-        initialized_topics=_topics(states.begun),
+        initializing_topics=_topics(states.initializing),
+        initialized_topics=_topics(states.initialized),
         deleting_topics=[
             ShareGroupStatePartitionMetadataValue.Topic(topic_id=topic_id, topic_name=name)
-            for topic_id, name in states.ending.items()
+            for topic_id, name in states.deleting.items()
         ],
     )
     return record(ShareGroupStatePartitionMetadataKey(group_id=group_id), value, _VERSION)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
-from blumfeld.coordinator.group.modern.assignors.spec import STEPS_BETWEEN_YIELDS, Assigning, GroupSpec
+from blumfeld.coordinator.group.modern.assignors.spec import STEPS_BETWEEN_YIELDS, AssignorRun, GroupSpec
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -18,10 +18,10 @@ _Partition: TypeAlias = tuple[bytes, int]
 _Shares: TypeAlias = "dict[str, set[_Partition]]"
 
 
-def assign_simply(spec: GroupSpec, assignable: Mapping[bytes, Collection[int]]) -> Assigning:
+def assign_simple(spec: GroupSpec, assignable: Mapping[bytes, Collection[int]]) -> AssignorRun:
     """Assign the partitions in `assignable`, which is keyed by topic ID."""
     shares: _Shares = {member_id: set() for member_id in spec.members}
-    if spec.all_subscribe_alike:
+    if spec.is_homogeneous:
         topics = next(iter(spec.members.values())).topic_ids if spec.members else ()
         yield from _share(spec, list(spec.members), list(_partitions(topics, assignable)), shares)
     else:
@@ -43,9 +43,9 @@ def _share(
         return
     sharers = -(-len(members) // len(partitions))
     total = sharers * len(partitions)
-    room = {
-        member: _ceiling(total * (place + 1), len(members)) - _ceiling(total * place, len(members))
-        for place, member in enumerate(members)
+    capacity = {
+        member: _ceiling(total * (position + 1), len(members)) - _ceiling(total * position, len(members))
+        for position, member in enumerate(members)
     }
     missing = dict.fromkeys(partitions, sharers)
     steps = 0
@@ -53,32 +53,32 @@ def _share(
         for topic_id, indexes in spec.members[member].target.items():
             for index in indexes:
                 steps += 1
-                if room[member] and missing.get((topic_id, index)):
+                if capacity[member] and missing.get((topic_id, index)):
                     shares[member].add((topic_id, index))
-                    room[member] -= 1
+                    capacity[member] -= 1
                     missing[topic_id, index] -= 1
         if steps >= STEPS_BETWEEN_YIELDS:
             steps = 0
             yield
-    unfilled = [member for member in members if room[member]]
-    turn = 0
-    for partition, wanted in missing.items():
+    unfilled = [member for member in members if capacity[member]]
+    cursor = 0
+    for partition, needed in missing.items():
         for _ in range(len(unfilled)):
-            if not wanted:
+            if not needed:
                 break
-            turn %= len(unfilled)
-            member = unfilled[turn]
+            cursor %= len(unfilled)
+            member = unfilled[cursor]
             steps += 1
             if partition in shares[member]:
-                turn += 1
+                cursor += 1
                 continue
             shares[member].add(partition)
-            wanted -= 1
-            room[member] -= 1
-            if room[member]:
-                turn += 1
+            needed -= 1
+            capacity[member] -= 1
+            if capacity[member]:
+                cursor += 1
             else:
-                del unfilled[turn]
+                del unfilled[cursor]
                 if not unfilled:
                     return
         if steps >= STEPS_BETWEEN_YIELDS:
@@ -91,7 +91,7 @@ def _ceiling(number: int, divisor: int) -> int:
 
 
 def _by_topic(partitions: Iterable[_Partition]) -> dict[bytes, tuple[int, ...]]:
-    found: dict[bytes, list[int]] = {}
+    by_topic: dict[bytes, list[int]] = {}
     for topic_id, index in sorted(partitions):
-        found.setdefault(topic_id, []).append(index)
-    return {topic_id: tuple(indexes) for topic_id, indexes in found.items()}
+        by_topic.setdefault(topic_id, []).append(index)
+    return {topic_id: tuple(indexes) for topic_id, indexes in by_topic.items()}

@@ -9,58 +9,60 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.share.group import States, StateTopic, StateTopics
+from blumfeld.coordinator.group.share.group import StatePartitionMetadata, StateTopic, StateTopics
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.group.modern.metadata import Metadata
 
 
-def missing(states: States, names: Iterable[str], metadata: Metadata) -> dict[bytes, StateTopic]:
+def missing(states: StatePartitionMetadata, names: Iterable[str], metadata: Metadata) -> dict[bytes, StateTopic]:
     """Return the partitions of the given topics that are neither initialized nor initializing."""
-    found = {}
+    result = {}
     for name in names:
         topic = metadata.topic(name)
         if topic is None:
             continue
-        begun, beginning = _of(states.begun, topic.id), _of(states.beginning, topic.id)
-        if max(len(begun), len(beginning)) < topic.partition_count:
-            new = frozenset(range(topic.partition_count)) - begun - beginning
+        initialized, initializing = _of(states.initialized, topic.id), _of(states.initializing, topic.id)
+        if max(len(initialized), len(initializing)) < topic.partition_count:
+            new = frozenset(range(topic.partition_count)) - initialized - initializing
             if new:
-                found[topic.id] = StateTopic(name, new)
-    return found
+                result[topic.id] = StateTopic(name, new)
+    return result
 
 
-def never_begun(states: States) -> StateTopics:
+def never_initialized(states: StatePartitionMetadata) -> StateTopics:
     """Return the initializing partitions that have no state yet, excluding those with an unfinished offset reset."""
-    return _without(states.beginning, states.begun)
+    return _without(states.initializing, states.initialized)
 
 
-def to_begin(states: States, topics: StateTopics) -> States:
+def mark_initializing(states: StatePartitionMetadata, topics: StateTopics) -> StatePartitionMetadata:
     """Mark partitions as initializing, and cancel any pending deletion of their topics."""
-    ending = {topic_id: name for topic_id, name in states.ending.items() if topic_id not in topics}
-    return states._replace(beginning=_with(states.beginning, topics), ending=ending)
+    deleting = {topic_id: name for topic_id, name in states.deleting.items() if topic_id not in topics}
+    return states._replace(initializing=_with(states.initializing, topics), deleting=deleting)
 
 
-def begun(states: States, topics: StateTopics) -> States:
+def mark_initialized(states: StatePartitionMetadata, topics: StateTopics) -> StatePartitionMetadata:
     """Mark partitions as initialized."""
-    return states._replace(beginning=_without(states.beginning, topics), begun=_with(states.begun, topics))
-
-
-def to_end(states: States, topics: Mapping[bytes, str]) -> States:
-    """Mark topics as deleting."""
-    return States(
-        {topic_id: topic for topic_id, topic in states.beginning.items() if topic_id not in topics},
-        {topic_id: topic for topic_id, topic in states.begun.items() if topic_id not in topics},
-        {**states.ending, **topics},
+    return states._replace(
+        initializing=_without(states.initializing, topics), initialized=_with(states.initialized, topics)
     )
 
 
-def ended(states: States, topic_ids: Collection[bytes]) -> States:
+def mark_deleting(states: StatePartitionMetadata, topics: Mapping[bytes, str]) -> StatePartitionMetadata:
+    """Mark topics as deleting."""
+    return StatePartitionMetadata(
+        {topic_id: topic for topic_id, topic in states.initializing.items() if topic_id not in topics},
+        {topic_id: topic for topic_id, topic in states.initialized.items() if topic_id not in topics},
+        {**states.deleting, **topics},
+    )
+
+
+def remove_topics(states: StatePartitionMetadata, topic_ids: Collection[bytes]) -> StatePartitionMetadata:
     """Remove topics whose share state was deleted or that no longer exist."""
-    return States(
-        {topic_id: topic for topic_id, topic in states.beginning.items() if topic_id not in topic_ids},
-        {topic_id: topic for topic_id, topic in states.begun.items() if topic_id not in topic_ids},
-        {topic_id: name for topic_id, name in states.ending.items() if topic_id not in topic_ids},
+    return StatePartitionMetadata(
+        {topic_id: topic for topic_id, topic in states.initializing.items() if topic_id not in topic_ids},
+        {topic_id: topic for topic_id, topic in states.initialized.items() if topic_id not in topic_ids},
+        {topic_id: name for topic_id, name in states.deleting.items() if topic_id not in topic_ids},
     )
 
 
@@ -69,10 +71,10 @@ def _of(topics: StateTopics, topic_id: bytes) -> frozenset[int]:
     return frozenset() if topic is None else topic.partitions
 
 
-def _with(topics: StateTopics, more: StateTopics) -> dict[bytes, StateTopic]:
-    return {**topics, **{i: StateTopic(topic.name, _of(topics, i) | topic.partitions) for i, topic in more.items()}}
+def _with(topics: StateTopics, added: StateTopics) -> dict[bytes, StateTopic]:
+    return {**topics, **{i: StateTopic(topic.name, _of(topics, i) | topic.partitions) for i, topic in added.items()}}
 
 
-def _without(topics: StateTopics, less: StateTopics) -> dict[bytes, StateTopic]:
-    left = {i: StateTopic(topic.name, topic.partitions - _of(less, i)) for i, topic in topics.items()}
-    return {i: topic for i, topic in left.items() if topic.partitions}
+def _without(topics: StateTopics, removed: StateTopics) -> dict[bytes, StateTopic]:
+    remaining = {i: StateTopic(topic.name, topic.partitions - _of(removed, i)) for i, topic in topics.items()}
+    return {i: topic for i, topic in remaining.items() if topic.partitions}

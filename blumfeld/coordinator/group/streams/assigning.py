@@ -6,48 +6,49 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec
 from blumfeld.coordinator.group.streams import records
-from blumfeld.coordinator.group.streams.assignor import Work, Worker, assign
+from blumfeld.coordinator.group.streams.assignor import StreamsMemberSpec, TaskSpec, assign
 from blumfeld.coordinator.group.streams.tasks import NOTHING
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Mapping
 
     from blumfeld.coordinator.group.modern.assignors.spec import Assignor
-    from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.group.modern.kind import GroupShardState
     from blumfeld.coordinator.group.streams.group import StreamsGroup
     from blumfeld.coordinator.group.streams.member import StreamsMember
     from blumfeld.coordinator.runtime.decision import LogRecord
 
 STANDBYS = "num.standby.replicas"
-COST_OF_A_TASK = 3
+TASK_COST = 3
 """The cost of assigning one task, in partitions. It scales the size limit for assigning within a request."""
 
 
 class Assignments:
     """The assignor input and target records for streams groups, whose assignments hold tasks instead of partitions."""
 
-    def __init__(self, partition: Partition) -> None:
-        self._partition = partition
+    def __init__(self, shard: GroupShardState) -> None:
+        self._shard = shard
 
     def configs(self, group_id: str) -> dict[str, str]:
         """Return the group's assignment configs. A change to them triggers a new assignment."""
-        return {STANDBYS: str(self._partition.setting(group_id, f"streams.{STANDBYS}"))}
+        return {STANDBYS: str(self._shard.setting(group_id, f"streams.{STANDBYS}"))}
 
     def spec(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> GroupSpec:
         """Return a spec that only conveys the amount of work. The assignor reads its real input from the group."""
         counts = {} if group.configured is None else group.configured.task_counts
-        cost = COST_OF_A_TASK * (1 + int(self.configs(group.group_id)[STANDBYS]))
+        cost = TASK_COST * (1 + int(self.configs(group.group_id)[STANDBYS]))
         sizes = {name.encode(): count * cost for name, count in counts.items()}
-        return GroupSpec(dict.fromkeys(members, MemberSpec((), {})), sizes, all_subscribe_alike=True)
+        return GroupSpec(dict.fromkeys(members, MemberSpec((), {})), sizes, is_homogeneous=True)
 
     def assignor(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> Assignor:
         """Return the sticky assignor, or one that assigns nothing while the topology's topics are not ready."""
         configured = group.configured
         if configured is None or not configured.is_ready or not members:
-            return _nothing
-        work = Work(configured.task_counts, configured.stateful, int(self.configs(group.group_id)[STANDBYS]))
+            return _assign_nothing
+        work = TaskSpec(configured.task_counts, configured.stateful, int(self.configs(group.group_id)[STANDBYS]))
         workers = {
-            member_id: Worker(member.process_id, group.target_of(member_id)) for member_id, member in members.items()
+            member_id: StreamsMemberSpec(member.process_id, group.target_of(member_id))
+            for member_id, member in members.items()
         }
 
         def assign_tasks(_: GroupSpec) -> Generator[None, None, Any]:
@@ -62,6 +63,6 @@ class Assignments:
         return records.target_epoch(group_id, epoch, now_ms)
 
 
-def _nothing(spec: GroupSpec) -> Generator[None, None, Any]:
+def _assign_nothing(spec: GroupSpec) -> Generator[None, None, Any]:
     yield
     return dict.fromkeys(spec.members, NOTHING)

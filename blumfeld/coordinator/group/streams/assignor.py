@@ -19,7 +19,7 @@ STEPS_BETWEEN_YIELDS = 250
 """The number of tasks processed between yields, which takes less than a millisecond."""
 
 
-class Work(NamedTuple):
+class TaskSpec(NamedTuple):
     """The tasks to assign."""
 
     task_counts: Mapping[str, int]
@@ -30,7 +30,7 @@ class Work(NamedTuple):
     """The number of standby replicas per stateful task."""
 
 
-class Worker(NamedTuple):
+class StreamsMemberSpec(NamedTuple):
     """The assignor's input for one member."""
 
     process_id: str
@@ -41,8 +41,8 @@ class Worker(NamedTuple):
 class _Process:
     """The members (threads) of one process and the tasks assigned to them."""
 
-    def __init__(self, place: int) -> None:
-        self.place = place
+    def __init__(self, join_order: int) -> None:
+        self.join_order = join_order
         """The join order of the process, which breaks ties."""
         self.counts: dict[str, int] = {}
         """The number of tasks of each member."""
@@ -53,20 +53,20 @@ class _Process:
     def load(self) -> float:
         return len(self.tasks) / len(self.counts)
 
-    def give(self, member_id: str, task: Task) -> int:
+    def add_task(self, member_id: str, task: Task) -> int:
         """Assign a task to a member and return the member's new task count."""
         self.tasks.add(task)
         self.counts[member_id] += 1
         self._by_load = None
         return self.counts[member_id]
 
-    def give_to_least(self, task: Task) -> str:
+    def add_to_least_loaded(self, task: Task) -> str:
         """Assign a task to the member with the fewest tasks and return its member ID."""
         if self._by_load is None:
-            self._by_load = [(count, place, name) for place, (name, count) in enumerate(self.counts.items())]
+            self._by_load = [(count, join_order, name) for join_order, (name, count) in enumerate(self.counts.items())]
             heapq.heapify(self._by_load)
-        count, place, member_id = self._by_load[0]
-        heapq.heapreplace(self._by_load, (count + 1, place, member_id))
+        count, join_order, member_id = self._by_load[0]
+        heapq.heapreplace(self._by_load, (count + 1, join_order, member_id))
         self.tasks.add(task)
         self.counts[member_id] = count + 1
         return member_id
@@ -78,64 +78,64 @@ class _Quota:
     def __init__(self, tasks: int, members: int) -> None:
         self._tasks = tasks
         self._members = members
-        self.each = -(-tasks // members)
+        self.limit = -(-tasks // members)
 
-    def has_now(self, count: int) -> None:
+    def update(self, count: int) -> None:
         """Take note of a member's new task count. A member that has reached the quota is no longer counted."""
-        if count == self.each:
+        if count == self.limit:
             self._members -= 1
             self._tasks -= count
-            self.each = -(-self._tasks // self._members) if self._members else 0
+            self.limit = -(-self._tasks // self._members) if self._members else 0
 
 
-def assign(work: Work, members: Mapping[str, Worker]) -> Generator[None, None, dict[str, Target]]:
+def assign(work: TaskSpec, members: Mapping[str, StreamsMemberSpec]) -> Generator[None, None, dict[str, Target]]:
     """Return the target assignment of every member. `members` must not be empty."""
-    return (yield from _Assigning(work, members).assign())
+    return (yield from _StickyAssignor(work, members).assign())
 
 
-class _Assigning:
-    def __init__(self, work: Work, members: Mapping[str, Worker]) -> None:
+class _StickyAssignor:
+    def __init__(self, work: TaskSpec, members: Mapping[str, StreamsMemberSpec]) -> None:
         self._work = work
         self._members = members
         self._processes: dict[str, _Process] = {}
-        self._had: dict[Task, str] = {}
-        self._had_copy: dict[Task, list[str]] = {}
+        self._previous_active: dict[Task, str] = {}
+        self._previous_standbys: dict[Task, list[str]] = {}
         for member_id, member in members.items():
             process = self._processes.setdefault(member.process_id, _Process(len(self._processes)))
             process.counts[member_id] = 0
         active = sum(work.task_counts.values())
-        copies = work.standbys * sum(work.task_counts[name] for name in work.stateful)
+        standby_count = work.standbys * sum(work.task_counts[name] for name in work.stateful)
         self._active_quota = _Quota(active, len(members))
-        self._quota = _Quota(active + copies, len(members))
+        self._quota = _Quota(active + standby_count, len(members))
         self._active: dict[str, dict[str, list[int]]] = {member_id: {} for member_id in members}
         self._standby: dict[str, dict[str, list[int]]] = {member_id: {} for member_id in members}
         self._steps = 0
 
     def assign(self) -> Generator[None, None, dict[str, Target]]:
         """Assign the active tasks, then the standby tasks."""
-        yield from self._look_back()
+        yield from self._index_previous_owners()
         yield from self._assign_active()
         if self._work.standbys:
-            yield from self._assign_copies()
+            yield from self._assign_standbys()
         targets = {}
         for member_id in self._members:
             active, standby = self._active[member_id], self._standby[member_id]
             targets[member_id] = Target(ordered(active), ordered(standby))
-            if self._is_due(1 + sum(map(len, (*active.values(), *standby.values())))):
+            if self._should_yield(1 + sum(map(len, (*active.values(), *standby.values())))):
                 yield
         return targets
 
-    def _look_back(self) -> Generator[None, None, None]:
+    def _index_previous_owners(self) -> Generator[None, None, None]:
         """Index the previous owners of active and standby tasks."""
         for member_id, member in self._members.items():
             for name, partitions in member.target.active.items():
-                self._had.update(((name, partition), member_id) for partition in partitions)
-                if self._is_due(len(partitions)):
+                self._previous_active.update(((name, partition), member_id) for partition in partitions)
+                if self._should_yield(len(partitions)):
                     yield
             for name, partitions in member.target.standby.items():
                 for partition in partitions:
-                    self._had_copy.setdefault((name, partition), []).append(member_id)
-                if self._is_due(len(partitions)):
+                    self._previous_standbys.setdefault((name, partition), []).append(member_id)
+                if self._should_yield(len(partitions)):
                     yield
 
     def _by_partition(self, names: Collection[str]) -> Iterator[Task]:
@@ -144,10 +144,10 @@ class _Assigning:
         for partition in range(max((count for _, count in counts), default=0)):
             yield from ((name, partition) for name, count in counts if partition < count)
 
-    def _by_name(self, some: Collection[Task]) -> Iterator[Task]:
+    def _by_name(self, task_set: Collection[Task]) -> Iterator[Task]:
         """Yield the given tasks ordered by subtopology first, then by partition."""
         for name in sorted(self._work.task_counts):
-            yield from ((name, p) for p in range(self._work.task_counts[name]) if (name, p) in some)
+            yield from ((name, p) for p in range(self._work.task_counts[name]) if (name, p) in task_set)
 
     def _process_of(self, member_id: str) -> _Process:
         return self._processes[self._members[member_id].process_id]
@@ -155,7 +155,7 @@ class _Assigning:
     def _count(self, member_id: str) -> int:
         return self._process_of(member_id).counts[member_id]
 
-    def _is_due(self, steps: int = 1) -> bool:
+    def _should_yield(self, steps: int = 1) -> bool:
         """Count steps and return whether it is time to yield."""
         self._steps += steps
         if self._steps < STEPS_BETWEEN_YIELDS:
@@ -164,70 +164,74 @@ class _Assigning:
         return True
 
     def _assign_active(self) -> Generator[None, None, None]:
-        left = []
+        unassigned = []
         for task in self._by_partition(self._work.task_counts):
-            if self._is_due():
+            if self._should_yield():
                 yield
-            member_id = self._had.get(task)
-            if member_id is not None and self._count(member_id) < self._active_quota.each:
-                self._give(member_id, task, self._active)
+            member_id = self._previous_active.get(task)
+            if member_id is not None and self._count(member_id) < self._active_quota.limit:
+                self._assign(member_id, task, self._active)
             else:
-                left.append(task)
-        rest = set()
-        for task in left:
-            if self._is_due():
+                unassigned.append(task)
+        remaining = set()
+        for task in unassigned:
+            if self._should_yield():
                 yield
-            found = self._least_loaded(self._had_copy.get(task, ()))
-            if found is not None and self._count(found) < self._active_quota.each:
-                self._give(found, task, self._active)
+            candidate = self._least_loaded(self._previous_standbys.get(task, ()))
+            if candidate is not None and self._count(candidate) < self._active_quota.limit:
+                self._assign(candidate, task, self._active)
             else:
-                rest.add(task)
+                remaining.add(task)
         by_load = self._by_load()
-        for task in self._by_name(rest):
-            if self._is_due():
+        for task in self._by_name(remaining):
+            if self._should_yield():
                 yield
             process = by_load[0][2]
-            member_id = process.give_to_least(task)
-            heapq.heapreplace(by_load, (process.load, process.place, process))
-            self._note(member_id, task, self._active)
+            member_id = process.add_to_least_loaded(task)
+            heapq.heapreplace(by_load, (process.load, process.join_order, process))
+            self._record(member_id, task, self._active)
 
-    def _assign_copies(self) -> Generator[None, None, None]:
-        left: dict[Task, int] = {}
+    def _assign_standbys(self) -> Generator[None, None, None]:
+        unassigned: dict[Task, int] = {}
         for task in self._by_partition(self._work.stateful):
-            if self._is_due():
+            if self._should_yield():
                 yield
             missing = self._work.standbys
             while missing:
-                member_id = self._who_knows(task)
+                member_id = self._previous_owner_for_standby(task)
                 if member_id is None:
                     break
-                self._give(member_id, task, self._standby)
+                self._assign(member_id, task, self._standby)
                 missing -= 1
             if missing:
-                left[task] = missing
+                unassigned[task] = missing
         by_load = self._by_load()
-        for task in (task for some in self._by_name(left) for task in (some,) * left[some]):
-            if self._is_due():
+        for task in (
+            task
+            for unassigned_task in self._by_name(unassigned)
+            for task in (unassigned_task,) * unassigned[unassigned_task]
+        ):
+            if self._should_yield():
                 yield
-            passed = []
+            skipped = []
             while by_load and task in by_load[0][2].tasks:
-                passed.append(heapq.heappop(by_load))
+                skipped.append(heapq.heappop(by_load))
             if by_load:
                 process = by_load[0][2]
-                member_id = process.give_to_least(task)
-                heapq.heapreplace(by_load, (process.load, process.place, process))
-                self._note(member_id, task, self._standby)
-            for entry in passed:
+                member_id = process.add_to_least_loaded(task)
+                heapq.heapreplace(by_load, (process.load, process.join_order, process))
+                self._record(member_id, task, self._standby)
+            for entry in skipped:
                 heapq.heappush(by_load, entry)
 
-    def _who_knows(self, task: Task) -> str | None:
+    def _previous_owner_for_standby(self, task: Task) -> str | None:
         """Return a previous active or standby owner of the task that can take a standby replica, if there is one."""
-        had = self._had.get(task)
-        for member_id in (had, self._least_loaded(self._had_copy.get(task, ()), task)):
+        previous_owner = self._previous_active.get(task)
+        for member_id in (previous_owner, self._least_loaded(self._previous_standbys.get(task, ()), task)):
             if (
                 member_id is not None
                 and task not in self._process_of(member_id).tasks
-                and self._count(member_id) < self._quota.each
+                and self._count(member_id) < self._quota.limit
             ):
                 return member_id
         return None
@@ -241,17 +245,17 @@ class _Assigning:
         )
 
     def _by_load(self) -> list[tuple[float, int, _Process]]:
-        entries = [(process.load, process.place, process) for process in self._processes.values()]
+        entries = [(process.load, process.join_order, process) for process in self._processes.values()]
         heapq.heapify(entries)
         return entries
 
-    def _give(self, member_id: str, task: Task, to: dict[str, dict[str, list[int]]]) -> None:
-        self._process_of(member_id).give(member_id, task)
-        self._note(member_id, task, to)
+    def _assign(self, member_id: str, task: Task, assignment: dict[str, dict[str, list[int]]]) -> None:
+        self._process_of(member_id).add_task(member_id, task)
+        self._record(member_id, task, assignment)
 
-    def _note(self, member_id: str, task: Task, to: dict[str, dict[str, list[int]]]) -> None:
+    def _record(self, member_id: str, task: Task, assignment: dict[str, dict[str, list[int]]]) -> None:
         count = self._count(member_id)
-        if to is self._active:
-            self._active_quota.has_now(count)
-        self._quota.has_now(count)
-        to[member_id].setdefault(task[0], []).append(task[1])
+        if assignment is self._active:
+            self._active_quota.update(count)
+        self._quota.update(count)
+        assignment[member_id].setdefault(task[0], []).append(task[1])

@@ -23,7 +23,7 @@ _Subtopology = _Described.Topology.Subtopology
 _Endpoints = StreamsGroupHeartbeatResponse.EndpointToPartitions
 
 
-def described(group: StreamsGroup) -> StreamsGroupDescribeResponse.Group:
+def describe_group(group: StreamsGroup) -> StreamsGroupDescribeResponse.Group:
     """Return the StreamsGroupDescribe result for one group."""
     return _Described(
         error_code=ErrorCode.NONE,
@@ -36,7 +36,7 @@ def described(group: StreamsGroup) -> StreamsGroupDescribeResponse.Group:
     )
 
 
-def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> StreamsGroupDescribeResponse.Group:
+def describe_error(group_id: str, error: ErrorCode, message: str | None = None) -> StreamsGroupDescribeResponse.Group:
     """Return the StreamsGroupDescribe error result for one group."""
     return _Described(
         error_code=error,
@@ -57,7 +57,7 @@ def _topology(group: StreamsGroup, topology: Topology) -> _Described.Topology:
     return _Described.Topology(epoch=topology.epoch, subtopologies=subtopologies)
 
 
-def _subtopology(found: Subtopology, counts: Mapping[str, int]) -> _Subtopology:
+def _subtopology(subtopology: Subtopology, counts: Mapping[str, int]) -> _Subtopology:
     def infos(topics: Iterable[Subtopology.TopicInfo]) -> list[_Subtopology.TopicInfo]:
         return [
             _Subtopology.TopicInfo(
@@ -70,11 +70,11 @@ def _subtopology(found: Subtopology, counts: Mapping[str, int]) -> _Subtopology:
         ]
 
     return _Subtopology(
-        subtopology_id=found.subtopology_id,
-        source_topics=sorted(found.source_topics),
-        repartition_sink_topics=sorted(found.repartition_sink_topics),
-        state_changelog_topics=infos(found.state_changelog_topics),
-        repartition_source_topics=infos(found.repartition_source_topics),
+        subtopology_id=subtopology.subtopology_id,
+        source_topics=sorted(subtopology.source_topics),
+        repartition_sink_topics=sorted(subtopology.repartition_sink_topics),
+        state_changelog_topics=infos(subtopology.state_changelog_topics),
+        repartition_source_topics=infos(subtopology.repartition_source_topics),
     )
 
 
@@ -116,16 +116,16 @@ def _assignment(target: Target) -> _Member.Assignment:
 
 def endpoints(group: StreamsGroup, topology: Topology, changed: StreamsMember, metadata: Metadata) -> list[_Endpoints]:
     """Return the partitions behind each member's endpoint, using `changed` as the new state of one member."""
-    found = []
+    results = []
     for member in group.members.values():
         if member.endpoint is not None and member.member_id != changed.member_id:
-            known = group.endpoints.get(member.member_id)
-            if known is None:
-                known = group.endpoints[member.member_id] = _endpoint(topology, member, metadata)
-            found.append(known)
+            cached = group.endpoints.get(member.member_id)
+            if cached is None:
+                cached = group.endpoints[member.member_id] = _endpoint(topology, member, metadata)
+            results.append(cached)
     if changed.endpoint is not None:
-        found.append(_endpoint(topology, changed, metadata))
-    return found
+        results.append(_endpoint(topology, changed, metadata))
+    return results
 
 
 def _endpoint(topology: Topology, member: StreamsMember, metadata: Metadata) -> _Endpoints:
@@ -145,7 +145,7 @@ def _partitions(topology: Topology, tasks: Tasks, metadata: Metadata) -> Iterato
         if subtopology is None:
             continue
         for topic in (*subtopology.source_topics, *(info.name for info in subtopology.repartition_source_topics)):
-            known = metadata.topic(topic)
-            there = [] if known is None else [p for p in partitions if p < known.partition_count]
-            if there:
-                yield _Endpoints.TopicPartition(topic=topic, partitions=there)
+            topic_metadata = metadata.topic(topic)
+            existing = [] if topic_metadata is None else [p for p in partitions if p < topic_metadata.partition_count]
+            if existing:
+                yield _Endpoints.TopicPartition(topic=topic, partitions=existing)

@@ -24,7 +24,7 @@ from blumfeld.protocol.messages import offsets_log as log
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.group.modern.group import Assignment
-    from blumfeld.coordinator.group.streams.topics import Configured
+    from blumfeld.coordinator.group.streams.topics import ConfiguredTopology
     from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
     from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatResponse
@@ -50,9 +50,9 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         self.assigned_configs: Mapping[str, str] = {}
         """The assignment configs as of the current group epoch."""
         self.active: dict[tuple[str, int], str] = {}
-        self.copies: dict[tuple[str, int], set[str]] = {}
+        self.standby_owners: dict[tuple[str, int], set[str]] = {}
         """The members that have each task as a standby or warm-up task."""
-        self.configured: Configured | None = None
+        self.configured: ConfiguredTopology | None = None
         """The topology matched against the cluster's topics, or None if that has not been computed yet."""
         self.shutdown_requested_by: str | None = None
         self.endpoint_epoch = 0
@@ -75,7 +75,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
     def is_subscribed_to(self, topic: str) -> bool:
         return bool(self.members) and self.topology is not None and topic in self.topology.readers
 
-    def commit_refusal(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
+    def validate_offset_commit(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
         epoch = request.generation_id_or_member_epoch
         if epoch < 0 and not self.members:
             return ErrorCode.NONE
@@ -86,23 +86,25 @@ class StreamsGroup(ModernGroup[StreamsMember]):
             return ErrorCode.UNKNOWN_MEMBER_ID
         if not in_transaction and version < FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS:
             return ErrorCode.UNSUPPORTED_VERSION
-        if epoch == member.member_epoch or (epoch < member.member_epoch and self._had_all(member, request, epoch)):
+        if epoch == member.member_epoch or (
+            epoch < member.member_epoch and self._owned_all_since(member, request, epoch)
+        ):
             return ErrorCode.NONE
         return ErrorCode.ILLEGAL_GENERATION if in_transaction else ErrorCode.STALE_MEMBER_EPOCH
 
-    def _had_all(self, member: StreamsMember, request: OffsetCommitRequest, epoch: int) -> bool:
+    def _owned_all_since(self, member: StreamsMember, request: OffsetCommitRequest, epoch: int) -> bool:
         """Return whether the member has owned the task of each partition since `epoch` or earlier (KIP-1251)."""
         readers = {} if self.topology is None else self.topology.readers
         for topic in request.topics:
             name = readers.get(topic.name, "")
             owned, revoking = member.owned.active.get(name, {}), member.revoking.active.get(name, {})
             for partition in topic.partitions:
-                since = owned.get(partition.partition_index, revoking.get(partition.partition_index))
-                if since is None or epoch < since:
+                assigned_epoch = owned.get(partition.partition_index, revoking.get(partition.partition_index))
+                if assigned_epoch is None or epoch < assigned_epoch:
                     return False
         return True
 
-    def fetch_refusal(self, member_id: str | None, member_epoch: int) -> ErrorCode:
+    def validate_offset_fetch(self, member_id: str | None, member_epoch: int) -> ErrorCode:
         if member_id is None and member_epoch < 0:
             return ErrorCode.NONE
         member = self.members.get(member_id or "")
@@ -129,7 +131,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
             self.validated_epoch,
             self.assigned_configs,
             self.active,
-            self.copies,
+            self.standby_owners,
         )
 
     # --- Queries ---
@@ -148,12 +150,12 @@ class StreamsGroup(ModernGroup[StreamsMember]):
     def is_in_process(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
         """Return whether another member of the same process has the task in any role."""
         task, own_id = (subtopology, partition), member.member_id
-        holder = self.active.get(task, own_id)
-        if holder != own_id and self.members[holder].process_id == member.process_id:
+        owner = self.active.get(task, own_id)
+        if owner != own_id and self.members[owner].process_id == member.process_id:
             return True
-        copies = self.copies.get(task)
-        return copies is not None and any(
-            self.members[holder].process_id == member.process_id for holder in copies if holder != own_id
+        owners = self.standby_owners.get(task)
+        return owners is not None and any(
+            self.members[owner].process_id == member.process_id for owner in owners if owner != own_id
         )
 
     # --- Replay ---
@@ -164,10 +166,10 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         for owned in (member.owned, member.revoking):
             for name, partitions in owned.active.items():
                 self.active.update(((name, partition), member.member_id) for partition in partitions)
-            for copies in (owned.standby, owned.warmup):
-                for name, some in copies.items():
-                    for partition in some:
-                        self.copies.setdefault((name, partition), set()).add(member.member_id)
+            for replica_tasks in (owned.standby, owned.warmup):
+                for name, indexes in replica_tasks.items():
+                    for partition in indexes:
+                        self.standby_owners.setdefault((name, partition), set()).add(member.member_id)
         return before
 
     def remove_member(self, member_id: str) -> StreamsMember | None:
@@ -187,13 +189,13 @@ class StreamsGroup(ModernGroup[StreamsMember]):
                 for partition in partitions:
                     if self.active.get((name, partition)) == member.member_id:
                         del self.active[name, partition]
-            for copies in (owned.standby, owned.warmup):
-                for name, some in copies.items():
-                    for partition in some:
-                        holders = self.copies.get((name, partition), set())
-                        holders.discard(member.member_id)
-                        if not holders:
-                            self.copies.pop((name, partition), None)
+            for replica_tasks in (owned.standby, owned.warmup):
+                for name, indexes in replica_tasks.items():
+                    for partition in indexes:
+                        owners = self.standby_owners.get((name, partition), set())
+                        owners.discard(member.member_id)
+                        if not owners:
+                            self.standby_owners.pop((name, partition), None)
 
     def _replay_epoch(self, _: log.StreamsGroupMetadataKey, value: log.StreamsGroupMetadataValue | None) -> None:
         assert value is not None, "group tombstones are handled by ModernGroups.replay"

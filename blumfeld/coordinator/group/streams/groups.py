@@ -14,13 +14,13 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.group.modern.assigning import Assigner
+from blumfeld.coordinator.group.modern.assigning import TargetAssignmentBuilder
 from blumfeld.coordinator.group.modern.groups import RETRY_MS, ModernGroups
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.group.records import group_tombstone
 from blumfeld.coordinator.group.streams import records
 from blumfeld.coordinator.group.streams.assigning import Assignments
-from blumfeld.coordinator.group.streams.describing import described, endpoints, undescribed
+from blumfeld.coordinator.group.streams.describing import describe_error, describe_group, endpoints
 from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.group.streams.member import (
     JOINING_EPOCH,
@@ -32,10 +32,10 @@ from blumfeld.coordinator.group.streams.member import (
 from blumfeld.coordinator.group.streams.reconciling import reconciled
 from blumfeld.coordinator.group.streams.statuses import Status, StatusCode, status
 from blumfeld.coordinator.group.streams.tasks import NOTHING, Target, tasks
-from blumfeld.coordinator.group.streams.topics import Configured, NewTopic, configure
+from blumfeld.coordinator.group.streams.topics import ConfiguredTopology, NewTopic, configure
 from blumfeld.coordinator.group.streams.topology import Topology
 from blumfeld.coordinator.runtime.decision import NOTHING as NOTHING_TO_DO
-from blumfeld.coordinator.runtime.decision import Answer, Decision, LogRecord, Ticket
+from blumfeld.coordinator.runtime.decision import Completion, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatResponse, TaskIds
 
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from blumfeld.coordinator.group.member import Client
-    from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.group.modern.kind import GroupShardState
     from blumfeld.coordinator.group.streams.tasks import Tasks
     from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeResponse
     from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
@@ -53,16 +53,16 @@ _log = logging.getLogger(__name__)
 KIND = StreamsGroup.KIND
 
 
-class Beat(NamedTuple):
+class HeartbeatResult(NamedTuple):
     """A heartbeat response, with the internal topics that must be created for the group."""
 
     response: StreamsGroupHeartbeatResponse
     missing: Sequence[NewTopic] = ()
 
 
-def refused_beat(error: ErrorCode, message: str | None = None) -> Beat:
+def heartbeat_error(error: ErrorCode, message: str | None = None) -> HeartbeatResult:
     """Return a heartbeat result with an error response."""
-    return Beat(
+    return HeartbeatResult(
         StreamsGroupHeartbeatResponse(
             error_code=error, error_message=message, member_id="", member_epoch=0, heartbeat_interval_ms=0, status=[]
         )
@@ -72,29 +72,33 @@ def refused_beat(error: ErrorCode, message: str | None = None) -> Beat:
 class StreamsGroups(ModernGroups[StreamsGroup]):
     """The request handlers and timers for the streams groups of one shard."""
 
-    def __init__(self, partition: Partition) -> None:
-        super().__init__(partition, StreamsGroup)
-        self._timers = partition.timers
-        self._assignments = Assignments(partition)
-        self._assigner: Assigner[StreamsGroup] = Assigner(KIND, self._assignments, partition.timers)
-        self._gathering: set[str] = set()
+    def __init__(self, shard: GroupShardState) -> None:
+        super().__init__(shard, StreamsGroup)
+        self._timers = shard.timers
+        self._assignments = Assignments(shard)
+        self._assigner: TargetAssignmentBuilder[StreamsGroup] = TargetAssignmentBuilder(
+            KIND, self._assignments, shard.timers
+        )
+        self._in_initial_delay: set[str] = set()
         """The groups that are in their initial rebalance delay."""
 
     # --- StreamsGroupHeartbeat -------------------------------------------------------------------------------------
 
     def heartbeat(self, request: StreamsGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int) -> Decision:
         """Handle a StreamsGroupHeartbeat request. The response is sent once all earlier writes are committed."""
-        settled = self._settled(request, client)
-        if settled is not None:
-            return Decision(answers=[Answer(ticket, Beat(settled))], settled=True)
+        fast_response = self._fast_heartbeat(request, client)
+        if fast_response is not None:
+            return Decision(responses=[Completion(ticket, HeartbeatResult(fast_response))], await_commit=True)
         try:
             if request.member_epoch == LEAVING_EPOCH:
                 return self._leave(request, ticket)
-            return self._go_on(request, client, ticket, now_ms)
-        except Refused as refused:
-            return Decision(answers=[Answer(ticket, refused_beat(refused.error, refused.message))])
+            return self._handle_heartbeat(request, client, ticket, now_ms)
+        except RequestRejected as rejection:
+            return Decision(responses=[Completion(ticket, heartbeat_error(rejection.error, rejection.message))])
 
-    def _settled(self, request: StreamsGroupHeartbeatRequest, client: Client) -> StreamsGroupHeartbeatResponse | None:
+    def _fast_heartbeat(
+        self, request: StreamsGroupHeartbeatRequest, client: Client
+    ) -> StreamsGroupHeartbeatResponse | None:
         """Return the response to a heartbeat that changes nothing, or None if the request needs full processing."""
         group = self.group(request.group_id)
         member = None if group is None else group.members.get(request.member_id)
@@ -114,7 +118,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             or request.endpoint_information_epoch != group.endpoint_epoch
             or member.client_id != client.client_id
             or member.client_host != client.host
-            or group.has_metadata_changed
+            or group.needs_metadata_refresh
             or group.configured is None
             or not group.configured.is_ready
             or group.shutdown_requested_by is not None
@@ -123,7 +127,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             or group.assigned_configs != self._assignments.configs(group.group_id)
         ):
             return None
-        self._hear_of(group.group_id, member.member_id)
+        self._renew_session(group.group_id, member.member_id)
         return self._response(group, member, [])
 
     def _response(
@@ -133,17 +137,19 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             error_code=ErrorCode.NONE,
             member_id=member.member_id,
             member_epoch=member.member_epoch,
-            heartbeat_interval_ms=self._partition.setting(group.group_id, "streams.heartbeat.interval.ms"),
+            heartbeat_interval_ms=self._shard.setting(group.group_id, "streams.heartbeat.interval.ms"),
             status=statuses,
             endpoint_information_epoch=group.endpoint_epoch,
         )
 
-    def _go_on(self, request: StreamsGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int) -> Decision:
-        joins = request.member_epoch == JOINING_EPOCH
+    def _handle_heartbeat(
+        self, request: StreamsGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int
+    ) -> Decision:
+        is_joining = request.member_epoch == JOINING_EPOCH
         to_write: list[LogRecord] = []
-        group = self._join_group(request.group_id, to_write) if joins else self.of_member(request.group_id)
-        held = _held(request)
-        before = self._member(group, request, held, may_join=joins)
+        group = self._join_group(request.group_id, to_write) if is_joining else self.get_for_member(request.group_id)
+        reported = _reported_tasks(request)
+        before = self._member(group, request, reported, may_join=is_joining)
         after = _updated(before, request, client)
         if after != before:
             to_write.append(records.member(group.group_id, after))
@@ -157,27 +163,27 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             statuses.append(status(StatusCode.STALE_TOPOLOGY, text))
         configured, epoch = self._new_epoch(group, topology, to_write, has_member_changed=after != before)
         if configured.is_ready:
-            _check_tasks(configured, held)
+            _check_tasks(configured, reported)
         if not group.members:
-            self._gather(group.group_id)
+            self._start_initial_delay(group.group_id)
         target_epoch, target = self._target(group, epoch, after, now_ms, to_write, statuses)
-        described, after = after, reconciled(after, target_epoch, target, group, held)
+        described, after = after, reconciled(after, target_epoch, target, group, reported)
         if after != described:
             to_write.append(records.current(group.group_id, after))
         if request.shutdown_application and group.shutdown_requested_by is None:
             _log.info("Member %s requested the shutdown of all members of group %s", after.member_id, group.group_id)
             group.shutdown_requested_by = after.member_id
         has_new_tasks = after.owned != before.owned
-        if (joins or has_new_tasks) and after.endpoint is not None:
+        if (is_joining or has_new_tasks) and after.endpoint is not None:
             group.endpoint_epoch += 1
         response = self._response(group, after, statuses)
         if self.group(group.group_id) is None:
             response.endpoint_information_epoch = 0  # Replay creates the group with an endpoint epoch of 0.
-        is_behind = request.member_epoch != before.member_epoch or held not in (None, after.owned.without_epochs())
-        if joins or has_new_tasks or is_behind:
-            _tell_tasks(response, after.owned.without_epochs())
+        is_behind = request.member_epoch != before.member_epoch or reported not in (None, after.owned.without_epochs())
+        if is_joining or has_new_tasks or is_behind:
+            _set_tasks(response, after.owned.without_epochs())
         if request.endpoint_information_epoch != group.endpoint_epoch:
-            response.partitions_by_user_endpoint = endpoints(group, topology, after, self._partition.metadata)
+            response.partitions_by_user_endpoint = endpoints(group, topology, after, self._shard.metadata)
         if configured.problem is not None:
             statuses.append(status(*configured.problem))
         if group.shutdown_requested_by is not None:
@@ -187,84 +193,84 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             )
             statuses.append(status(StatusCode.SHUTDOWN_APPLICATION, text))
 
-        def heard() -> Decision:
-            self._hear_of(group.group_id, after.member_id)
+        def start_timers() -> Decision:
+            self._renew_session(group.group_id, after.member_id)
             if after.revoking is not before.revoking:
                 self._await_revocation(group.group_id, after)
             return NOTHING_TO_DO
 
-        beat = Answer(ticket, Beat(response, configured.missing))
+        completion = Completion(ticket, HeartbeatResult(response, configured.missing))
         if to_write:
-            return Decision(to_write, [beat], then=heard)
-        heard()
-        return Decision(answers=[beat], settled=True)
+            return Decision(to_write, [completion], then=start_timers)
+        start_timers()
+        return Decision(responses=[completion], await_commit=True)
 
     def _join_group(self, group_id: str, to_write: list[LogRecord]) -> StreamsGroup:
         """Return the group to join. A new group is created if none exists or only an empty classic group does."""
         group = self.group(group_id)
         if group is not None:
             return group
-        classic = self._partition.classic.get(group_id)
-        if group_id in self._partition.modern or (classic is not None and classic.members):
-            raise self.of_another_kind(group_id)
+        classic = self._shard.classic.get(group_id)
+        if group_id in self._shard.modern or (classic is not None and classic.members):
+            raise self.wrong_type_error(group_id)
         if classic is not None:
             to_write.append(group_tombstone(group_id))
         return StreamsGroup(group_id)
 
     def _member(
-        self, group: StreamsGroup, request: StreamsGroupHeartbeatRequest, held: Target | None, *, may_join: bool
+        self, group: StreamsGroup, request: StreamsGroupHeartbeatRequest, reported: Target | None, *, may_join: bool
     ) -> StreamsMember:
         """Validate the member ID and epoch, and return the member's state before this request."""
         member = group.members.get(request.member_id)
         if may_join:
-            if member is None and len(group.members) >= self._partition.config.streams_max_size:
+            if member is None and len(group.members) >= self._shard.config.streams_max_size:
                 text = f"Group {group.group_id} has reached its maximum size (group.streams.max.size)."
-                raise Refused(ErrorCode.GROUP_MAX_SIZE_REACHED, text)
+                raise RequestRejected(ErrorCode.GROUP_MAX_SIZE_REACHED, text)
             return member or StreamsMember(request.member_id)
         if member is None:
             text = f"Member {request.member_id} is not a member of group {group.group_id}."
-            raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, text)
-        _check_epoch(member, request.member_epoch, held)
+            raise RequestRejected(ErrorCode.UNKNOWN_MEMBER_ID, text)
+        _check_epoch(member, request.member_epoch, reported)
         return member
 
     # --- Epochs and target assignments ---
 
     def _new_epoch(
         self, group: StreamsGroup, topology: Topology, to_write: list[LogRecord], *, has_member_changed: bool
-    ) -> tuple[Configured, int]:
+    ) -> tuple[ConfiguredTopology, int]:
         """Return the configured topology and the group epoch, bumped if a member, topic or config has changed."""
-        digest = group.metadata_hash
+        metadata_hash = group.metadata_hash
         configured = group.configured
-        if configured is None or group.has_metadata_changed or group.topology is None:
-            configured = group.configured = configure(topology, self._partition.metadata)
+        if configured is None or group.needs_metadata_refresh or group.topology is None:
+            configured = group.configured = configure(topology, self._shard.metadata)
             group.endpoints.clear()
-            digest = self._partition.hashes.of_topics(topology.topics)
+            metadata_hash = self._shard.hashes.of_topics(topology.topics)
         validated_epoch = topology.epoch if configured.is_ready else -1
         configs = self._assignments.configs(group.group_id)
-        rises = (
+        bumps_epoch = (
             has_member_changed
-            or digest != group.metadata_hash
+            or metadata_hash != group.metadata_hash
             or validated_epoch != group.validated_epoch
             or configs != group.assigned_configs
         )
-        epoch = group.epoch + rises
-        if rises:
-            to_write.append(records.group_epoch(group.group_id, epoch, digest, validated_epoch, configs))
+        epoch = group.epoch + bumps_epoch
+        if bumps_epoch:
+            to_write.append(records.group_epoch(group.group_id, epoch, metadata_hash, validated_epoch, configs))
             _log.info("Bumped the epoch of group %s to %d", group.group_id, epoch)
-            why = (
+            reason = (
                 "a member joined or changed its metadata"
                 if has_member_changed
                 else "the group's topics or configs changed"
             )
-            self._partition.config.causes.note(group.group_id, why)
-        group.metadata_was_looked_at(epoch)
+            self._shard.config.causes.record(group.group_id, reason)
+        group.mark_metadata_refreshed(epoch)
         return configured, epoch
 
-    def _gather(self, group_id: str) -> None:
+    def _start_initial_delay(self, group_id: str) -> None:
         """Start the initial rebalance delay of a previously empty group."""
-        delay_ms = self._partition.setting(group_id, "streams.initial.rebalance.delay.ms")
-        if delay_ms > 0 and group_id not in self._gathering:
-            self._gathering.add(group_id)
+        delay_ms = self._shard.setting(group_id, "streams.initial.rebalance.delay.ms")
+        if delay_ms > 0 and group_id not in self._in_initial_delay:
+            self._in_initial_delay.add(group_id)
             self._timers.schedule((KIND, "gather", group_id), delay_ms)
 
     def _target(
@@ -277,44 +283,44 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         statuses: list[Status],
     ) -> tuple[int, Target]:
         """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
-        if group.group_id in self._gathering:
-            why = "The assignment is delayed to let more members join (streams.initial.rebalance.delay.ms)."
-            statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, why))
+        if group.group_id in self._in_initial_delay:
+            reason = "The assignment is delayed to let more members join (streams.initial.rebalance.delay.ms)."
+            statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, reason))
             return group.assignment_epoch, group.target_of(member.member_id)
         if group.assignment_epoch < epoch:
-            made = None
+            computed = None
             if self._may_assign(group, now_ms):
                 members = {**group.members, member.member_id: member}
-                made = self._assigner.make(group, epoch, members, now_ms)
-            if made is not None:
-                to_write += made.records
-                targets: Mapping[str, object] = made.targets
+                computed = self._assigner.compute(group, epoch, members, now_ms)
+            if computed is not None:
+                to_write += computed.records
+                targets: Mapping[str, object] = computed.targets
                 target = targets.get(member.member_id)
                 return epoch, target if isinstance(target, Target) else NOTHING
-            why = "The assignment is delayed by streams.assignment.interval.ms or is still being computed."
-            statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, why))
+            reason = "The assignment is delayed by streams.assignment.interval.ms or is still being computed."
+            statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, reason))
         return group.assignment_epoch, group.target_of(member.member_id)
 
     def _may_assign(self, group: StreamsGroup, now_ms: int) -> bool:
-        interval_ms = self._partition.setting(group.group_id, "streams.assignment.interval.ms")
+        interval_ms = self._shard.setting(group.group_id, "streams.assignment.interval.ms")
         since = group.assignment_timestamp_ms
         return since == 0 or not 0 <= now_ms - since < interval_ms  # A future timestamp also counts as due.
 
-    def _assign_gathered(self, group: StreamsGroup | None, now_ms: int) -> Decision:
+    def _assign_after_initial_delay(self, group: StreamsGroup | None, now_ms: int) -> Decision:
         """Compute the target assignment when the initial rebalance delay ends, ahead of the next heartbeats."""
         if group is None or not group.members or group.topology is None or group.assignment_epoch >= group.epoch:
             return NOTHING_TO_DO
-        made = self._assigner.make(group, group.epoch, group.members, now_ms)
-        return NOTHING_TO_DO if made is None else Decision(made.records)
+        computed = self._assigner.compute(group, group.epoch, group.members, now_ms)
+        return NOTHING_TO_DO if computed is None else Decision(computed.records)
 
     # --- Member removal ---
 
     def _leave(self, request: StreamsGroupHeartbeatRequest, ticket: Ticket) -> Decision:
-        group = self.known(request.group_id)
+        group = self.get_or_raise(request.group_id)
         member = group.members.get(request.member_id)
         if member is None:
             text = f"Member {request.member_id} is not a member of group {group.group_id}."
-            raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, text)
+            raise RequestRejected(ErrorCode.UNKNOWN_MEMBER_ID, text)
         if request.shutdown_application and group.shutdown_requested_by is None:
             group.shutdown_requested_by = member.member_id
         response = StreamsGroupHeartbeatResponse(
@@ -324,12 +330,14 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             heartbeat_interval_ms=0,
             status=[],
         )
-        return self._fence(group, member, [Answer(ticket, Beat(response))], "it left the group")
+        return self._fence(group, member, [Completion(ticket, HeartbeatResult(response))], "it left the group")
 
-    def _fence(self, group: StreamsGroup, member: StreamsMember, answers: Iterable[Answer], why: str) -> Decision:
+    def _fence(
+        self, group: StreamsGroup, member: StreamsMember, responses: Iterable[Completion], reason: str
+    ) -> Decision:
         """Remove a member and bump the group epoch."""
-        _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, why)
-        self._partition.config.causes.note(group.group_id, f"member {member.member_id} was removed: {why}")
+        _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, reason)
+        self._shard.config.causes.record(group.group_id, f"member {member.member_id} was removed: {reason}")
         group_id, member_id = group.group_id, member.member_id
         to_write = [
             records.current_tombstone(group_id, member_id),
@@ -339,21 +347,21 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
                 group_id, group.epoch + 1, group.metadata_hash, group.validated_epoch, group.assigned_configs
             ),
         ]
-        return Decision(to_write, answers)
+        return Decision(to_write, responses)
 
     # --- StreamsGroupDescribe ---
 
     def describe(self, group_id: str) -> StreamsGroupDescribeResponse.Group:
         """Return the StreamsGroupDescribe result for one group."""
         try:
-            return described(self.known(group_id))
-        except Refused as refused:
-            return undescribed(group_id, refused.error, refused.message)
+            return describe_group(self.get_or_raise(group_id))
+        except RequestRejected as rejection:
+            return describe_error(group_id, rejection.error, rejection.message)
 
     # --- Timers, metadata and replay ---
 
-    def _hear_of(self, group_id: str, member_id: str) -> None:
-        timeout_ms = self._partition.setting(group_id, "streams.session.timeout.ms")
+    def _renew_session(self, group_id: str, member_id: str) -> None:
+        timeout_ms = self._shard.setting(group_id, "streams.session.timeout.ms")
         self._timers.schedule((KIND, "session", group_id, member_id), timeout_ms)
 
     def _await_revocation(self, group_id: str, member: StreamsMember) -> None:
@@ -368,7 +376,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         """Start the session and rebalance timers of all members after the shard has loaded."""
         for group in self.all():
             for member in group.members.values():
-                self._hear_of(group.group_id, member.member_id)
+                self._renew_session(group.group_id, member.member_id)
                 self._await_revocation(group.group_id, member)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
@@ -377,36 +385,36 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         group = self.group(group_id)
         if group is not None and group.configured is None and group.topology is not None:
             # Replaying the topology record cleared the cached value.
-            group.configured = configure(group.topology, self._partition.metadata)
+            group.configured = configure(group.topology, self._shard.metadata)
         if deadline == "assign":
-            return self._assigner.go_on(group, group_id, now_ms)
+            return self._assigner.resume(group, group_id, now_ms)
         if deadline == "gather":
-            self._gathering.discard(group_id)
-            return self._assign_gathered(group, now_ms)
+            self._in_initial_delay.discard(group_id)
+            return self._assign_after_initial_delay(group, now_ms)
         member = None if group is None else group.members.get(key[3])
         if group is None or member is None:
             return NOTHING_TO_DO
         if deadline == "rebalance" and member.state is not MemberState.UNREVOKED_TASKS:
             return NOTHING_TO_DO
         self._timers.schedule(key, RETRY_MS)  # Retry if the write fails; replaying the removal cancels this timer.
-        why = (
+        reason = (
             "its session timed out"
             if deadline == "session"
             else "it did not revoke its tasks within the rebalance timeout"
         )
-        return self._fence(group, member, [], why)
+        return self._fence(group, member, [], reason)
 
     def topics_changed(self, names: Collection[str]) -> None:
         """Mark the groups that use the changed topics for a metadata refresh on their next heartbeat."""
         for group in self.all():
             if group.topology is not None and not group.topology.topics.isdisjoint(names):
-                group.look_at_metadata()
+                group.request_metadata_refresh()
 
 
 # --- Request parsing and validation ---
 
 
-def _held(request: StreamsGroupHeartbeatRequest) -> Target | None:
+def _reported_tasks(request: StreamsGroupHeartbeatRequest) -> Target | None:
     """Return the tasks that the member reports owning, or None if they are unchanged."""
     if request.active_tasks is None or request.standby_tasks is None or request.warmup_tasks is None:
         return None
@@ -432,14 +440,14 @@ def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_wri
     """Return the group's topology, which the first member sets. Other members must send the same or an older one."""
     if request.topology is None:
         if group.topology is None:
-            raise Refused(ErrorCode.FENCED_MEMBER_EPOCH, "The group has no topology. The member must rejoin.")
+            raise RequestRejected(ErrorCode.FENCED_MEMBER_EPOCH, "The group has no topology. The member must rejoin.")
         return group.topology
-    given = Topology.of_request(request.topology)
+    requested = Topology.from_request(request.topology)
     if group.topology is None:
-        to_write.append(records.topology(group.group_id, given))
-        return given
-    if given.epoch >= group.topology.epoch and given != group.topology:
-        raise Refused(
+        to_write.append(records.topology(group.group_id, requested))
+        return requested
+    if requested.epoch >= group.topology.epoch and requested != group.topology:
+        raise RequestRejected(
             ErrorCode.INVALID_REQUEST,
             "The topology differs from the group's topology. To change it, stop all members, delete the "
             "group and restart the application.",
@@ -447,42 +455,42 @@ def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_wri
     return group.topology
 
 
-def _check_epoch(member: StreamsMember, epoch: int, held: Target | None) -> None:
+def _check_epoch(member: StreamsMember, epoch: int, reported: Target | None) -> None:
     """Reject a heartbeat with the wrong member epoch. The previous epoch is accepted if a response was lost."""
     if epoch == member.member_epoch:
         return
-    if epoch == member.previous_epoch and epoch < member.member_epoch and held is not None:
+    if epoch == member.previous_epoch and epoch < member.member_epoch and reported is not None:
         owned = member.owned.without_epochs()
-        if all(_is_part_of(some, others) for some, others in zip(held, owned, strict=True)):
+        if all(_is_subset(task_set, others) for task_set, others in zip(reported, owned, strict=True)):
             return
-    than = "greater" if epoch > member.member_epoch else "smaller"
-    raise Refused(
+    comparison = "greater" if epoch > member.member_epoch else "smaller"
+    raise RequestRejected(
         ErrorCode.FENCED_MEMBER_EPOCH,
-        f"The member epoch ({epoch}) is {than} than the epoch known to the coordinator "
+        f"The member epoch ({epoch}) is {comparison} than the epoch known to the coordinator "
         f"({member.member_epoch}). The member must revoke all its tasks and rejoin.",
     )
 
 
-def _is_part_of(some: Tasks, others: Tasks) -> bool:
-    return all(set(partitions) <= set(others.get(name, ())) for name, partitions in some.items())
+def _is_subset(task_set: Tasks, others: Tasks) -> bool:
+    return all(set(partitions) <= set(others.get(name, ())) for name, partitions in task_set.items())
 
 
-def _check_tasks(configured: Configured, held: Target | None) -> None:
+def _check_tasks(configured: ConfiguredTopology, reported: Target | None) -> None:
     """Reject a heartbeat that reports tasks that do not exist."""
-    for some in held or ():
-        for name, partitions in some.items():
+    for task_set in reported or ():
+        for name, partitions in task_set.items():
             count = configured.task_counts.get(name, 0)
             if partitions[0] < 0 or partitions[-1] >= count:
                 text = (
                     f"Subtopology {name} has {count} tasks, but the member reports owning partitions "
                     f"{list(partitions)}."
                 )
-                raise Refused(ErrorCode.INVALID_REQUEST, text)
+                raise RequestRejected(ErrorCode.INVALID_REQUEST, text)
 
 
-def _tell_tasks(response: StreamsGroupHeartbeatResponse, target: Target) -> None:
-    def ids(some: Tasks) -> list[TaskIds]:
-        return [TaskIds(subtopology_id=name, partitions=list(partitions)) for name, partitions in some.items()]
+def _set_tasks(response: StreamsGroupHeartbeatResponse, target: Target) -> None:
+    def ids(task_set: Tasks) -> list[TaskIds]:
+        return [TaskIds(subtopology_id=name, partitions=list(partitions)) for name, partitions in task_set.items()]
 
     response.active_tasks = ids(target.active)
     response.standby_tasks = ids(target.standby)

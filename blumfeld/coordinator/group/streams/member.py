@@ -81,7 +81,7 @@ class StreamsMember(NamedTuple):
 
     # --- Records ---
 
-    def described_by(self, value: StreamsGroupMemberMetadataValue) -> StreamsMember:
+    def with_metadata(self, value: StreamsGroupMemberMetadataValue) -> StreamsMember:
         """Return a copy of the member with the fields of a member metadata record."""
         endpoint = value.user_endpoint
         return self._replace(
@@ -96,7 +96,7 @@ class StreamsMember(NamedTuple):
             client_tags=tuple(sorted({tag.key: tag.value for tag in value.client_tags}.items())),
         )
 
-    def owning(self, value: StreamsGroupCurrentMemberAssignmentValue | None) -> StreamsMember:
+    def with_assignment(self, value: StreamsGroupCurrentMemberAssignmentValue | None) -> StreamsMember:
         """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
         if value is None:
             return self._replace(member_epoch=-1, previous_epoch=-1, owned=NOTHING_OWNED, revoking=NOTHING_OWNED)
@@ -117,11 +117,11 @@ class StreamsMember(NamedTuple):
 
 def _active(ids: Iterable[StreamsGroupCurrentMemberAssignmentValue.TaskIds], member_epoch: int) -> ActiveTasks:
     """Decode active tasks. Older records have no per-task epochs, so the member epoch is used."""
-    found = {}
-    for some in sorted(ids, key=lambda some: some.subtopology_id):
-        epochs = some.assignment_epochs
-        if epochs is None or len(epochs) != len(some.partitions):
-            epochs = [member_epoch] * len(some.partitions)
-        if some.partitions:
-            found[some.subtopology_id] = dict(sorted(zip(some.partitions, epochs, strict=True)))
-    return found
+    active = {}
+    for task_ids in sorted(ids, key=lambda task_ids: task_ids.subtopology_id):
+        epochs = task_ids.assignment_epochs
+        if epochs is None or len(epochs) != len(task_ids.partitions):
+            epochs = [member_epoch] * len(task_ids.partitions)
+        if task_ids.partitions:
+            active[task_ids.subtopology_id] = dict(sorted(zip(task_ids.partitions, epochs, strict=True)))
+    return active

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.group.streams.member import MemberState, StreamsMember
 from blumfeld.coordinator.group.streams.tasks import NOTHING, ActiveTasks, Owned, Target, Tasks, ordered
 from blumfeld.protocol.errors import ErrorCode
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
 
-class Holders(Protocol):
+class TaskOwners(Protocol):
     """The current owners of tasks, including members that still have to revoke them."""
 
     def is_active_elsewhere(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
@@ -34,15 +34,15 @@ class Holders(Protocol):
 
 
 class _Difference(NamedTuple):
-    keeps: dict[str, list[int]]
-    gives_up: dict[str, list[int]]
-    gets: dict[str, list[int]]
-    waits: bool
+    kept: dict[str, list[int]]
+    revoked: dict[str, list[int]]
+    added: dict[str, list[int]]
+    has_unreleased: bool
     """Whether some target tasks are not free yet."""
 
 
 def reconciled(
-    member: StreamsMember, epoch: int, target: Target, holders: Holders, held: Target | None
+    member: StreamsMember, epoch: int, target: Target, owners: TaskOwners, reported: Target | None
 ) -> StreamsMember:
     """Return the member after the next reconciliation step, or unchanged if no step is possible.
 
@@ -51,80 +51,80 @@ def reconciled(
     if member.is_reconciled_to(epoch):
         return member
     if member.state is MemberState.UNREVOKED_TASKS:
-        if held is None or held.has_any_of(member.revoking):
+        if reported is None or reported.has_any_of(member.revoking):
             return member
-        return _next_step(member, member.member_epoch + 1, epoch, target, holders, held)
+        return _next_step(member, member.member_epoch + 1, epoch, target, owners, reported)
     if member.state is MemberState.UNKNOWN:
-        if held is None or held != NOTHING:
-            raise Refused(
+        if reported is None or reported != NOTHING:
+            raise RequestRejected(
                 ErrorCode.FENCED_MEMBER_EPOCH,
                 "The member is in a state that this broker does not support. The member must revoke all "
                 "its tasks and rejoin.",
             )
-        return _next_step(member, epoch, epoch, target, holders, held)
-    return _next_step(member, member.member_epoch, epoch, target, holders, held)
+        return _next_step(member, epoch, epoch, target, owners, reported)
+    return _next_step(member, member.member_epoch, epoch, target, owners, reported)
 
 
 def _next_step(
-    member: StreamsMember, own_epoch: int, epoch: int, target: Target, holders: Holders, held: Target | None
+    member: StreamsMember, own_epoch: int, epoch: int, target: Target, owners: TaskOwners, reported: Target | None
 ) -> StreamsMember:
     owned = member.owned
 
     def is_in_process(name: str, partition: int) -> bool:
-        return holders.is_in_process(name, partition, member)
+        return owners.is_in_process(name, partition, member)
 
     def is_taken(name: str, partition: int) -> bool:
-        return holders.is_active_elsewhere(name, partition, member) or is_in_process(name, partition)
+        return owners.is_active_elsewhere(name, partition, member) or is_in_process(name, partition)
 
     active = _difference(owned.active, target.active, is_taken)
     standby = _difference(owned.standby, target.standby, is_in_process)
     warmup = _difference(owned.warmup, target.warmup, is_in_process)
-    keeps = Owned(
-        {name: {p: owned.active[name][p] for p in some} for name, some in active.keeps.items()},
-        ordered(standby.keeps),
-        ordered(warmup.keeps),
+    kept = Owned(
+        {name: {p: owned.active[name][p] for p in indexes} for name, indexes in active.kept.items()},
+        ordered(standby.kept),
+        ordered(warmup.kept),
     )
-    gives_up = Owned(
-        {name: {p: owned.active[name][p] for p in some} for name, some in active.gives_up.items()},
-        ordered(standby.gives_up),
-        ordered(warmup.gives_up),
+    revoked = Owned(
+        {name: {p: owned.active[name][p] for p in indexes} for name, indexes in active.revoked.items()},
+        ordered(standby.revoked),
+        ordered(warmup.revoked),
     )
-    if not gives_up.is_empty and (held is None or held.has_any_of(gives_up)):
-        return member.moved_to(own_epoch, MemberState.UNREVOKED_TASKS, keeps, gives_up)
-    waits = active.waits or standby.waits or warmup.waits
-    has = Owned(
-        _joined_active(keeps.active, active.gets, epoch),
-        _joined(keeps.standby, standby.gets),
-        _joined(keeps.warmup, warmup.gets),
+    if not revoked.is_empty and (reported is None or reported.has_any_of(revoked)):
+        return member.moved_to(own_epoch, MemberState.UNREVOKED_TASKS, kept, revoked)
+    has_unreleased = active.has_unreleased or standby.has_unreleased or warmup.has_unreleased
+    current = Owned(
+        _merge_active(kept.active, active.added, epoch),
+        _merge(kept.standby, standby.added),
+        _merge(kept.warmup, warmup.added),
     )
-    return member.moved_to(epoch, MemberState.UNRELEASED_TASKS if waits else MemberState.STABLE, has)
+    return member.moved_to(epoch, MemberState.UNRELEASED_TASKS if has_unreleased else MemberState.STABLE, current)
 
 
 def _difference(owned: Mapping[str, Iterable[int]], target: Tasks, is_taken: Callable[[str, int], bool]) -> _Difference:
-    keeps: dict[str, list[int]] = {}
-    gives_up: dict[str, list[int]] = {}
-    gets: dict[str, list[int]] = {}
-    waits = False
+    kept: dict[str, list[int]] = {}
+    revoked: dict[str, list[int]] = {}
+    added: dict[str, list[int]] = {}
+    has_unreleased = False
     for name in sorted({*owned, *target}):
-        has, wanted = frozenset(owned.get(name, ())), frozenset(target.get(name, ()))
-        if has & wanted:
-            keeps[name] = sorted(has & wanted)
-        if has - wanted:
-            gives_up[name] = sorted(has - wanted)
-        free = [partition for partition in sorted(wanted - has) if not is_taken(name, partition)]
-        waits = waits or len(free) < len(wanted - has)
+        current, targeted = frozenset(owned.get(name, ())), frozenset(target.get(name, ()))
+        if current & targeted:
+            kept[name] = sorted(current & targeted)
+        if current - targeted:
+            revoked[name] = sorted(current - targeted)
+        free = [partition for partition in sorted(targeted - current) if not is_taken(name, partition)]
+        has_unreleased = has_unreleased or len(free) < len(targeted - current)
         if free:
-            gets[name] = free
-    return _Difference(keeps, gives_up, gets, waits)
+            added[name] = free
+    return _Difference(kept, revoked, added, has_unreleased)
 
 
-def _joined_active(keeps: ActiveTasks, gets: Mapping[str, list[int]], epoch: int) -> ActiveTasks:
+def _merge_active(kept: ActiveTasks, added: Mapping[str, list[int]], epoch: int) -> ActiveTasks:
     """Merge kept and new active tasks. The new tasks get `epoch` as their assignment epoch."""
     return {
-        name: dict(sorted((*keeps.get(name, {}).items(), *((p, epoch) for p in gets.get(name, ())))))
-        for name in sorted({*keeps, *gets})
+        name: dict(sorted((*kept.get(name, {}).items(), *((p, epoch) for p in added.get(name, ())))))
+        for name in sorted({*kept, *added})
     }
 
 
-def _joined(keeps: Tasks, gets: Mapping[str, list[int]]) -> Tasks:
-    return ordered({name: (*keeps.get(name, ()), *gets.get(name, ())) for name in {*keeps, *gets}})
+def _merge(kept: Tasks, added: Mapping[str, list[int]]) -> Tasks:
+    return ordered({name: (*kept.get(name, ()), *added.get(name, ())) for name in {*kept, *added}})

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.topic_names import invalid_topic_name, is_internal_topic
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.group.streams.member import JOINING_EPOCH, STATIC_LEAVING_EPOCH
 from blumfeld.protocol.errors import ErrorCode
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 def check(request: StreamsGroupHeartbeatRequest) -> None:
     """Raise RequestRejected if the request is invalid."""
     _check_topic_names(request)
-    _check_unserved(request)
+    _check_unsupported(request)
     for name, text in (("MemberId", request.member_id), ("GroupId", request.group_id), ("RackId", request.rack_id)):
         if text is not None and not text.strip():
             raise _invalid(f"{name} must not be empty.")
@@ -49,14 +49,14 @@ def _check_topic_names(request: StreamsGroupHeartbeatRequest) -> None:
 
 
 def _topics(request: StreamsGroupHeartbeatRequest) -> Iterator[str]:
-    for found in () if request.topology is None else request.topology.subtopologies:
-        yield from found.source_topics
-        yield from found.repartition_sink_topics
-        yield from (info.name for info in found.repartition_source_topics)
-        yield from (info.name for info in found.state_changelog_topics)
+    for subtopology in () if request.topology is None else request.topology.subtopologies:
+        yield from subtopology.source_topics
+        yield from subtopology.repartition_sink_topics
+        yield from (info.name for info in subtopology.repartition_source_topics)
+        yield from (info.name for info in subtopology.state_changelog_topics)
 
 
-def _check_unserved(request: StreamsGroupHeartbeatRequest) -> None:
+def _check_unsupported(request: StreamsGroupHeartbeatRequest) -> None:
     """Reject features that the protocol defines but Apache Kafka 4.3 does not support either."""
     if request.instance_id is not None or request.member_epoch == STATIC_LEAVING_EPOCH:
         raise _invalid("Streams groups do not support static members (InstanceId).")
@@ -64,15 +64,17 @@ def _check_unserved(request: StreamsGroupHeartbeatRequest) -> None:
         raise _invalid("Streams groups do not support TaskOffsets and TaskEndOffsets.")
     if request.warmup_tasks:
         raise _invalid("Streams groups do not support WarmupTasks.")
-    if request.topology is not None and any(found.source_topic_regex for found in request.topology.subtopologies):
+    if request.topology is not None and any(
+        subtopology.source_topic_regex for subtopology in request.topology.subtopologies
+    ):
         raise _invalid(
             "Streams groups do not support regular expressions for source topics. Use the classic protocol instead."
         )
 
 
 def _check_changelogs(topology: StreamsGroupHeartbeatRequest.Topology) -> None:
-    for found in topology.subtopologies:
-        for info in found.state_changelog_topics:
+    for subtopology in topology.subtopologies:
+        for info in subtopology.state_changelog_topics:
             if info.partitions:
                 raise _invalid_topology(
                     f"Changelog topic {info.name} must not set a partition count, because it gets one partition "
@@ -80,9 +82,9 @@ def _check_changelogs(topology: StreamsGroupHeartbeatRequest.Topology) -> None:
                 )
 
 
-def _invalid(message: str) -> Refused:
-    return Refused(ErrorCode.INVALID_REQUEST, message)
+def _invalid(message: str) -> RequestRejected:
+    return RequestRejected(ErrorCode.INVALID_REQUEST, message)
 
 
-def _invalid_topology(message: str) -> Refused:
-    return Refused(ErrorCode.STREAMS_INVALID_TOPOLOGY, message)
+def _invalid_topology(message: str) -> RequestRejected:
+    return RequestRejected(ErrorCode.STREAMS_INVALID_TOPOLOGY, message)

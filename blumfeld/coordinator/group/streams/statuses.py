@@ -37,8 +37,8 @@ def status(code: StatusCode, detail: str) -> Status:
     return Status(status_code=code, status_detail=detail)
 
 
-def listed(names: Iterable[str]) -> str:
+def format_names(names: Iterable[str]) -> str:
     """Format the first few names in sorted order, followed by the number of omitted names."""
-    known = sorted(names)
-    more = f" and {len(known) - NAMES_SHOWN} more" if len(known) > NAMES_SHOWN else ""
-    return ", ".join(known[:NAMES_SHOWN]) + more
+    sorted_names = sorted(names)
+    more = f" and {len(sorted_names) - NAMES_SHOWN} more" if len(sorted_names) > NAMES_SHOWN else ""
+    return ", ".join(sorted_names[:NAMES_SHOWN]) + more

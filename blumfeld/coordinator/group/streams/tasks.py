@@ -66,14 +66,14 @@ class TaskIds(Protocol):
 
 def tasks(ids: Iterable[TaskIds]) -> Tasks:
     """Convert the tasks of a request or record to the comparable form."""
-    return ordered({found.subtopology_id: found.partitions for found in ids})
+    return ordered({task_ids.subtopology_id: task_ids.partitions for task_ids in ids})
 
 
 def ordered(partitions: Mapping[str, Iterable[int]]) -> Tasks:
     """Sort tasks, and remove duplicates and empty subtopologies."""
-    found = ((name, tuple(sorted(set(partitions[name])))) for name in sorted(partitions))
-    return {name: some for name, some in found if some}
+    entries = ((name, tuple(sorted(set(partitions[name])))) for name in sorted(partitions))
+    return {name: indexes for name, indexes in entries if indexes}
 
 
-def _overlap(some: Tasks, others: Mapping[str, Iterable[int]]) -> bool:
-    return any(not set(partitions).isdisjoint(others.get(name, ())) for name, partitions in some.items())
+def _overlap(task_set: Tasks, others: Mapping[str, Iterable[int]]) -> bool:
+    return any(not set(partitions).isdisjoint(others.get(name, ())) for name, partitions in task_set.items())

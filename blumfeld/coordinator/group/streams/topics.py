@@ -10,8 +10,8 @@ from __future__ import annotations
 import heapq
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.group.modern.refusing import Refused
-from blumfeld.coordinator.group.streams.statuses import Problem, StatusCode, listed
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.streams.statuses import Problem, StatusCode, format_names
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 NewTopic = CreateTopicsRequest.Topic
 
 
-class Configured(NamedTuple):
+class ConfiguredTopology(NamedTuple):
     """A topology matched against the cluster's topics (Kafka's ConfiguredTopology)."""
 
     task_counts: Mapping[str, int] = {}
@@ -42,28 +42,28 @@ class Configured(NamedTuple):
         return self.problem is None
 
 
-class _Unfit(Exception):
+class _IncorrectlyPartitioned(Exception):
     """Existing topics do not have the partition counts that the topology requires."""
 
 
-def configure(topology: Topology, metadata: Metadata) -> Configured:
+def configure(topology: Topology, metadata: Metadata) -> ConfiguredTopology:
     """Match a topology against the cluster's topics. Raise RequestRejected if the topology itself is invalid."""
     missing = {
         name
-        for found in topology.subtopologies.values()
-        for name in found.source_topics
+        for subtopology in topology.subtopologies.values()
+        for name in subtopology.source_topics
         if metadata.topic(name) is None
     }
     if missing:
-        text = f"These source topics do not exist: {listed(missing)}."
-        return Configured(problem=Problem(StatusCode.MISSING_SOURCE_TOPICS, text))
+        text = f"These source topics do not exist: {format_names(missing)}."
+        return ConfiguredTopology(problem=Problem(StatusCode.MISSING_SOURCE_TOPICS, text))
     try:
-        return _Counts(topology, metadata).decide()
-    except _Unfit as unfit:
-        return Configured(problem=Problem(StatusCode.INCORRECTLY_PARTITIONED_TOPICS, str(unfit)))
+        return _PartitionCounts(topology, metadata).decide()
+    except _IncorrectlyPartitioned as error:
+        return ConfiguredTopology(problem=Problem(StatusCode.INCORRECTLY_PARTITIONED_TOPICS, str(error)))
 
 
-class _Counts:
+class _PartitionCounts:
     """The computation of partition counts for one topology."""
 
     def __init__(self, topology: Topology, metadata: Metadata) -> None:
@@ -73,26 +73,28 @@ class _Counts:
         self._decided: dict[str, int] = {}
         """The partition counts computed so far for internal topics."""
 
-    def decide(self) -> Configured:
+    def decide(self) -> ConfiguredTopology:
         self._count_repartition_topics()
         self._count_copartitioned_topics()
-        task_counts = {found.subtopology_id: self._task_count(found) for found in self._subtopologies}
-        for found in self._subtopologies:
-            for info in found.state_changelog_topics:
-                self._decided[info.name] = task_counts[found.subtopology_id]
+        task_counts = {subtopology.subtopology_id: self._task_count(subtopology) for subtopology in self._subtopologies}
+        for subtopology in self._subtopologies:
+            for info in subtopology.state_changelog_topics:
+                self._decided[info.name] = task_counts[subtopology.subtopology_id]
         missing = list(self._missing())
         problem = None
         if missing:
-            text = f"These internal topics do not exist yet: {listed(topic.name for topic in missing)}."
+            text = f"These internal topics do not exist yet: {format_names(topic.name for topic in missing)}."
             problem = Problem(StatusCode.MISSING_INTERNAL_TOPICS, text)
-        stateful = frozenset(found.subtopology_id for found in self._subtopologies if found.state_changelog_topics)
-        return Configured(dict(sorted(task_counts.items())), stateful, self._decided, missing, problem)
+        stateful = frozenset(
+            subtopology.subtopology_id for subtopology in self._subtopologies if subtopology.state_changelog_topics
+        )
+        return ConfiguredTopology(dict(sorted(task_counts.items())), stateful, self._decided, missing, problem)
 
-    def _of(self, topic: str) -> int:
+    def _partition_count(self, topic: str) -> int:
         """Return a topic's partition count. The count of an existing topic overrides a computed count."""
-        known = self._metadata.topic(topic)
-        if known is not None:
-            return known.partition_count
+        existing = self._metadata.topic(topic)
+        if existing is not None:
+            return existing.partition_count
         count = self._decided.get(topic)
         if count is None:
             raise _invalid(f"Cannot determine the partition count of topic {topic}.")
@@ -100,7 +102,7 @@ class _Counts:
 
     def _task_count(self, subtopology: Subtopology) -> int:
         """Return a subtopology's task count, which is the partition count of its largest source topic."""
-        counts = [self._of(name) for name in _sources(subtopology)]
+        counts = [self._partition_count(name) for name in _sources(subtopology)]
         if not counts:
             raise _invalid(f"Subtopology {subtopology.subtopology_id} has no source topic.")
         return max(counts)
@@ -114,73 +116,75 @@ class _Counts:
         counts = self._decided
         readers: dict[str, list[int]] = {}
         to_visit = []
-        for place, found in enumerate(self._subtopologies):
-            for info in found.repartition_source_topics:
+        for index, subtopology in enumerate(self._subtopologies):
+            for info in subtopology.repartition_source_topics:
                 if info.partitions < 0:
                     raise _invalid(f"Repartition topic {info.name} cannot have {info.partitions} partitions.")
                 if info.partitions:
                     counts[info.name] = info.partitions
-                readers.setdefault(info.name, []).append(place)
-        for place, found in enumerate(self._subtopologies):
-            if found.source_topics or any(info.name in counts for info in found.repartition_source_topics):
-                to_visit.append((0, place))
+                readers.setdefault(info.name, []).append(index)
+        for index, subtopology in enumerate(self._subtopologies):
+            if subtopology.source_topics or any(info.name in counts for info in subtopology.repartition_source_topics):
+                to_visit.append((0, index))
         visited = set()
         while to_visit:
-            turn, place = heapq.heappop(to_visit)
-            if place in visited:
+            round_number, index = heapq.heappop(to_visit)
+            if index in visited:
                 continue
-            visited.add(place)
-            found = self._subtopologies[place]
-            known = [counts[info.name] for info in found.repartition_source_topics if info.name in counts]
-            known += [self._of(name) for name in found.source_topics]
-            for sink in found.repartition_sink_topics:
+            visited.add(index)
+            subtopology = self._subtopologies[index]
+            source_counts = [counts[info.name] for info in subtopology.repartition_source_topics if info.name in counts]
+            source_counts += [self._partition_count(name) for name in subtopology.source_topics]
+            for sink in subtopology.repartition_sink_topics:
                 if sink not in counts:
-                    counts[sink] = max(known)
+                    counts[sink] = max(source_counts)
                     for reader in readers.get(sink, ()):
-                        heapq.heappush(to_visit, (turn if reader > place else turn + 1, reader))
-        for found in self._subtopologies:
-            if any(name not in counts for name in found.repartition_sink_topics):
+                        heapq.heappush(to_visit, (round_number if reader > index else round_number + 1, reader))
+        for subtopology in self._subtopologies:
+            if any(name not in counts for name in subtopology.repartition_sink_topics):
                 raise _invalid(
                     "Cannot determine the partition counts of the repartition topics: the subtopologies form a cycle."
                 )
-            if any(info.name not in counts for info in found.repartition_source_topics):
+            if any(info.name not in counts for info in subtopology.repartition_source_topics):
                 raise _invalid("A repartition topic is used as a source, but no subtopology writes to it.")
 
     def _count_copartitioned_topics(self) -> None:
         """Enforce equal partition counts for co-partitioned topics, adjusting repartition topics where allowed."""
         is_fixed = {
-            info.name: info.partitions != 0 for found in self._subtopologies for info in found.repartition_source_topics
+            info.name: info.partitions != 0
+            for subtopology in self._subtopologies
+            for info in subtopology.repartition_source_topics
         }
         fixed = sorted(name for name in is_fixed if is_fixed[name])
-        for found in self._subtopologies:
-            for names in _copartition_groups(found):
-                repartition = {name: self._of(name) for name in names if name in is_fixed}
-                others = {name: self._of(name) for name in names if name not in is_fixed}
+        for subtopology in self._subtopologies:
+            for names in _copartition_groups(subtopology):
+                repartition = {name: self._partition_count(name) for name in names if name in is_fixed}
+                others = {name: self._partition_count(name) for name in names if name not in is_fixed}
                 if others:
-                    count = _same(others)
+                    count = _common_count(others)
                 elif fixed:  # This uses the fixed-size topics of the whole topology.
-                    count = _same({name: self._of(name) for name in fixed})
+                    count = _common_count({name: self._partition_count(name) for name in fixed})
                 else:
                     count = max(repartition.values())
-                for name, has in repartition.items():
-                    if is_fixed[name] and has != count:
-                        raise _Unfit(
-                            f"The topology sets {has} partitions for repartition topic {name}, but its "
+                for name, current in repartition.items():
+                    if is_fixed[name] and current != count:
+                        raise _IncorrectlyPartitioned(
+                            f"The topology sets {current} partitions for repartition topic {name}, but its "
                             f"co-partitioned topics have {count}."
                         )
                     self._decided[name] = count
 
     def _missing(self) -> Iterator[NewTopic]:
         """Yield the internal topics to create, and check the partition counts of those that exist."""
-        wanted = {
+        internal_topics = {
             info.name: info
-            for found in self._subtopologies
-            for info in (*found.repartition_source_topics, *found.state_changelog_topics)
+            for subtopology in self._subtopologies
+            for info in (*subtopology.repartition_source_topics, *subtopology.state_changelog_topics)
         }
-        for name in sorted(wanted):
-            info, known = wanted[name], self._metadata.topic(name)
+        for name in sorted(internal_topics):
+            info, existing = internal_topics[name], self._metadata.topic(name)
             count = self._decided[name] = info.partitions or self._decided[name]
-            if known is None:
+            if existing is None:
                 yield NewTopic(
                     name=name,
                     num_partitions=count,
@@ -188,8 +192,10 @@ class _Counts:
                     assignments=[],
                     configs=[NewTopic.Config(name=config.key, value=config.value) for config in info.topic_configs],
                 )
-            elif known.partition_count != count:
-                raise _Unfit(f"Topic {name} has {known.partition_count} partitions, but the topology requires {count}.")
+            elif existing.partition_count != count:
+                raise _IncorrectlyPartitioned(
+                    f"Topic {name} has {existing.partition_count} partitions, but the topology requires {count}."
+                )
 
 
 def _sources(subtopology: Subtopology) -> list[str]:
@@ -201,27 +207,27 @@ def _copartition_groups(subtopology: Subtopology) -> Iterator[Collection[str]]:
     repartition = [info.name for info in subtopology.repartition_source_topics]
     for group in subtopology.copartition_groups:
         names = set()
-        for places, known in (
+        for indexes, topics in (
             (group.source_topics, subtopology.source_topics),
             (group.repartition_source_topics, repartition),
         ):
-            if any(not 0 <= place < len(known) for place in places):
+            if any(not 0 <= index < len(topics) for index in indexes):
                 raise _invalid(
                     f"A co-partition group of subtopology {subtopology.subtopology_id} has an invalid topic index."
                 )
-            names |= {known[place] for place in places}
+            names |= {topics[index] for index in indexes}
         if names:
             yield names
 
 
-def _same(counts: Mapping[str, int]) -> int:
+def _common_count(counts: Mapping[str, int]) -> int:
     """Return the partition count that the given topics share. Raise an error if their counts differ."""
     count = next(iter(counts.values()))
     if any(other != count for other in counts.values()):
         shown = ", ".join(f"{name} {counts[name]}" for name in sorted(counts))
-        raise _Unfit(f"Co-partitioned topics have different partition counts: {shown}.")
+        raise _IncorrectlyPartitioned(f"Co-partitioned topics have different partition counts: {shown}.")
     return count
 
 
-def _invalid(text: str) -> Refused:
-    return Refused(ErrorCode.STREAMS_INVALID_TOPOLOGY, text)
+def _invalid(text: str) -> RequestRejected:
+    return RequestRejected(ErrorCode.STREAMS_INVALID_TOPOLOGY, text)

@@ -22,14 +22,14 @@ class Topology:
     def __init__(self, value: StreamsGroupTopologyValue) -> None:
         self.value = value
         self.epoch = value.epoch
-        self.subtopologies = {found.subtopology_id: found for found in value.subtopologies}
+        self.subtopologies = {subtopology.subtopology_id: subtopology for subtopology in value.subtopologies}
         self.readers: dict[str, str] = {}
         """The ID of the subtopology that reads each source or repartition topic."""
         changelogs = []
-        for name, found in self.subtopologies.items():
-            for topic in (*found.source_topics, *(info.name for info in found.repartition_source_topics)):
+        for name, subtopology in self.subtopologies.items():
+            for topic in (*subtopology.source_topics, *(info.name for info in subtopology.repartition_source_topics)):
                 self.readers[topic] = name
-            changelogs += [info.name for info in found.state_changelog_topics]
+            changelogs += [info.name for info in subtopology.state_changelog_topics]
         self.topics = frozenset((*self.readers, *changelogs))
         """All topics that the topology requires."""
 
@@ -47,42 +47,42 @@ class Topology:
         while len(self.subtopologies) > size * 3 // 4:
             size *= 2
 
-        def place(name: str) -> int:
+        def bucket(name: str) -> int:
             value = java_hash(name) & 0xFFFFFFFF
             return (value ^ value >> 16) & size - 1
 
-        return [self.subtopologies[name] for name in sorted(self.subtopologies, key=place)]
+        return [self.subtopologies[name] for name in sorted(self.subtopologies, key=bucket)]
 
     @classmethod
-    def of_request(cls, topology: StreamsGroupHeartbeatRequest.Topology) -> Topology:
+    def from_request(cls, topology: StreamsGroupHeartbeatRequest.Topology) -> Topology:
         """Create a topology from a joining member's heartbeat."""
         return cls(
             StreamsGroupTopologyValue(
                 epoch=topology.epoch,
                 subtopologies=[
                     Subtopology(
-                        subtopology_id=given.subtopology_id,
-                        source_topics=given.source_topics,
-                        source_topic_regex=given.source_topic_regex,
-                        state_changelog_topics=_infos(given.state_changelog_topics),
-                        repartition_sink_topics=given.repartition_sink_topics,
-                        repartition_source_topics=_infos(given.repartition_source_topics),
+                        subtopology_id=subtopology.subtopology_id,
+                        source_topics=subtopology.source_topics,
+                        source_topic_regex=subtopology.source_topic_regex,
+                        state_changelog_topics=_infos(subtopology.state_changelog_topics),
+                        repartition_sink_topics=subtopology.repartition_sink_topics,
+                        repartition_source_topics=_infos(subtopology.repartition_source_topics),
                         copartition_groups=[
                             Subtopology.CopartitionGroup(
                                 source_topics=group.source_topics,
                                 source_topic_regex=group.source_topic_regex,
                                 repartition_source_topics=group.repartition_source_topics,
                             )
-                            for group in given.copartition_groups
+                            for group in subtopology.copartition_groups
                         ],
                     )
-                    for given in topology.subtopologies
+                    for subtopology in topology.subtopologies
                 ],
             )
         )
 
 
-def _infos(given: Iterable[StreamsGroupHeartbeatRequest.Topology.Subtopology.TopicInfo]) -> list[_TopicInfo]:
+def _infos(infos: Iterable[StreamsGroupHeartbeatRequest.Topology.Subtopology.TopicInfo]) -> list[_TopicInfo]:
     return [
         _TopicInfo(
             name=info.name,
@@ -90,5 +90,5 @@ def _infos(given: Iterable[StreamsGroupHeartbeatRequest.Topology.Subtopology.Top
             replication_factor=info.replication_factor,
             topic_configs=[_TopicInfo.TopicConfig(key=config.key, value=config.value) for config in info.topic_configs],
         )
-        for info in given
+        for info in infos
     ]

@@ -80,9 +80,9 @@ def test_existing_acl_is_not_created_again() -> None:
 )
 def test_invalid_acl_does_not_affect_other_creations(changes: dict[str, Any], said: str) -> None:
     controller = controller_with()
-    answer = controller.send(CreateAclsRequest(creations=[acl(**changes), acl("User:bob")]))
-    assert [result.error_code for result in answer.results] == [INVALID, NONE]
-    assert said in answer.results[0].error_message
+    response = controller.send(CreateAclsRequest(creations=[acl(**changes), acl("User:bob")]))
+    assert [result.error_code for result in response.results] == [INVALID, NONE]
+    assert said in response.results[0].error_message
     assert names(controller) == {("User:bob", "orders")}
 
 
@@ -112,8 +112,12 @@ def test_matching_acls_are_deleted_and_returned(changes: dict[str, Any], gone: s
 
 def test_overlapping_and_invalid_filters_are_handled_separately() -> None:
     controller = controller_with(acl())
-    answer = controller.send(DeleteAclsRequest(filters=[wanted(), wanted(operation=0), wanted()]))
-    assert [(r.error_code, len(r.matching_acls)) for r in answer.filter_results] == [(NONE, 1), (INVALID, 0), (NONE, 1)]
+    response = controller.send(DeleteAclsRequest(filters=[wanted(), wanted(operation=0), wanted()]))
+    assert [(r.error_code, len(r.matching_acls)) for r in response.filter_results] == [
+        (NONE, 1),
+        (INVALID, 0),
+        (NONE, 1),
+    ]
     assert len(controller.written) == 1
 
 

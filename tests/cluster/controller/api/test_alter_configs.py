@@ -99,7 +99,7 @@ def test_groups_and_metrics_subscriptions_have_configs(controller: Controller) -
     assert change(controller, CLIENT_METRICS, "m", ("interval.ms", SET, "1000"))[0] is ErrorCode.NONE
 
 
-REFUSED = {
+REJECTED = {
     "no topic": (TOPIC, "nowhere", ("retention.ms", SET, "1"), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
     "topic name": (TOPIC, "a b", ("retention.ms", SET, "1"), ErrorCode.INVALID_TOPIC_EXCEPTION),
     "unknown config": (TOPIC, "orders", ("retention", SET, "1"), ErrorCode.INVALID_CONFIG),
@@ -149,9 +149,9 @@ def test_boundary_values_are_accepted(controller: Controller, kind: int, name: s
     assert change(controller, kind, "x", (name, SET, value))[0] is ErrorCode.NONE
 
 
-@pytest.mark.parametrize("case", REFUSED)
+@pytest.mark.parametrize("case", REJECTED)
 def test_invalid_changes_are_rejected(controller: Controller, case: str) -> None:
-    kind, name, one, code = REFUSED[case]
+    kind, name, one, code = REJECTED[case]
     error, message = change(controller, kind, name, one)
     assert error is code
     assert message

@@ -20,16 +20,16 @@ def controller() -> Controller:
 
 
 def test_leader_shrinks_and_expands_the_isr(controller: Controller) -> None:
-    answer = controller.alter_isr("orders", [1, 2])
-    assert (answer.error_code, answer.isr, answer.partition_epoch) == (ErrorCode.NONE, [1, 2], 1)
-    assert (answer.leader_id, answer.leader_epoch) == (1, 0)
-    answer = controller.alter_isr("orders", [1, 2, 3])
-    assert (answer.isr, answer.partition_epoch, answer.leader_epoch) == ([1, 2, 3], 2, 0)
+    response = controller.alter_isr("orders", [1, 2])
+    assert (response.error_code, response.isr, response.partition_epoch) == (ErrorCode.NONE, [1, 2], 1)
+    assert (response.leader_id, response.leader_epoch) == (1, 0)
+    response = controller.alter_isr("orders", [1, 2, 3])
+    assert (response.isr, response.partition_epoch, response.leader_epoch) == ([1, 2, 3], 2, 0)
 
 
 def test_unchanged_isr_writes_no_record(controller: Controller) -> None:
-    answer = controller.alter_isr("orders", [1, 2, 3])
-    assert (answer.error_code, answer.partition_epoch) == (ErrorCode.NONE, 0)
+    response = controller.alter_isr("orders", [1, 2, 3])
+    assert (response.error_code, response.partition_epoch) == (ErrorCode.NONE, 0)
     assert controller.written == []
 
 
@@ -46,7 +46,7 @@ def test_version_2_lists_the_isr_without_broker_epochs(controller: Controller) -
     assert response.topics[0].partitions[0].isr == [1, 3]
 
 
-REFUSED: dict[str, tuple[list[int], dict[str, Any], ErrorCode]] = {
+REJECTED: dict[str, tuple[list[int], dict[str, Any], ErrorCode]] = {
     "newer leader epoch": ([1], {"leader_epoch": 1}, ErrorCode.NOT_CONTROLLER),
     "newer partition epoch": ([1], {"partition_epoch": 9}, ErrorCode.NOT_CONTROLLER),
     "older leader epoch": ([1], {"leader_epoch": -1}, ErrorCode.FENCED_LEADER_EPOCH),
@@ -63,11 +63,11 @@ REFUSED: dict[str, tuple[list[int], dict[str, Any], ErrorCode]] = {
 }
 
 
-@pytest.mark.parametrize("case", REFUSED)
+@pytest.mark.parametrize("case", REJECTED)
 def test_invalid_isr_changes_are_rejected(controller: Controller, case: str) -> None:
-    isr, changes, code = REFUSED[case]
-    answer = controller.alter_isr("orders", isr, **changes)
-    assert ErrorCode(answer.error_code) is code
+    isr, changes, code = REJECTED[case]
+    response = controller.alter_isr("orders", isr, **changes)
+    assert ErrorCode(response.error_code) is code
     assert controller.written == []
 
 
@@ -123,8 +123,8 @@ def test_completing_a_reassignment_can_elect_a_new_leader(controller: Controller
         )
     )
     assert controller.partition("orders").replicas == (4, 2, 3, 1)
-    answer = controller.alter_isr("orders", [1, 2, 3, 4])
-    assert answer.error_code == ErrorCode.NEW_LEADER_ELECTED
+    response = controller.alter_isr("orders", [1, 2, 3, 4])
+    assert response.error_code == ErrorCode.NEW_LEADER_ELECTED
     partition = controller.partition("orders")
     assert (partition.replicas, partition.leader, partition.is_reassigning) == ((4, 2, 3), 4, False)
     assert sorted(partition.isr) == [2, 3, 4]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.controller.periodic import Periodic
+from blumfeld.cluster.controller.periodic import PeriodicTasks
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest
 from blumfeld.protocol.messages.metadata_log import (
@@ -41,7 +41,7 @@ def test_a_brokers_epoch_is_the_offset_of_its_registration(controller: Controlle
 def test_new_incarnation_is_rejected_until_the_session_expires(controller: Controller) -> None:
     controller.with_brokers(1)
     assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.DUPLICATE_BROKER_REGISTRATION
-    controller.pass_time(9.1)
+    controller.advance_time(9.1)
     assert controller.is_fenced(1)
     offset = controller.offset
     response = controller.register(1, incarnation=uuid(77))
@@ -72,7 +72,7 @@ def test_a_new_incarnation_loses_leadership_and_is_registered_by_the_last_record
 
 def test_restarted_broker_registers_at_once_if_the_old_process_is_dead(controller: Controller) -> None:
     controller.with_brokers(1)
-    controller.sessions.shorten(1, controller.now)
+    controller.sessions.mark_unreachable(1, controller.now)
     assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.NONE
 
 
@@ -80,11 +80,11 @@ def test_unwritten_registration_keeps_the_session_of_the_old_incarnation(
     controller: Controller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     controller.with_brokers(1)
-    controller.sessions.shorten(1, controller.now)
+    controller.sessions.mark_unreachable(1, controller.now)
     with monkeypatch.context() as patched:
         patched.setattr(controller, "apply", lambda _: None)
         assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.NONE
-    controller.pass_time(0.3)
+    controller.advance_time(0.3)
     assert controller.is_fenced(1)
 
 
@@ -115,13 +115,13 @@ def test_one_matching_listener_port_identifies_a_restarted_broker(controller: Co
 
 def test_disconnected_broker_yields_to_a_new_incarnation_at_the_same_address(controller: Controller) -> None:
     controller.with_brokers(1)
-    controller.sessions.out_of_touch(1)
-    controller.pass_time(0.3)
+    controller.sessions.mark_disconnected(1)
+    controller.advance_time(0.3)
     assert not controller.is_fenced(1)  # a broken connection alone proves nothing
     assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.NONE
 
 
-REFUSED: dict[str, tuple[dict[str, Any], ErrorCode]] = {
+REJECTED: dict[str, tuple[dict[str, Any], ErrorCode]] = {
     "wrong cluster": ({"cluster_id": "another"}, ErrorCode.INCONSISTENT_CLUSTER_ID),
     "no directory": ({"log_dirs": []}, ErrorCode.INVALID_REGISTRATION),
     "reserved directory": ({"log_dirs": [bytes(15) + b"\x63"]}, ErrorCode.INVALID_REGISTRATION),
@@ -134,9 +134,9 @@ REFUSED: dict[str, tuple[dict[str, Any], ErrorCode]] = {
 }
 
 
-@pytest.mark.parametrize("case", REFUSED)
+@pytest.mark.parametrize("case", REJECTED)
 def test_invalid_registrations_are_rejected(controller: Controller, case: str) -> None:
-    changes, code = REFUSED[case]
+    changes, code = REJECTED[case]
     both = {"metadata.version": (7, 30), "group.version": (0, 1)}
     controller.with_brokers(1, features=both)
     controller.append([FeatureLevelRecord(name="group.version", feature_level=1)])
@@ -175,11 +175,11 @@ def test_an_ordinary_heartbeat_writes_nothing(controller: Controller) -> None:
 def test_session_expiry_fences_the_broker_and_moves_its_leaderships(controller: Controller) -> None:
     controller.with_brokers(1, 2, 3).with_topic("orders", assignments=[[1, 2, 3]])
     for _ in range(4):
-        controller.pass_time(2)
+        controller.advance_time(2)
         for alive in (2, 3):
             controller.heartbeat(alive)
     assert controller.partition("orders").leader == 1
-    controller.pass_time(1.1)
+    controller.advance_time(1.1)
     assert controller.is_fenced(1)
     partition = controller.partition("orders")
     assert (partition.leader, partition.leader_epoch, partition.isr) == (2, 1, (2, 3))
@@ -189,7 +189,7 @@ def test_session_expiry_fences_the_broker_and_moves_its_leaderships(controller: 
 @pytest.fixture
 def many() -> Controller:
     """Three brokers that each lead five partitions, more than one controller event may change."""
-    controller = Controller(max_changes_per_turn=2).with_brokers(1, 2, 3)
+    controller = Controller(max_changes_per_step=2).with_brokers(1, 2, 3)
     return controller.with_topic("orders", assignments=[[1, 2, 3], [2, 3, 1], [3, 1, 2]] * 5)
 
 
@@ -199,40 +199,40 @@ def _in_sync_or_led_by(controller: Controller, broker_id: int) -> tuple[int, int
 
 
 def test_fencing_a_broker_with_many_partitions_is_split_into_events(many: Controller) -> None:
-    many.sessions.shorten(1, many.now)
+    many.sessions.mark_unreachable(1, many.now)
     many.now += 0.3
     steps = []
     while (deadline := many.periodic.next_deadline(many.image)) is not None and deadline <= many.now:
-        for decide in many.periodic.on_time(many.image, many.now, many.now):
+        for decide in many.periodic.due_tasks(many.image, many.now, many.now):
             decision = decide(many.turn())
             many.apply(decision)
             steps.append((len(decision.records), many.is_fenced(1), *_in_sync_or_led_by(many, 1)))
             if decision.response:
-                many.periodic.again(decide, many.now)
+                many.periodic.reschedule(decide, many.now)
     assert max(records for records, *_ in steps) == 1 + 1 + 2  # the last of five elections, the fencing, two ISRs
     assert all(not led for _, is_fenced, _, led in steps if is_fenced)
     assert steps[-1][1:] == (True, 0, 0)
 
 
 def test_other_events_run_between_batches_of_partition_changes(many: Controller) -> None:
-    many.sessions.shorten(1, many.now)
+    many.sessions.mark_unreachable(1, many.now)
     many.now += 0.3
     while not many.is_fenced(1):
-        many.take_turns(many.now)
-    follow = many.periodic.follow
-    many.periodic.again(follow, many.now + 0.01)
-    assert list(many.periodic.on_time(many.image, many.now, many.now)) == []
+        many.run_periodic_tasks(many.now)
+    follow = many.periodic.reconcile
+    many.periodic.reschedule(follow, many.now + 0.01)
+    assert list(many.periodic.due_tasks(many.image, many.now, many.now)) == []
     assert many.periodic.next_deadline(many.image) == many.now + 0.01
-    assert next(many.periodic.on_time(many.image, many.now + 0.01, many.now)) == follow
+    assert next(many.periodic.due_tasks(many.image, many.now + 0.01, many.now)) == follow
 
 
 def test_heartbeat_during_fencing_stops_further_partition_changes(many: Controller) -> None:
-    many.sessions.shorten(1, many.now)
+    many.sessions.mark_unreachable(1, many.now)
     many.now += 0.3
-    many.take_turns(many.now)
+    many.run_periodic_tasks(many.now)
     assert _in_sync_or_led_by(many, 1) == (13, 3)
     many.heartbeat(1)
-    many.pass_time(1)
+    many.advance_time(1)
     assert not many.is_fenced(1)
     assert _in_sync_or_led_by(many, 1) == (13, 3)
 
@@ -243,60 +243,60 @@ def _leaders(controller: Controller) -> list[int]:
 
 @pytest.mark.parametrize("others", [(), (2,)])
 def test_returning_broker_leads_its_single_replica_partitions_again(others: tuple[int, ...]) -> None:
-    controller = Controller(max_changes_per_turn=2).with_brokers(1, *others)
+    controller = Controller(max_changes_per_step=2).with_brokers(1, *others)
     controller.with_topic("orders", assignments=[[1]] * 5)
-    controller.pass_time(0)
-    controller.sessions.shorten(1, controller.now)
+    controller.advance_time(0)
+    controller.sessions.mark_unreachable(1, controller.now)
     controller.now += 0.3
-    controller.take_turns(controller.now)
+    controller.run_periodic_tasks(controller.now)
     assert _leaders(controller) == [-1, -1, 1, 1, 1]
     controller.heartbeat(1)
-    controller.pass_time(0)
+    controller.advance_time(0)
     assert _leaders(controller) == [1] * 5
     controller.fence(1)
-    controller.pass_time(0)
+    controller.advance_time(0)
     assert _leaders(controller) == [-1] * 5
     controller.unfence(1)
-    controller.pass_time(0)
+    controller.advance_time(0)
     assert _leaders(controller) == [1] * 5
 
 
 @pytest.mark.parametrize("partitions", [5, 6])
 def test_fenced_brokers_leave_the_isr_when_an_offline_partition_gets_a_leader(partitions: int) -> None:
     """This takes a second change record per partition."""
-    controller = Controller(max_changes_per_turn=2).with_brokers(1, 2, 3, 4)
+    controller = Controller(max_changes_per_step=2).with_brokers(1, 2, 3, 4)
     controller.with_topic("orders", assignments=[[4, 3, 2, 1]] * partitions)
-    controller.pass_time(30)
+    controller.advance_time(30)
     assert _leaders(controller) == [-1] * partitions
     controller.unfence(3)
-    controller.pass_time(0)
+    controller.advance_time(0)
     assert _leaders(controller).count(3) == partitions - 2
     assert all(p.isr == (3,) for p in controller.image.topics.get("orders").partitions.values() if p.has_leader)
 
 
 def test_returning_broker_leads_all_offline_partitions_with_unclean_election() -> None:
-    controller = Controller(max_changes_per_turn=2).with_brokers(1, 2)
+    controller = Controller(max_changes_per_step=2).with_brokers(1, 2)
     configs = {"unclean.leader.election.enable": "true"}
     controller.with_topic("orders", assignments=[[1, 2]] * 5, configs=configs)
     for broker_id in (2, 1):
         controller.fence(broker_id)
-        controller.pass_time(0)
+        controller.advance_time(0)
     assert _leaders(controller) == [-1] * 5
     controller.unfence(2)
-    controller.pass_time(0)
+    controller.advance_time(0)
     assert _leaders(controller) == [2] * 5
 
 
 def test_broker_being_fenced_is_not_elected() -> None:
     """Two sessions expire, and the second fencing starts before the first one's partition changes are done."""
-    controller = Controller(max_changes_per_turn=2).with_brokers(1, 2, 3)
+    controller = Controller(max_changes_per_step=2).with_brokers(1, 2, 3)
     controller.with_topic("orders", assignments=[[1]] * 5 + [[2]])
-    controller.pass_time(0)
-    controller.sessions.shorten(2, controller.now)
-    controller.sessions.shorten(1, controller.now + 0.01)
+    controller.advance_time(0)
+    controller.sessions.mark_unreachable(2, controller.now)
+    controller.sessions.mark_unreachable(1, controller.now + 0.01)
     controller.now += 0.3
     for _ in range(5):
-        controller.take_turns(controller.now)
+        controller.run_periodic_tasks(controller.now)
     assert controller.is_fenced(1)
     assert controller.is_fenced(2)
     assert _leaders(controller) == [-1] * 6
@@ -304,21 +304,21 @@ def test_broker_being_fenced_is_not_elected() -> None:
 
 def test_evidence_of_failure_shortens_the_session_to_100_ms(controller: Controller) -> None:
     controller.with_brokers(1, 2)
-    assert controller.sessions.shorten(1, controller.now)
-    controller.pass_time(0.05)
+    assert controller.sessions.mark_unreachable(1, controller.now)
+    controller.advance_time(0.05)
     assert not controller.is_fenced(1)
-    controller.pass_time(0.1)
+    controller.advance_time(0.1)
     assert controller.is_fenced(1)
     assert not controller.is_fenced(2)
 
 
 def test_heartbeat_restores_a_shortened_session(controller: Controller) -> None:
     controller.with_brokers(1, 2)
-    controller.sessions.shorten(1, controller.now)
-    controller.pass_time(0.05)
+    controller.sessions.mark_unreachable(1, controller.now)
+    controller.advance_time(0.05)
     controller.heartbeat(1)
     controller.heartbeat(2)
-    controller.pass_time(8.9)
+    controller.advance_time(8.9)
     assert not controller.is_fenced(1)
 
 
@@ -327,10 +327,10 @@ def test_controller_pause_does_not_count_against_broker_sessions(controller: Con
     deadline = controller.sessions.next_deadline()
     assert deadline is not None
     controller.now = deadline + 5.0
-    controller.take_turns(deadline)
+    controller.run_periodic_tasks(deadline)
     assert not any(controller.is_fenced(n) for n in (1, 2))
     controller.heartbeat(1)  # sent during the pause and handled now
-    controller.pass_time(1)
+    controller.advance_time(1)
     assert not controller.is_fenced(1)
     assert controller.is_fenced(2)  # no heartbeat before or after the pause
 
@@ -338,9 +338,9 @@ def test_controller_pause_does_not_count_against_broker_sessions(controller: Con
 def test_brokers_that_expire_together_are_fenced_in_sequence(controller: Controller) -> None:
     controller.with_brokers(1, 2, 3).with_topic("orders", assignments=[[1, 2, 3]])
     controller.heartbeat(3)
-    controller.pass_time(5)
+    controller.advance_time(5)
     controller.heartbeat(3)
-    controller.pass_time(5)
+    controller.advance_time(5)
     assert [controller.is_fenced(n) for n in (1, 2, 3)] == [True, True, False]
     partition = controller.partition("orders")
     assert (partition.leader, partition.isr, partition.leader_epoch) == (3, (3,), 2)
@@ -378,10 +378,10 @@ def test_controlled_shutdown_waits_until_other_brokers_see_the_new_leaders(contr
     assert controller.is_fenced(1)
 
 
-def _leaves_when_the_others_know(many: Controller) -> None:
+def _assert_shutdown_waits_for_other_brokers(many: Controller) -> None:
     """Assert that broker 1 may shut down only after the other brokers have seen the last leader change."""
     first = many.offset - 1
-    many.pass_time(0)
+    many.advance_time(0)
     assert _in_sync_or_led_by(many, 1) == (0, 0)
     for known, may_leave in ((first, False), (many.offset - 1, True)):
         for other in (2, 3):
@@ -392,23 +392,23 @@ def _leaves_when_the_others_know(many: Controller) -> None:
 def test_controlled_shutdown_with_many_partitions_waits_for_the_last_change(many: Controller) -> None:
     assert not many.heartbeat(1, want_shut_down=True).should_shut_down
     assert _in_sync_or_led_by(many, 1)[0] == 13
-    _leaves_when_the_others_know(many)
+    _assert_shutdown_waits_for_other_brokers(many)
 
 
 def test_controlled_shutdown_with_many_partitions_survives_controller_failover(many: Controller) -> None:
     assert not many.heartbeat(1, want_shut_down=True).should_shut_down
     many.sessions.start(many.image.cluster, many.now)
-    many.periodic = Periodic(many.settings, many.sessions, many.now)
-    _leaves_when_the_others_know(many)
+    many.periodic = PeriodicTasks(many.settings, many.sessions, many.now)
+    _assert_shutdown_waits_for_other_brokers(many)
 
 
 def test_cluster_restart_elects_many_leaders_in_batches(many: Controller) -> None:
     for broker_id in (1, 2, 3):
         many.fence(broker_id)
-        many.pass_time(0)
+        many.advance_time(0)
     assert {many.partition("orders", index).leader for index in range(15)} == {-1}
     many.unfence(3)
-    many.pass_time(0)
+    many.advance_time(0)
     assert {many.partition("orders", index).leader for index in range(15)} == {3}
 
 

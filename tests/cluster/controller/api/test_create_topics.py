@@ -81,7 +81,7 @@ def test_a_fenced_broker_gets_replicas_but_no_leadership(controller: Controller)
         assert 2 not in partition.isr
 
 
-REFUSALS = {
+REJECTED = {
     "exists": (("taken", 1, 1), {}, ErrorCode.TOPIC_ALREADY_EXISTS, "Topic 'taken' already exists."),
     "collides": (
         ("some_name", 1, 1),
@@ -219,10 +219,10 @@ REFUSALS = {
 }
 
 
-@pytest.mark.parametrize("case", REFUSALS)
+@pytest.mark.parametrize("case", REJECTED)
 def test_errors_match_apache_kafka(controller: Controller, case: str) -> None:
     controller.with_topic("taken", 1, 1).with_topic("some.name", 1, 1)
-    arguments, named, code, message = REFUSALS[case]
+    arguments, named, code, message = REJECTED[case]
     result = controller.create(*arguments, **named)  # type: ignore[arg-type]
     assert (ErrorCode(result.error_code), result.error_message) == (code, message)
     assert controller.written == []

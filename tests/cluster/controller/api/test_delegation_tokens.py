@@ -17,7 +17,7 @@ from blumfeld.protocol.messages.renew_delegation_token import (
     RenewDelegationTokenRequest,
     RenewDelegationTokenResponse,
 )
-from blumfeld.security.delegation_tokens import hmac_of
+from blumfeld.security.delegation_tokens import token_hmac
 from blumfeld.security.principal import ANONYMOUS, Principal
 from tests.cluster.controller.story import Controller
 
@@ -32,13 +32,13 @@ PROPERTIES = {
 
 
 def controller(**properties: str) -> Controller:
-    made = Controller({**PROPERTIES, **properties})
-    made.principal = ALICE
-    return made
+    harness = Controller({**PROPERTIES, **properties})
+    harness.principal = ALICE
+    return harness
 
 
 def create(
-    made: Controller, *renewers: str, lifetime_ms: int = -1, owner: str | None = None
+    harness: Controller, *renewers: str, lifetime_ms: int = -1, owner: str | None = None
 ) -> CreateDelegationTokenResponse:
     Renewer = CreateDelegationTokenRequest.Renewer  # noqa: N806
     request = CreateDelegationTokenRequest(
@@ -47,41 +47,43 @@ def create(
         renewers=[Renewer(principal_type=kind, principal_name=name) for kind, name in (r.split(":") for r in renewers)],
         max_lifetime_ms=lifetime_ms,
     )
-    answer: CreateDelegationTokenResponse = made.send(request)
-    return answer
+    response: CreateDelegationTokenResponse = harness.send(request)
+    return response
 
 
-def renew(made: Controller, proof: bytes, period_ms: int = -1) -> tuple[int, int]:
-    answer: RenewDelegationTokenResponse = made.send(RenewDelegationTokenRequest(hmac=proof, renew_period_ms=period_ms))
-    return answer.error_code, answer.expiry_timestamp_ms
+def renew(harness: Controller, hmac: bytes, period_ms: int = -1) -> tuple[int, int]:
+    response: RenewDelegationTokenResponse = harness.send(
+        RenewDelegationTokenRequest(hmac=hmac, renew_period_ms=period_ms)
+    )
+    return response.error_code, response.expiry_timestamp_ms
 
 
-def expire(made: Controller, proof: bytes, period_ms: int = -1) -> tuple[int, int]:
-    request = ExpireDelegationTokenRequest(hmac=proof, expiry_time_period_ms=period_ms)
-    answer: ExpireDelegationTokenResponse = made.send(request)
-    return answer.error_code, answer.expiry_timestamp_ms
+def expire(harness: Controller, hmac: bytes, period_ms: int = -1) -> tuple[int, int]:
+    request = ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=period_ms)
+    response: ExpireDelegationTokenResponse = harness.send(request)
+    return response.error_code, response.expiry_timestamp_ms
 
 
 def test_token_can_be_renewed_up_to_its_max_lifetime() -> None:
-    made = controller()
-    token = create(made, "User:bob")
+    harness = controller()
+    token = create(harness, "User:bob")
     assert (token.error_code, token.principal_name, token.token_requester_principal_name) == (0, "alice", "alice")
     assert (token.issue_timestamp_ms, token.expiry_timestamp_ms, token.max_timestamp_ms) == (100_000, 104_000, 110_000)
-    assert bytes(token.hmac) == hmac_of("s3cret", token.token_id)
-    kept = made.image.security.tokens[token.token_id]
+    assert bytes(token.hmac) == token_hmac("s3cret", token.token_id)
+    kept = harness.image.security.tokens[token.token_id]
     assert (kept.owner, kept.requester, kept.renewers) == ("User:alice", "User:alice", ["User:bob"])
-    made.now, made.principal = 103.0, BOB
-    assert renew(made, token.hmac) == (0, 107_000)
-    assert renew(made, token.hmac, 500) == (0, 103_500)
-    assert expire(made, token.hmac, 60_000) == (0, 110_000)
-    made.now = 109.0
-    assert renew(made, token.hmac) == (0, 110_000)
-    made.now = 110.001
-    assert renew(made, token.hmac) == (ErrorCode.DELEGATION_TOKEN_EXPIRED, 0)
-    assert expire(made, token.hmac, 1) == (ErrorCode.DELEGATION_TOKEN_EXPIRED, 0)
-    assert expire(made, token.hmac) == (0, 110_001)
-    assert not made.image.security.tokens
-    assert renew(made, token.hmac) == (ErrorCode.DELEGATION_TOKEN_NOT_FOUND, 0)
+    harness.now, harness.principal = 103.0, BOB
+    assert renew(harness, token.hmac) == (0, 107_000)
+    assert renew(harness, token.hmac, 500) == (0, 103_500)
+    assert expire(harness, token.hmac, 60_000) == (0, 110_000)
+    harness.now = 109.0
+    assert renew(harness, token.hmac) == (0, 110_000)
+    harness.now = 110.001
+    assert renew(harness, token.hmac) == (ErrorCode.DELEGATION_TOKEN_EXPIRED, 0)
+    assert expire(harness, token.hmac, 1) == (ErrorCode.DELEGATION_TOKEN_EXPIRED, 0)
+    assert expire(harness, token.hmac) == (0, 110_001)
+    assert not harness.image.security.tokens
+    assert renew(harness, token.hmac) == (ErrorCode.DELEGATION_TOKEN_NOT_FOUND, 0)
 
 
 @pytest.mark.parametrize(
@@ -93,42 +95,42 @@ def test_token_can_be_renewed_up_to_its_max_lifetime() -> None:
     ],
 )
 def test_unauthorized_principals_cannot_manage_tokens(principal: Principal, code: ErrorCode, time: int) -> None:
-    made = controller()
-    token = create(made)
-    made.principal = principal
-    assert renew(made, token.hmac) == expire(made, token.hmac) == (code, time)
+    harness = controller()
+    token = create(harness)
+    harness.principal = principal
+    assert renew(harness, token.hmac) == expire(harness, token.hmac) == (code, time)
     if time:
-        refused = create(made)
-        assert (refused.error_code, refused.expiry_timestamp_ms, refused.hmac) == (code, time, b"")
+        rejected = create(harness)
+        assert (rejected.error_code, rejected.expiry_timestamp_ms, rejected.hmac) == (code, time, b"")
 
 
 def test_token_requests_are_validated_and_lifetimes_are_capped() -> None:
-    made = controller()
-    short = create(made, lifetime_ms=1_500)
+    harness = controller()
+    short = create(harness, lifetime_ms=1_500)
     assert (short.expiry_timestamp_ms, short.max_timestamp_ms) == (101_500, 101_500)
-    assert create(made, lifetime_ms=99_000).max_timestamp_ms == 110_000
+    assert create(harness, lifetime_ms=99_000).max_timestamp_ms == 110_000
     older = CreateDelegationTokenRequest(renewers=[], max_lifetime_ms=-1)
-    assert made.send(older, 1).principal_name == "alice"
-    for_bob = create(made, owner="bob")
+    assert harness.send(older, 1).principal_name == "alice"
+    for_bob = create(harness, owner="bob")
     assert (for_bob.principal_name, for_bob.token_requester_principal_name) == ("bob", "alice")
-    assert renew(made, for_bob.hmac)[0] == ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH
-    assert create(made, "Group:staff").error_code == ErrorCode.INVALID_PRINCIPAL_TYPE
+    assert renew(harness, for_bob.hmac)[0] == ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH
+    assert create(harness, "Group:staff").error_code == ErrorCode.INVALID_PRINCIPAL_TYPE
     off = controller(**{"delegation.token.secret.key": ""})
     assert create(off).error_code == ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED
     assert renew(off, short.hmac) == (ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED, 0)
 
 
 def test_expired_tokens_are_removed_and_no_timer_runs_without_tokens() -> None:
-    made = controller()
-    assert made.periodic.next_deadline(made.image) is None
-    old, new = create(made, lifetime_ms=100), create(made)
-    deadline = made.periodic.next_deadline(made.image)
+    harness = controller()
+    assert harness.periodic.next_deadline(harness.image) is None
+    old, new = create(harness, lifetime_ms=100), create(harness)
+    deadline = harness.periodic.next_deadline(harness.image)
     assert deadline == 101.0
     for now in (deadline, deadline + 10):
-        made.now = now
-        for decide in made.periodic.on_time(made.image, now, now):
-            decision = decide(made.turn())
+        harness.now = now
+        for decide in harness.periodic.due_tasks(harness.image, now, now):
+            decision = decide(harness.turn())
             assert not decision.response
-            made.apply(decision)
-        assert old.token_id not in made.image.security.tokens
-        assert (new.token_id in made.image.security.tokens) is (now == deadline)
+            harness.apply(decision)
+        assert old.token_id not in harness.image.security.tokens
+        assert (new.token_id in harness.image.security.tokens) is (now == deadline)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from blumfeld.cluster.controller.api.elections import Places
-from blumfeld.cluster.controller.error_responses import fitted, refusal
+from blumfeld.cluster.controller.api.elections import PartitionScan
+from blumfeld.cluster.controller.error_responses import adapt_to_version, error_response
 from blumfeld.cluster.metadata.topics import NO_LEADER_CHANGE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
@@ -145,20 +145,20 @@ def test_auto_leader_rebalance_restores_preferred_leaders() -> None:
     controller.unfence(1)
     for index in range(2):
         controller.alter_isr("orders", [2, 1], index)
-    controller.pass_time(299)
+    controller.advance_time(299)
     assert {controller.partition("orders", n).leader for n in range(3)} == {2}
-    controller.pass_time(2)
+    controller.advance_time(2)
     assert [controller.partition("orders", n).leader for n in range(3)] == [1, 1, 2]
 
 
 def test_auto_leader_rebalance_continues_past_the_per_event_limit() -> None:
-    controller = Controller(session_timeout_s=1e6, max_changes_per_turn=2).with_brokers(1, 2)
+    controller = Controller(session_timeout_s=1e6, max_changes_per_step=2).with_brokers(1, 2)
     controller.with_topic("orders", assignments=[[1, 2]] * 5)
     controller.fence(1)
     controller.unfence(1)
     for index in range(5):
         controller.alter_isr("orders", [2, 1], index)
-    controller.pass_time(301)
+    controller.advance_time(301)
     assert {controller.partition("orders", n).leader for n in range(5)} == {1}
 
 
@@ -168,7 +168,7 @@ def test_auto_leader_rebalance_can_be_disabled() -> None:
     controller.fence(1)
     controller.unfence(1)
     controller.alter_isr("orders", [2, 1])
-    controller.pass_time(1000)
+    controller.advance_time(1000)
     assert controller.partition("orders").leader == 2
 
 
@@ -179,7 +179,7 @@ def test_offline_partitions_are_retried_after_enabling_unclean_election() -> Non
     controller.unfence(2)
     set_topic_config(controller, "orders", "unclean.leader.election.enable", "true")
     assert controller.partition("orders").leader == -1
-    controller.pass_time(301)
+    controller.advance_time(301)
     assert controller.partition("orders").leader == 2
 
 
@@ -191,27 +191,27 @@ def test_single_node_schedules_no_periodic_tasks() -> None:
 def test_multi_node_cluster_writes_no_op_records() -> None:
     controller = Controller(session_timeout_s=1e6).with_brokers(1, 2)
     offset = controller.offset
-    controller.pass_time(2.2)
+    controller.advance_time(2.2)
     assert controller.offset - offset in {4, 5}
 
 
 def test_top_level_error_is_also_reported_per_partition_for_version_0() -> None:
     wanted = [ElectLeadersRequest.TopicPartitions(topic="orders", partitions=[0, 1])]
     for version in (0, 1, 2):
-        whole: Any = refusal(ElectLeadersRequest(topic_partitions=wanted), ErrorCode.NOT_CONTROLLER)
-        response = ElectLeadersResponse.decode(fitted(whole, version).encode(version), version)
+        whole: Any = error_response(ElectLeadersRequest(topic_partitions=wanted), ErrorCode.NOT_CONTROLLER)
+        response = ElectLeadersResponse.decode(adapt_to_version(whole, version).encode(version), version)
         assert response.error_code == (ErrorCode.NONE if version == 0 else ErrorCode.NOT_CONTROLLER)
         (result,) = response.replica_election_results
         assert [part.error_code for part in result.partition_result] == [ErrorCode.NOT_CONTROLLER] * 2
 
 
 def test_partition_cursor_tolerates_changed_and_deleted_partitions() -> None:
-    controller, places = Controller().with_brokers(1, 2), Places()
+    controller, places = Controller().with_brokers(1, 2), PartitionScan()
     for name in "abc":
         controller.with_topic(name, assignments=[[1, 2]] * 3)
 
     def take() -> list[tuple[str, int]]:
-        found = places.take(controller.image, "with 2", lambda partition: 2 in partition.isr, 1)
+        found = places.next_batch(controller.image, "with 2", lambda partition: 2 in partition.isr, 1)
         return [(topic.name, index) for topic, index, _ in found]
 
     assert take() == [("a", 0)]
@@ -220,7 +220,7 @@ def test_partition_cursor_tolerates_changed_and_deleted_partitions() -> None:
     controller.send(DeleteTopicsRequest(topic_names=["b"], timeout_ms=1), 5)
     assert take() == [("c", 0)]
     controller.send(DeleteTopicsRequest(topic_names=["c"], timeout_ms=1), 5)
-    assert places.is_more_left
+    assert places.has_more
     assert take() == []
-    assert not places.is_more_left
+    assert not places.has_more
     assert take() == [("a", 0)]

@@ -39,8 +39,8 @@ def test_a_reassignment_lasts_until_the_new_replica_is_in_sync(controller: Contr
     assert (partition.replicas, partition.adding_replicas, partition.removing_replicas) == ((1, 2, 4, 3), (4,), (3,))
     assert (partition.isr, partition.leader_epoch) == ((1, 2, 3), 0)
     assert partition.directory(4) == uuid(1004)
-    answer = controller.alter_isr("orders", [1, 2, 3, 4])
-    assert (answer.error_code, answer.isr) == (ErrorCode.NONE, [1, 2, 4])
+    response = controller.alter_isr("orders", [1, 2, 3, 4])
+    assert (response.error_code, response.isr) == (ErrorCode.NONE, [1, 2, 4])
     partition = controller.partition("orders")
     assert (partition.replicas, partition.isr) == ((1, 2, 4), (1, 2, 4))
     assert partition.directories == (uuid(1001), uuid(1002), uuid(1004))
@@ -130,7 +130,7 @@ def test_conflicting_targets_for_one_partition_are_rejected(controller: Controll
     ]
     topic = AlterPartitionReassignmentsRequest.Topic(name="orders", partitions=parts)
     response = controller.send(AlterPartitionReassignmentsRequest(topics=[topic]))
-    codes = [ErrorCode(answer.error_code) for answer in response.responses[0].partitions]
+    codes = [ErrorCode(response.error_code) for response in response.responses[0].partitions]
     assert codes == [ErrorCode.INVALID_REQUEST, ErrorCode.NONE, ErrorCode.NONE, ErrorCode.INVALID_REQUEST]
     assert controller.partition("orders").partition_epoch == 0
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.raft.core.events import Failed, Failure, PersistElection, Reply
+from blumfeld.cluster.raft.core.events import Failure, PersistElection, Reply, RequestFailed
 from blumfeld.cluster.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -55,8 +55,8 @@ def test_voters_become_prospective_after_the_startup_timeout(quorum: Quorum) -> 
 
 def test_voter_goes_from_prospective_to_candidate_to_leader(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
-    quorum.parcels.clear()
-    one.forget().time_out()
+    quorum.in_flight_messages.clear()
+    one.clear_history().time_out()
     assert one.is_a(Prospective)
     one.assert_sent(VoteRequest, epoch=0, pre_vote=True)
     quorum.deliver(one, to=two)
@@ -76,7 +76,7 @@ def test_voter_goes_from_prospective_to_candidate_to_leader(quorum: Quorum) -> N
 
 def test_vote_is_persisted_before_the_response(quorum: Quorum) -> None:
     _, two, _ = quorum.of(3)
-    two.forget().receive(vote(1, 1))
+    two.clear_history().receive(vote(1, 1))
     kinds = [type(effect) for effect in two.effects]
     assert kinds.index(PersistElection) < kinds.index(Reply)
 
@@ -98,7 +98,7 @@ def test_a_vote_survives_a_restart(quorum: Quorum) -> None:
 
 def test_restarted_candidate_does_not_reuse_its_epoch(quorum: Quorum) -> None:
     one, two, _ = quorum.of(3)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     one.time_out()
     quorum.deliver(one, to=two)
     quorum.deliver(two, to=one)
@@ -180,7 +180,7 @@ def test_vote_request_with_an_old_epoch_is_fenced(quorum: Quorum) -> None:
 
 def test_split_vote_is_retried_after_a_random_backoff(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     for node in (one, two, three):
         node.time_out()
     quorum.deliver()
@@ -199,20 +199,20 @@ def test_split_vote_is_retried_after_a_random_backoff(quorum: Quorum) -> None:
 
 def test_split_vote_does_not_wait_for_a_dead_voter(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     quorum.kill(three)
     one.time_out()
     two.time_out()
     quorum.deliver()
     assert one.is_a(Candidate)
-    assert one.as_a(Candidate).ballots.rejected == {2}
+    assert one.as_a(Candidate).tally.rejected == {2}
     assert one.as_a(Candidate).lost
     assert one.as_a(Candidate).election_deadline <= quorum.now + 100
 
 
 def test_vote_request_to_an_unreachable_voter_is_retried(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     quorum.kill(two)
     quorum.kill(three)
     one.time_out()
@@ -226,7 +226,7 @@ def test_vote_request_to_an_unreachable_voter_is_retried(quorum: Quorum) -> None
 
 def test_candidate_follows_the_winner_of_its_epoch(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     one.time_out()
     two.time_out()
     quorum.deliver_between(one, two)
@@ -246,10 +246,10 @@ def test_second_leader_in_one_epoch_is_rejected(quorum: Quorum) -> None:
 
 def test_voter_without_pre_vote_support_triggers_a_standard_vote(quorum: Quorum) -> None:
     one, two, _ = quorum.of(3)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     one.time_out()
-    (parcel,) = [parcel for parcel in quorum.parcels if parcel.target == two.id]
-    one.step(Failed(parcel.correlation_id, Failure.UNSUPPORTED))
+    (envelope,) = [envelope for envelope in quorum.in_flight_messages if envelope.target == two.id]
+    one.step(RequestFailed(envelope.correlation_id, Failure.UNSUPPORTED))
     assert one.is_a(Candidate)
 
 
@@ -264,7 +264,7 @@ def test_leader_resends_begin_quorum_epoch_until_a_voter_fetches(quorum: Quorum)
 
 def test_observer_never_starts_an_election(quorum: Quorum) -> None:
     *_, observer = quorum.of(3, observers=1).with_leader(1)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     quorum.advance(60_000)
     assert not observer.is_a(Prospective, Candidate)
     observer.assert_not_sent(VoteRequest)
@@ -283,7 +283,7 @@ def test_voter_with_a_new_directory_id_becomes_an_observer(quorum: Quorum) -> No
 
 def test_resigned_leader_is_not_reported_as_leader(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     leader.time_out()
     assert leader.is_a(Resigned)
     assert leader.core.leader_and_epoch.leader_id is None

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.raft.core.log_outline import NOT_IN_THE_LOG, LogOutline, Position
+from blumfeld.cluster.raft.core.log_outline import NOT_IN_THE_LOG, FetchPosition, LogOutline
 from blumfeld.cluster.raft.core.messages import BatchInfo
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from tests.cluster.raft.quorum import voters_of
 
-DIVERGING, SNAPSHOT, VALID = Position.DIVERGING, Position.SNAPSHOT, Position.VALID
+DIVERGING, SNAPSHOT, VALID = FetchPosition.DIVERGING, FetchPosition.SNAPSHOT, FetchPosition.VALID
 
 
 def outline() -> LogOutline:
@@ -39,7 +39,9 @@ def cleaned() -> LogOutline:
         (3, 0, DIVERGING, (0, 0)),
     ],
 )
-def test_locate_finds_the_diverging_epoch(offset: int, epoch: int, position: Position, where: tuple[int, int]) -> None:
+def test_locate_finds_the_diverging_epoch(
+    offset: int, epoch: int, position: FetchPosition, where: tuple[int, int]
+) -> None:
     assert outline().locate(offset, epoch) == (position, where)
 
 
@@ -57,7 +59,7 @@ def test_locate_finds_the_diverging_epoch(offset: int, epoch: int, position: Pos
     ],
 )
 def test_position_before_the_log_start_needs_the_snapshot(
-    offset: int, epoch: int, position: Position, where: tuple[int, int]
+    offset: int, epoch: int, position: FetchPosition, where: tuple[int, int]
 ) -> None:
     assert cleaned().locate(offset, epoch) == (position, where)
 

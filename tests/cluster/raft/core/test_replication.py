@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.raft.core.events import Answered, AppendFetched, Complaint, HighWatermark, Truncate
+from blumfeld.cluster.raft.core.events import AppendFetched, HighWatermark, LogWarning, ResponseReceived, Truncate
 from blumfeld.cluster.raft.core.messages import BatchInfo, FetchRequest, FetchResponse
 from blumfeld.cluster.raft.core.roles import Follower, Leader
 from blumfeld.cluster.raft.core.voters import ReplicaKey
@@ -86,7 +86,7 @@ def test_follower_flushes_before_its_next_fetch(quorum: Quorum) -> None:
     leader.append("a")
     quorum.deliver(leader, to=follower)
     assert follower.values == ["a"]
-    follower.forget().tick()
+    follower.clear_history().tick()
     follower.assert_not_sent(FetchRequest)
     follower.flush()
     follower.assert_sent(FetchRequest, offset=4)
@@ -98,7 +98,7 @@ def test_unattached_voter_flushes_before_it_fetches(quorum: Quorum) -> None:
     leader.append("a")
     leader.receive(FetchRequest(2, key_of(2), 4, 1, 0, 1))  # another voter is in a later epoch
     leader.core.become_unattached(2)  # move this voter to that epoch
-    leader.forget().tick()
+    leader.clear_history().tick()
     leader.assert_not_sent(FetchRequest)
     leader.flush()
     leader.assert_sent(FetchRequest, epoch=2, offset=4)
@@ -156,7 +156,7 @@ def test_diverging_log_is_truncated_at_the_divergence(quorum: Quorum) -> None:
     quorum.deliver()
     quorum.revive(leader)
     quorum.settle(200)
-    assert [cut.offset for cut in leader.did(Truncate)] == [4]
+    assert [cut.offset for cut in leader.effects_of(Truncate)] == [4]
     assert leader.values == follower.values == other.values == ["a", "b"]
     assert leader.committed == ["a", "b"]
 
@@ -167,12 +167,14 @@ def test_follower_never_truncates_below_its_high_watermark(quorum: Quorum) -> No
     quorum.deliver()
     follower.time_out()
     follower.core.become_follower(1, leader.id, leader.core.endpoints)
-    follower.forget().tick()
-    (parcel,) = [p for p in quorum.parcels if p.source == follower.id and isinstance(p.content, FetchRequest)]
-    mad = FetchResponse(ErrorCode.NONE, 1, leader.id, diverging=OffsetAndEpoch(2, 1))
-    follower.step(Answered(parcel.correlation_id, mad))
-    assert follower.did(Truncate) == []
-    assert follower.did(Complaint)
+    follower.clear_history().tick()
+    (envelope,) = [
+        p for p in quorum.in_flight_messages if p.source == follower.id and isinstance(p.content, FetchRequest)
+    ]
+    invalid = FetchResponse(ErrorCode.NONE, 1, leader.id, diverging=OffsetAndEpoch(2, 1))
+    follower.step(ResponseReceived(envelope.correlation_id, invalid))
+    assert follower.effects_of(Truncate) == []
+    assert follower.effects_of(LogWarning)
     assert follower.values == ["a"]
 
 
@@ -182,11 +184,11 @@ def test_follower_never_truncates_below_its_high_watermark(quorum: Quorum) -> No
 def test_non_contiguous_batches_are_not_appended(quorum: Quorum, batch: BatchInfo) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     follower.restart()
-    (parcel,) = [p for p in quorum.parcels if p.source == follower.id]
-    mad = FetchResponse(ErrorCode.NONE, 1, leader.id, high_watermark=3, batches=(batch,), records=[None])
-    follower.forget().step(Answered(parcel.correlation_id, mad))
-    assert follower.did(AppendFetched) == []
-    assert follower.did(Complaint)
+    (envelope,) = [p for p in quorum.in_flight_messages if p.source == follower.id]
+    invalid = FetchResponse(ErrorCode.NONE, 1, leader.id, high_watermark=3, batches=(batch,), records=[None])
+    follower.clear_history().step(ResponseReceived(envelope.correlation_id, invalid))
+    assert follower.effects_of(AppendFetched) == []
+    assert follower.effects_of(LogWarning)
     assert follower.core.log.end_offset == 3
 
 
@@ -239,18 +241,18 @@ def test_fetch_returns_early_for_a_new_high_watermark(quorum: Quorum) -> None:
 
 def test_new_fetch_completes_the_replicas_previous_fetch(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
-    quorum.parcels.clear()
-    assert len(leader.as_a(Leader).parked) == 2
+    quorum.in_flight_messages.clear()
+    assert len(leader.as_a(Leader).delayed_fetches) == 2
     assert leader.receive(fetch(follower.key, 1, 3, 1, high_watermark=3)) is None
-    assert len(leader.as_a(Leader).parked) == 2
-    (parcel,) = quorum.parcels
-    assert (parcel.source, parcel.target) == (leader.id, follower.id)
+    assert len(leader.as_a(Leader).delayed_fetches) == 2
+    (envelope,) = quorum.in_flight_messages
+    assert (envelope.source, envelope.target) == (leader.id, follower.id)
 
 
 def test_waiting_fetches_fail_when_the_leader_steps_down(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     leader.receive(fetch(follower.key, 1, 3, 1))
-    leader.forget().core.become_unattached(5)
+    leader.clear_history().core.become_unattached(5)
     leader.tick()
     leader.assert_sent(FetchResponse, error=ErrorCode.NOT_LEADER_OR_FOLLOWER, epoch=5, leader_id=None)
 
@@ -258,7 +260,7 @@ def test_waiting_fetches_fail_when_the_leader_steps_down(quorum: Quorum) -> None
 def test_voter_id_with_another_directory_id_does_not_count(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     leader.append("a")
-    quorum.parcels.clear()
+    quorum.in_flight_messages.clear()
     for node_id in (2, 3):
         leader.receive(fetch(ReplicaKey(node_id, b"another directory"[:16]), 1, 4, 1))
     assert leader.committed == []
@@ -285,11 +287,11 @@ def test_high_watermark_never_decreases(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     leader.append("a")
     quorum.deliver()
-    leader.forget()
+    leader.clear_history()
     for node in (follower, other):
         leader.receive(fetch(node.key, 1, 3, 1, max_wait_ms=0))  # their disks were replaced by older copies
     assert leader.core.high_watermark == 4
-    assert leader.did(HighWatermark) == []
+    assert leader.effects_of(HighWatermark) == []
 
 
 def _progress(leader: Node, node: Node) -> float:
@@ -313,7 +315,9 @@ def test_leader_tracks_the_last_caught_up_time(quorum: Quorum) -> None:
 def test_follower_caps_the_high_watermark_at_its_log_end(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     follower.restart()
-    (parcel,) = [p for p in quorum.parcels if p.source == follower.id]
-    follower.step(Answered(parcel.correlation_id, FetchResponse(ErrorCode.NONE, 1, leader.id, high_watermark=99)))
+    (envelope,) = [p for p in quorum.in_flight_messages if p.source == follower.id]
+    follower.step(
+        ResponseReceived(envelope.correlation_id, FetchResponse(ErrorCode.NONE, 1, leader.id, high_watermark=99))
+    )
     assert follower.core.high_watermark == 3
     assert follower.is_a(Follower)

@@ -25,7 +25,7 @@ def test_changed_follower_endpoints_reach_every_node(quorum: Quorum) -> None:
         assert node.core.log.voters.get(2) == Voter(key_of(2), MOVED)
         assert node.core.log.voters_offset < node.core.high_watermark
         assert node.core.epoch == epoch, "the update must not cause an election"
-    follower.forget()
+    follower.clear_history()
     quorum.settle(2 * quorum.options.fetch_timeout_ms)
     follower.assert_not_sent(UpdateVoterRequest)
     # Each node picks the endpoint that matches its own listener name.
@@ -51,8 +51,8 @@ def test_leader_validates_update_voter_requests(quorum: Quorum, changes: dict[st
     leader, _, _ = quorum.of(3).with_leader(1)
     voter = Voter(key_of(2), MOVED)._replace(**changes)
     end = leader.core.log.end_offset
-    answer = leader.receive(UpdateVoterRequest(leader.core.epoch, voter))
-    assert answer == UpdateVoterResponse(error, leader.core.epoch, 1, (endpoint_of(1),))
+    response = leader.receive(UpdateVoterRequest(leader.core.epoch, voter))
+    assert response == UpdateVoterResponse(error, leader.core.epoch, 1, (endpoint_of(1),))
     assert leader.core.log.end_offset == end + (error == ErrorCode.NONE)
 
 

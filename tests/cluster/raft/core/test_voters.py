@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.cluster.raft.core.messages import BeginQuorumEpochRequest
-from blumfeld.cluster.raft.core.peers import Peers
-from blumfeld.cluster.raft.core.roles import Ballots
+from blumfeld.cluster.raft.core.peers import RequestManager
+from blumfeld.cluster.raft.core.roles import VoteTally
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from tests.cluster.raft.quorum import endpoint_of, key_of, voters_of
 
@@ -44,26 +44,26 @@ def test_voter_set_is_immutable() -> None:
 
 
 def test_election_is_won_by_a_majority() -> None:
-    ballots = Ballots(voters_of(1, 2, 3, 4, 5), {1})
+    ballots = VoteTally(voters_of(1, 2, 3, 4, 5), {1})
     ballots.count(2, granted=False)
     ballots.count(3, granted=False)
     assert (ballots.is_won, ballots.is_lost) == (False, False)
-    assert [ballots.is_open(voter) for voter in (1, 2, 4)] == [False, False, True]
+    assert [ballots.is_pending(voter) for voter in (1, 2, 4)] == [False, False, True]
     for voter in (4, 5):
         ballots.count(voter, granted=True)
     assert _won(ballots)
 
 
-def _won(ballots: Ballots) -> bool:
+def _won(ballots: VoteTally) -> bool:
     return ballots.is_won
 
 
-def _lost(ballots: Ballots) -> bool:
+def _lost(ballots: VoteTally) -> bool:
     return ballots.is_lost
 
 
 def test_unreachable_voters_count_as_rejections_after_the_first_rejection() -> None:
-    ballots = Ballots(voters_of(1, 2, 3), {1})
+    ballots = VoteTally(voters_of(1, 2, 3), {1})
     ballots.unreachable.update({2, 3})
     assert not _won(ballots)
     assert not _lost(ballots)
@@ -75,38 +75,38 @@ def test_unreachable_voters_count_as_rejections_after_the_first_rejection() -> N
 
 
 def test_one_request_at_a_time_to_each_peer() -> None:
-    peers = Peers(20)
+    peers = RequestManager(20)
     first = peers.sent(1, REQUEST, 100)
     assert not peers.is_ready(1, 0)
     assert peers.is_ready(2, 0)
-    assert peers.answered(first + 1) is None
-    in_flight = peers.answered(first)
+    assert peers.complete(first + 1) is None
+    in_flight = peers.complete(first)
     assert in_flight is not None
     assert in_flight.request == REQUEST
-    assert peers.answered(first) is None
+    assert peers.complete(first) is None
     assert peers.is_ready(1, 0)
 
 
 def test_backoff_grows_with_failures_up_to_a_limit() -> None:
-    peers = Peers(20)
-    pauses = []
+    peers = RequestManager(20)
+    backoffs = []
     for _ in range(7):
         peers.failed(1, 1_000)
-        pauses.append(peers.next_deadline(1_000) - 1_000)
-    assert pauses == [20, 40, 60, 80, 100, 100, 100]
-    assert peers.is_pausing(1, 1_099)
-    assert not peers.is_pausing(1, 1_100)
+        backoffs.append(peers.next_deadline(1_000) - 1_000)
+    assert backoffs == [20, 40, 60, 80, 100, 100, 100]
+    assert peers.is_backing_off(1, 1_099)
+    assert not peers.is_backing_off(1, 1_100)
     peers.succeeded(1)
     peers.failed(1, 2_000)
     assert peers.next_deadline(2_000) == 2_020
 
 
 def test_in_flight_request_expires() -> None:
-    peers = Peers(20)
+    peers = RequestManager(20)
     sent = peers.sent(1, REQUEST, 100)
-    peers.shift(50)
+    peers.extend_deadlines(50)
     peers.expire(149)
     assert not peers.is_ready(1, 149)
     peers.expire(150)
-    assert peers.answered(sent) is None
-    assert peers.is_pausing(1, 151)
+    assert peers.complete(sent) is None
+    assert peers.is_backing_off(1, 151)

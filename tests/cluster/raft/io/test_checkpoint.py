@@ -9,9 +9,9 @@ import pytest
 from blumfeld.cluster.raft.core.events import AppendEpochStart
 from blumfeld.cluster.raft.core.messages import BatchInfo
 from blumfeld.cluster.raft.io import checkpoint
-from blumfeld.cluster.raft.io.batches import committed_batches, data_batch, epoch_start_batch, inspect
+from blumfeld.cluster.raft.io.batches import committed_batches, data_batch, epoch_start_batch, iter_batch_infos
 from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
-from blumfeld.cluster.raft.io.recovery import FoundSnapshot
+from blumfeld.cluster.raft.io.recovery import SnapshotInfo
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.memory_disk import MemoryDisk
@@ -32,7 +32,7 @@ def disk() -> MemoryDisk:
 
 
 def write(disk: MemoryDisk, id_: OffsetAndEpoch, records: list[bytes], kraft_version: int = 1) -> str:
-    contents = checkpoint.Contents(voters_of(1, 2), kraft_version, 555, iter(records))
+    contents = checkpoint.SnapshotContents(voters_of(1, 2), kraft_version, 555, iter(records))
     checkpoint.write(disk, DIRECTORY, id_, contents, now_ms=777)
     return f"{DIRECTORY}/{checkpoint.file_name(id_)}"
 
@@ -51,7 +51,7 @@ def test_snapshot_round_trip(disk: MemoryDisk) -> None:
     snapshot = checkpoint.Checkpoint(disk, write(disk, ID, records), ID)
     assert snapshot.id == ID
     assert snapshot.last_contained_log_timestamp == 555
-    assert snapshot.found == FoundSnapshot(voters_of(1, 2), 1)
+    assert snapshot.found == SnapshotInfo(voters_of(1, 2), 1)
     read = [list(batch) for batch in snapshot.batches()]
     assert [len(batch) for batch in read] == [1_024, 1_024, 452]
     assert [record for batch in read for record in batch] == records
@@ -80,13 +80,13 @@ def test_batches_start_at_offset_0_and_have_the_snapshot_epoch(disk: MemoryDisk)
 
 def test_snapshot_has_no_voters_before_kraft_version_1(disk: MemoryDisk) -> None:
     snapshot = checkpoint.Checkpoint(disk, write(disk, ID, [b"a"], kraft_version=0), ID)
-    assert snapshot.found == FoundSnapshot(None, 0)
+    assert snapshot.found == SnapshotInfo(None, 0)
 
 
 def test_the_bootstrap_checkpoint_holds_the_voters(disk: MemoryDisk) -> None:
     write_bootstrap_checkpoint(disk, DIRECTORY, voters_of(1, 2, 3), now_ms=1)
-    found = checkpoint.found_in(disk, DIRECTORY)
-    assert found == {OffsetAndEpoch(0, 0): FoundSnapshot(voters_of(1, 2, 3), 1)}
+    found = checkpoint.scan_snapshots(disk, DIRECTORY)
+    assert found == {OffsetAndEpoch(0, 0): SnapshotInfo(voters_of(1, 2, 3), 1)}
 
 
 def test_partial_and_deleted_files_are_removed(disk: MemoryDisk) -> None:
@@ -95,8 +95,8 @@ def test_partial_and_deleted_files_are_removed(disk: MemoryDisk) -> None:
         disk.write_file_atomically(name, b"")
     older = OffsetAndEpoch(50, 6)
     write(disk, older, [b"a"])
-    found = checkpoint.found_in(disk, DIRECTORY)
-    assert found == {ID: FoundSnapshot(voters_of(1, 2), 1), older: FoundSnapshot(None, 0)}
+    found = checkpoint.scan_snapshots(disk, DIRECTORY)
+    assert found == {ID: SnapshotInfo(voters_of(1, 2), 1), older: SnapshotInfo(None, 0)}
     assert len(disk.list(DIRECTORY)) == 2
 
 
@@ -105,7 +105,7 @@ def test_failed_write_leaves_no_files(operation: str) -> None:
     disk = FaultyDisk(1)
     disk.make_directories(DIRECTORY)
     disk.inject(errno.ENOSPC, operation, checkpoint.PARTIAL)
-    contents = checkpoint.Contents(voters_of(1, 2), 1, 555, [b"a"])
+    contents = checkpoint.SnapshotContents(voters_of(1, 2), 1, 555, [b"a"])
     with pytest.raises(OSError, match="No space left"):
         checkpoint.write(disk, DIRECTORY, ID, contents, now_ms=777)
     assert disk.list(DIRECTORY) == []
@@ -146,13 +146,13 @@ def test_data_batch_round_trip() -> None:
     assert (batch.base_offset, batch.last_offset, batch.epoch, batch.timestamp_ms) == (40, 41, 3, 99)
     assert list(batch.records) == [b"x", b"y"]
     assert batch.size_bytes == len(data)
-    assert list(inspect(data)) == [BatchInfo(40, 41, 3, len(data))]
+    assert list(iter_batch_infos(data)) == [BatchInfo(40, 41, 3, len(data))]
 
 
 def test_an_epochs_first_batch_carries_the_voters() -> None:
     info = BatchInfo(5, 7, 2, voters=voters_of(1, 2), kraft_version=1)
     data = epoch_start_batch(AppendEpochStart(info, 1, (1, 2), (1,)), timestamp_ms=9)
-    assert list(inspect(data)) == [info._replace(size=len(data))]
+    assert list(iter_batch_infos(data)) == [info._replace(size=len(data))]
     (batch,) = committed_batches(data)
     assert list(batch.records) == []
     controls = read_control_records(RecordBatch(data))
@@ -171,11 +171,11 @@ def test_partial_batch_at_the_end_of_a_fetch_is_ignored() -> None:
     first = data_batch(BatchInfo(0, 0, 1), [b"a"], timestamp_ms=1)
     second = data_batch(BatchInfo(1, 1, 1), [b"b"], timestamp_ms=1)
     for cut in (1, 30, len(second) - 1):
-        assert [info.base_offset for info in inspect((first + second)[:-cut])] == [0]
+        assert [info.base_offset for info in iter_batch_infos((first + second)[:-cut])] == [0]
 
 
 def test_batch_with_a_wrong_crc_is_rejected() -> None:
     data = bytearray(data_batch(BatchInfo(0, 0, 1), [b"abc"], timestamp_ms=1))
     data[-2] ^= 1
     with pytest.raises(CorruptBatch):
-        list(inspect(data))
+        list(iter_batch_infos(data))

@@ -8,13 +8,13 @@ import pytest
 
 from blumfeld.cluster.raft.core.log_outline import NOT_IN_THE_LOG
 from blumfeld.cluster.raft.core.messages import BatchInfo
-from blumfeld.cluster.raft.io.recovery import FoundSnapshot, InconsistentLogError, Recovered, recover
+from blumfeld.cluster.raft.io.recovery import InconsistentLogError, Recovered, SnapshotInfo, recover
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from tests.cluster.raft.quorum import voters_of
 
 ZERO = OffsetAndEpoch(0, 0)
-NOTHING = FoundSnapshot(None, 0)
-THREE = FoundSnapshot(voters_of(1, 2, 3), 1)
+NOTHING = SnapshotInfo(None, 0)
+THREE = SnapshotInfo(voters_of(1, 2, 3), 1)
 
 
 def recovered(start: int, end: int, epochs: list[tuple[int, int]], snapshots: Any, **others: Any) -> Recovered:
@@ -53,7 +53,7 @@ def test_voters_in_the_log_override_the_snapshot() -> None:
 
 
 def test_voters_come_from_the_newest_snapshot_and_later_records() -> None:
-    snapshots = {ZERO: THREE, OffsetAndEpoch(5, 1): FoundSnapshot(voters_of(1), 1)}
+    snapshots = {ZERO: THREE, OffsetAndEpoch(5, 1): SnapshotInfo(voters_of(1), 1)}
     later = BatchInfo(7, 7, 1, voters=voters_of(1, 2))
     assert recovered(0, 9, [(1, 0)], snapshots).outline.voters == voters_of(1)
     found = recovered(0, 9, [(1, 0)], snapshots, control_batches=[later])
@@ -85,6 +85,6 @@ def test_snapshots_below_the_log_start_are_obsolete() -> None:
 
 
 @pytest.mark.parametrize("snapshots", [{}, {ZERO: THREE}, {OffsetAndEpoch(10, 1): THREE}])
-def test_gap_between_snapshot_and_log_is_an_error(snapshots: dict[OffsetAndEpoch, FoundSnapshot]) -> None:
+def test_gap_between_snapshot_and_log_is_an_error(snapshots: dict[OffsetAndEpoch, SnapshotInfo]) -> None:
     with pytest.raises(InconsistentLogError):
         recovered(20, 99, [(1, 20)], snapshots)

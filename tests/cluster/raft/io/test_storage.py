@@ -24,10 +24,10 @@ from blumfeld.env.net import RealNetwork
 from tests.cluster.raft.quorum import voters_of
 
 DIRECTORY = "/data/__cluster_metadata-0"
-OWN = OffsetAndEpoch(3, 1)
-THEIRS = OffsetAndEpoch(48, 2)
+LOCAL_SNAPSHOT = OffsetAndEpoch(3, 1)
+LEADER_SNAPSHOT = OffsetAndEpoch(48, 2)
 SMALL = RaftOptions(segment_bytes=200)
-ENDS = 100
+MANY_CALLS = 100
 """More disk calls than any operation in this module makes."""
 
 
@@ -35,8 +35,10 @@ def fetched_bytes() -> bytes:
     """Return the bytes of the leader's snapshot."""
     disk = MemoryDisk()
     disk.make_directories(DIRECTORY)
-    checkpoint.write(disk, DIRECTORY, THEIRS, checkpoint.Contents(voters_of(1, 2), 1, 5, [b"a", b"b"]), now_ms=1)
-    return disk.read_file(paths.join(DIRECTORY, checkpoint.file_name(THEIRS)))
+    checkpoint.write(
+        disk, DIRECTORY, LEADER_SNAPSHOT, checkpoint.SnapshotContents(voters_of(1, 2), 1, 5, [b"a", b"b"]), now_ms=1
+    )
+    return disk.read_file(paths.join(DIRECTORY, checkpoint.file_name(LEADER_SNAPSHOT)))
 
 
 def storage_of(disk: FaultyDisk) -> RaftStorage:
@@ -54,10 +56,10 @@ def behind(disk: FaultyDisk) -> RaftStorage:
     for offset in range(6):
         batch = BatchInfo(offset, offset, 1)
         storage.append(data_batch(batch, [b"x" * 60], timestamp_ms=1), batch)
-        if offset == OWN.offset:
-            storage.write_snapshot(OWN, checkpoint.Contents(voters_of(1, 2), 1, 5, [b"x"]))
-    storage.write_snapshot_part(THEIRS, 0, fetched_bytes())
-    storage.install_snapshot(THEIRS)
+        if offset == LOCAL_SNAPSHOT.offset:
+            storage.write_snapshot(LOCAL_SNAPSHOT, checkpoint.SnapshotContents(voters_of(1, 2), 1, 5, [b"x"]))
+    storage.write_snapshot_part(LEADER_SNAPSHOT, 0, fetched_bytes())
+    storage.install_snapshot(LEADER_SNAPSHOT)
     return storage
 
 
@@ -69,22 +71,24 @@ def test_reset_to_a_fetched_snapshot_survives_a_crash_at_any_point(crashes: bool
         disk.cut_power_after(calls)
         is_complete = True
         try:
-            storage.reset(THEIRS)
+            storage.reset(LEADER_SNAPSHOT)
         except PowerCut:
             is_complete = False
-        for further in (calls % 7, ENDS):  # crash again during recovery
+        for further in (calls % 7, MANY_CALLS):  # crash again during recovery
             disk.crash() if crashes else disk.kill()
             disk.cut_power_after(further)
             try:
                 storage, outline = opened(disk)
             except PowerCut:
                 continue
-        if calls < 2 and outline.latest_snapshot == OWN:  # the reset was not durable yet
-            assert outline.end_offset >= OWN.offset
+        if calls < 2 and outline.latest_snapshot == LOCAL_SNAPSHOT:  # the reset was not durable yet
+            assert outline.end_offset >= LOCAL_SNAPSHOT.offset
             continue
-        assert (outline.start_offset, outline.end_offset) == (THEIRS.offset, THEIRS.offset), calls
-        assert outline.latest_snapshot == THEIRS
-        assert [name for name in disk.list(DIRECTORY) if ".checkpoint" in name] == [checkpoint.file_name(THEIRS)]
+        assert (outline.start_offset, outline.end_offset) == (LEADER_SNAPSHOT.offset, LEADER_SNAPSHOT.offset), calls
+        assert outline.latest_snapshot == LEADER_SNAPSHOT
+        assert [name for name in disk.list(DIRECTORY) if ".checkpoint" in name] == [
+            checkpoint.file_name(LEADER_SNAPSHOT)
+        ]
         if is_complete:
             assert calls > 5
             return

@@ -80,17 +80,17 @@ def test_wrong_cluster_id_is_rejected(request_: Any) -> None:
     assert apis.read_request(message, CLUSTER) == ErrorCode.INCONSISTENT_CLUSTER_ID
     message.cluster_id = None  # type: ignore[attr-defined]
     assert apis.read_request(message, CLUSTER) == request_
-    refusal = apis.refuse(message, ErrorCode.INCONSISTENT_CLUSTER_ID)
-    answer = over_the_wire(refusal, type(refusal).VERSIONS.high)
-    read = apis.read_response(answer, "CONTROLLER")
+    error_response = apis.error_response(message, ErrorCode.INCONSISTENT_CLUSTER_ID)
+    response = over_the_wire(error_response, type(error_response).VERSIONS.high)
+    read = apis.read_response(response, "CONTROLLER")
     assert (read.error, read.epoch) == (ErrorCode.INCONSISTENT_CLUSTER_ID, -1)
 
 
 @pytest.mark.parametrize("request_", REQUESTS[:-1], ids=lambda request: type(request).__name__)
 def test_wrong_topic_or_partition_is_rejected(request_: Any) -> None:
-    for spoil in (_other_topic, _other_partition, _two_partitions, _no_topic):
+    for corrupt in (_other_topic, _other_partition, _two_partitions, _no_topic):
         message: Any = apis.write_request(request_, CLUSTER)
-        spoil(message)
+        corrupt(message)
         assert apis.read_request(message, CLUSTER) == ErrorCode.INVALID_REQUEST
 
 

@@ -9,18 +9,18 @@ from blumfeld.coordinator.group.consumer import protocol
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from blumfeld.protocol.messages.coordinator_log import decode_versioned, encode_versioned
-from tests.coordinator.group.world import SESSION_MS, Answered, World
+from tests.coordinator.group.world import SESSION_MS, CapturedResponse, GroupHarness
 
 VERSION = 1
 Owned = dict[str, list[int]]
 
 
-class Classic:
+class ClassicConsumer:
     """One consumer, by default of `orders`."""
 
     def __init__(
         self,
-        world: World,
+        world: GroupHarness,
         name: str,
         *topics: str,
         group_id: str = "g",
@@ -35,9 +35,9 @@ class Classic:
         self.rebalance_timeout_ms = rebalance_timeout_ms
         self.member_id = ""
         self.generation = -1
-        self.has: Owned = {}
-        self._joining: Answered | None = None
-        self._syncing: Answered | None = None
+        self.assignment: Owned = {}
+        self._joining: CapturedResponse | None = None
+        self._syncing: CapturedResponse | None = None
         self._is_in = False
 
     def step(self) -> None:
@@ -47,11 +47,11 @@ class Classic:
         elif self._syncing is not None:
             self._take_sync(self._syncing)
         elif self._is_in:
-            answered = self.world.heartbeat(
+            result = self.world.heartbeat(
                 self.member_id, self.generation, group_id=self.group_id, instance_id=self.instance_id
             )
-            if answered.error is not ErrorCode.NONE:
-                self._again(answered.error)
+            if result.error is not ErrorCode.NONE:
+                self._again(result.error)
         else:
             self.join()
 
@@ -67,25 +67,25 @@ class Classic:
             client_id=self.name,
         )
 
-    def leave(self) -> Answered:
-        answered = self.world.leave((self.member_id, self.instance_id), group_id=self.group_id)
-        self.member_id, self.generation, self.has, self._is_in = "", -1, {}, False
+    def leave(self) -> CapturedResponse:
+        result = self.world.remove((self.member_id, self.instance_id), group_id=self.group_id)
+        self.member_id, self.generation, self.assignment, self._is_in = "", -1, {}, False
         self._joining = self._syncing = None
-        return answered
+        return result
 
     def _again(self, error: ErrorCode) -> None:
         """Revoke all partitions and prepare to rejoin."""
         if error in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION, ErrorCode.FENCED_INSTANCE_ID):
             self.member_id, self.generation = "", -1
-        self.has, self._is_in = {}, False
+        self.assignment, self._is_in = {}, False
         self._joining = self._syncing = None
 
-    def _take_join(self, joining: Answered) -> None:
-        if joining.is_parked:
+    def _take_join(self, joining: CapturedResponse) -> None:
+        if joining.is_pending:
             return
         self._joining = None
-        if joining.refused is not None:
-            self._again(joining.refused)
+        if joining.failure is not None:
+            self._again(joining.failure)
             return
         response = joining.response
         if response.error_code == ErrorCode.MEMBER_ID_REQUIRED:
@@ -101,18 +101,18 @@ class Classic:
             self.member_id, self.generation, assignments, group_id=self.group_id, instance_id=self.instance_id
         )
 
-    def _take_sync(self, syncing: Answered) -> None:
-        if syncing.is_parked:
+    def _take_sync(self, syncing: CapturedResponse) -> None:
+        if syncing.is_pending:
             return
         self._syncing = None
-        error = syncing.refused or ErrorCode(syncing.response.error_code)
+        error = syncing.failure or ErrorCode(syncing.response.error_code)
         if error is not ErrorCode.NONE:
             self._again(error)
             return
         self._is_in = True
         if syncing.response.assignment:
             assignment = decode_versioned(ConsumerProtocolAssignment, syncing.response.assignment)
-            self.has = {part.topic: sorted(part.partitions) for part in assignment.assigned_partitions}
+            self.assignment = {part.topic: sorted(part.partitions) for part in assignment.assigned_partitions}
 
     def _assign(self, members: list) -> dict[str, bytes]:  # type: ignore[type-arg]
         """Assign each topic's partitions round-robin to its subscribers."""

@@ -11,21 +11,21 @@ from blumfeld.protocol.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
 )
-from tests.coordinator.group.world import Answered, World
+from tests.coordinator.group.world import CapturedResponse, GroupHarness
 
 Owned = dict[str, list[int]]
 
 
-def beat(world: World, **fields: Any) -> Answered:
+def heartbeat(world: GroupHarness, **fields: Any) -> CapturedResponse:
     """Send one ConsumerGroupHeartbeat."""
-    ticket = Answered()
+    ticket = CapturedResponse()
     client = Client(
         fields.pop("client_id", "client"),
         fields.pop("host", "/127.0.0.1"),
-        sees_topic=fields.pop("sees_topic", None),
+        can_describe_topic=fields.pop("sees_topic", None),
     )
     request = ConsumerGroupHeartbeatRequest(**{"group_id": "g", "member_id": "", "member_epoch": 0, **fields})
-    world.carry_out(world.machine.consumer.heartbeat(request, client, ticket, world.now_ms), ticket)
+    world.apply_decision(world.machine.consumer.heartbeat(request, client, ticket, world.now_ms), ticket)
     return ticket
 
 
@@ -34,7 +34,7 @@ class Member:
 
     def __init__(
         self,
-        world: World,
+        world: GroupHarness,
         name: str,
         *topics: str,
         group_id: str = "g",
@@ -57,7 +57,7 @@ class Member:
         self.owned: dict[bytes, list[int]] = {}
         self.error = ErrorCode.NONE
 
-    def join(self) -> Answered:
+    def join(self) -> CapturedResponse:
         """Send a full heartbeat with epoch 0, as at startup or after fencing."""
         self.epoch, self.owned = 0, {}
         return self._send(
@@ -68,30 +68,30 @@ class Member:
             topic_partitions=[],
         )
 
-    def beat(self, *, says_what_it_has: bool = True, **fields: Any) -> Answered:
+    def heartbeat(self, *, report_owned: bool = True, **fields: Any) -> CapturedResponse:
         """Send a heartbeat, by default with the owned partitions."""
-        if says_what_it_has:
+        if report_owned:
             fields["topic_partitions"] = [
                 ConsumerGroupHeartbeatRequest.TopicPartitions(topic_id=topic_id, partitions=partitions)
                 for topic_id, partitions in self.owned.items()
             ]
         return self._send(**fields)
 
-    def leave(self, epoch: int = -1) -> Answered:
-        answered = self._send(member_epoch=epoch)
+    def leave(self, epoch: int = -1) -> CapturedResponse:
+        result = self._send(member_epoch=epoch)
         self.owned = {}
-        return answered
+        return result
 
-    def _send(self, **fields: Any) -> Answered:
+    def _send(self, **fields: Any) -> CapturedResponse:
         fields = {"member_epoch": self.epoch, "sees_topic": self.sees_topic, **fields}
-        answered = beat(
+        result = heartbeat(
             self.world, group_id=self.group_id, member_id=self.member_id, instance_id=self.instance_id, **fields
         )
-        if answered.response is not None:
-            self.take(answered.response)
-        return answered
+        if result.response is not None:
+            self.apply_response(result.response)
+        return result
 
-    def take(self, response: ConsumerGroupHeartbeatResponse) -> None:
+    def apply_response(self, response: ConsumerGroupHeartbeatResponse) -> None:
         """Apply a heartbeat response."""
         self.error = ErrorCode(response.error_code)
         if self.error is ErrorCode.NONE:
@@ -102,7 +102,7 @@ class Member:
             self.epoch, self.owned = 0, {}
 
     @property
-    def has(self) -> Owned:
+    def assignment(self) -> Owned:
         """The owned partitions by topic name."""
         names = {topic.id: name for name, topic in self.world.topics.topics.items()}
         return {names[topic_id]: sorted(partitions) for topic_id, partitions in self.owned.items()}
@@ -113,7 +113,7 @@ def settle(*members: Member, rounds: int = 10) -> None:
     for _ in range(rounds):
         before = [(member.epoch, dict(member.owned)) for member in members]
         for member in members:
-            member.beat().ok()
+            member.heartbeat().ok()
         members[0].world.advance(0)
         if before == [(member.epoch, member.owned) for member in members]:
             return

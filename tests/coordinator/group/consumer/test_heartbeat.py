@@ -6,10 +6,10 @@ import pytest
 
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.consumer.members import Member, beat, settle
-from tests.coordinator.group.world import Topics, World
+from tests.coordinator.group.consumer.members import Member, heartbeat, settle
+from tests.coordinator.group.world import FakeTopics, GroupHarness
 
-AT_ONCE = {
+NO_DELAY_SETTINGS = {
     "consumer.session.timeout.ms": 45_000,
     "consumer.heartbeat.interval.ms": 5_000,
     "consumer.assignment.interval.ms": 0,
@@ -17,72 +17,74 @@ AT_ONCE = {
 
 
 @pytest.fixture
-def world() -> World:
-    return World(settings=AT_ONCE)
+def world() -> GroupHarness:
+    return GroupHarness(settings=NO_DELAY_SETTINGS)
 
 
-def test_first_member_gets_all_partitions_in_its_first_heartbeat(world: World) -> None:
+def test_first_member_gets_all_partitions_in_its_first_heartbeat(world: GroupHarness) -> None:
     ada = Member(world, "ada", "orders", "users")
     response = ada.join().ok()
     assert (response.member_id, response.member_epoch, response.heartbeat_interval_ms) == ("ada", 2, 5_000)
-    assert ada.has == {"orders": [0, 1, 2, 3], "users": [0, 1]}
+    assert ada.assignment == {"orders": [0, 1, 2, 3], "users": [0, 1]}
     assert world.machine.consumer.describe("g").group_state == "Stable"
 
 
-def test_second_member_gets_partitions_after_the_first_revokes_them(world: World) -> None:
+def test_second_member_gets_partitions_after_the_first_revokes_them(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
-    assert (bob.epoch, bob.has) == (3, {})
-    ada.beat(says_what_it_has=False)
-    assert (ada.epoch, ada.has) == (2, {"orders": [0, 1]}), "the epoch must not change before revocation"
-    bob.beat(says_what_it_has=False)
-    assert bob.has == {}
-    ada.beat()
+    assert (bob.epoch, bob.assignment) == (3, {})
+    ada.heartbeat(report_owned=False)
+    assert (ada.epoch, ada.assignment) == (2, {"orders": [0, 1]}), "the epoch must not change before revocation"
+    bob.heartbeat(report_owned=False)
+    assert bob.assignment == {}
+    ada.heartbeat()
     assert ada.epoch == 3
-    bob.beat(says_what_it_has=False)
-    assert bob.has == {"orders": [2, 3]}
+    bob.heartbeat(report_owned=False)
+    assert bob.assignment == {"orders": [2, 3]}
     assert world.machine.consumer.describe("g").group_state == "Stable"
 
 
 def test_large_assignment_is_computed_in_the_background() -> None:
-    world = World(settings=AT_ONCE, topics=Topics(orders=5_000))
+    world = GroupHarness(settings=NO_DELAY_SETTINGS, topics=FakeTopics(orders=5_000))
     ada = Member(world, "ada")
     ada.join().ok()
     assert ada.epoch > 0
     for _ in range(3):
         world.advance(10)
-        ada.beat().ok()
-    assert len(ada.has["orders"]) == 5_000
+        ada.heartbeat().ok()
+    assert len(ada.assignment["orders"]) == 5_000
 
 
 def test_failed_target_assignment_write_is_retried() -> None:
-    world = World(settings=AT_ONCE, topics=Topics(orders=5_000))
+    world = GroupHarness(settings=NO_DELAY_SETTINGS, topics=FakeTopics(orders=5_000))
     ada = Member(world, "ada")
     ada.join()
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
     world.advance(2_500)
     world.append_error = ErrorCode.NONE
     world.advance(1_000)
-    ada.beat().ok()
-    assert len(ada.has["orders"]) == 5_000
+    ada.heartbeat().ok()
+    assert len(ada.assignment["orders"]) == 5_000
 
 
 def test_recreated_group_discards_the_assignment_in_progress() -> None:
-    world = World(settings=AT_ONCE, topics=Topics(orders=5_000))
+    world = GroupHarness(settings=NO_DELAY_SETTINGS, topics=FakeTopics(orders=5_000))
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     for _ in range(3):
-        world.carry_out(world.machine.expire(("consumer", "assign", "g"), world.now_ms))
+        world.apply_decision(world.machine.expire(("consumer", "assign", "g"), world.now_ms))
     ada.leave()
     assert world.delete("g") == [ErrorCode.NONE]
     bob.join()
     world.advance(10)
-    bob.beat().ok()
-    assert len(bob.has["orders"]) == 5_000
+    bob.heartbeat().ok()
+    assert len(bob.assignment["orders"]) == 5_000
 
 
-def test_static_member_can_rejoin_during_a_background_assignment(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_static_member_can_rejoin_during_a_background_assignment(
+    world: GroupHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     ada, bob, eve, tom = [Member(world, name, instance_id=name) for name in ("ada", "bob", "eve", "tom")]
     ada.join()
     bob.join()
@@ -94,156 +96,156 @@ def test_static_member_can_rejoin_during_a_background_assignment(world: World, m
     assert group is not None
     before = group.targets["ada"]
     while group.targets["ada"] == before:
-        world.carry_out(world.machine.expire(("consumer", "assign", "g"), world.now_ms))
+        world.apply_decision(world.machine.expire(("consumer", "assign", "g"), world.now_ms))
     bob.leave(-2).ok()
     again = Member(world, "again", instance_id="bob")
     again.join().ok()
     world.advance(0)
     settle(ada, again, eve, tom)
-    assert sorted(p for member in (ada, again, eve, tom) for p in member.has["orders"]) == [0, 1, 2, 3]
+    assert sorted(p for member in (ada, again, eve, tom) for p in member.assignment["orders"]) == [0, 1, 2, 3]
 
 
-def test_stable_member_gets_no_assignment_and_writes_no_records(world: World) -> None:
+def test_stable_member_gets_no_assignment_and_writes_no_records(world: GroupHarness) -> None:
     ada = Member(world, "ada")
     ada.join()
     written = len(world.log)
-    response = ada.beat(says_what_it_has=False).ok()
+    response = ada.heartbeat(report_owned=False).ok()
     assert (response.member_epoch, response.assignment, len(world.log)) == (2, None, written)
 
 
-def test_partitions_of_a_leaving_member_are_reassigned(world: World) -> None:
+def test_partitions_of_a_leaving_member_are_reassigned(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
     settle(ada, bob)
     assert bob.leave().ok().member_epoch == -1
     settle(ada)
-    assert ada.has == {"orders": [0, 1, 2, 3]}
+    assert ada.assignment == {"orders": [0, 1, 2, 3]}
     ada.leave()
     assert world.machine.consumer.describe("g").group_state == "Empty"
     assert world.delete("g") == [ErrorCode.NONE]
     assert "g" not in world.machine.modern
 
 
-def test_member_is_removed_after_its_session_timeout(world: World) -> None:
+def test_member_is_removed_after_its_session_timeout(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
     settle(ada, bob)
     for _ in range(10):
         world.advance(5_000)
-        ada.beat(says_what_it_has=False)
-    assert ada.has == {"orders": [0, 1, 2, 3]}
-    assert bob.beat().error is ErrorCode.UNKNOWN_MEMBER_ID
+        ada.heartbeat(report_owned=False)
+    assert ada.assignment == {"orders": [0, 1, 2, 3]}
+    assert bob.heartbeat().error is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_member_is_removed_if_it_does_not_revoke_in_time(world: World) -> None:
+def test_member_is_removed_if_it_does_not_revoke_in_time(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada", rebalance_timeout_ms=10_000), Member(world, "bob")
     ada.join()
     bob.join()
-    ada.beat(says_what_it_has=False)
+    ada.heartbeat(report_owned=False)
     for _ in range(3):
         world.advance(4_000)
-        ada.beat(says_what_it_has=False)
+        ada.heartbeat(report_owned=False)
     assert ada.error is ErrorCode.UNKNOWN_MEMBER_ID
     settle(bob)
-    assert bob.has == {"orders": [0, 1, 2, 3]}
+    assert bob.assignment == {"orders": [0, 1, 2, 3]}
 
 
-def test_invalid_epoch_member_or_group_is_rejected(world: World) -> None:
+def test_invalid_epoch_member_or_group_is_rejected(world: GroupHarness) -> None:
     ada = Member(world, "ada")
     ada.join()
-    beat(world, member_id="ada", member_epoch=7).assert_error(ErrorCode.FENCED_MEMBER_EPOCH)
-    beat(world, member_id="bob", member_epoch=2).assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
-    beat(world, group_id="h", member_id="bob", member_epoch=2).assert_error(ErrorCode.GROUP_ID_NOT_FOUND)
+    heartbeat(world, member_id="ada", member_epoch=7).assert_error(ErrorCode.FENCED_MEMBER_EPOCH)
+    heartbeat(world, member_id="bob", member_epoch=2).assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
+    heartbeat(world, group_id="h", member_id="bob", member_epoch=2).assert_error(ErrorCode.GROUP_ID_NOT_FOUND)
 
 
-def test_previous_epoch_is_accepted_after_a_lost_response(world: World) -> None:
+def test_previous_epoch_is_accepted_after_a_lost_response(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
-    ada.beat()
+    ada.heartbeat()
     epoch, owned = ada.epoch, ada.owned
-    ada.beat()
+    ada.heartbeat()
     assert ada.epoch == epoch + 1
     ada.epoch, ada.owned = epoch, owned
-    ada.beat().ok()
+    ada.heartbeat().ok()
     assert ada.epoch == epoch + 1
 
 
-def test_topic_changes_trigger_a_new_assignment(world: World) -> None:
+def test_topic_changes_trigger_a_new_assignment(world: GroupHarness) -> None:
     ada = Member(world, "ada", "orders", "later")
     ada.join()
     world.topics.put("orders", 6)
     world.topics.put("unrelated", 6)
-    ada.beat(says_what_it_has=False)
-    assert ada.has == {"orders": [0, 1, 2, 3, 4, 5]}
+    ada.heartbeat(report_owned=False)
+    assert ada.assignment == {"orders": [0, 1, 2, 3, 4, 5]}
     world.topics.put("later", 1)
-    ada.beat(says_what_it_has=False)
-    assert ada.has == {"orders": [0, 1, 2, 3, 4, 5], "later": [0]}
+    ada.heartbeat(report_owned=False)
+    assert ada.assignment == {"orders": [0, 1, 2, 3, 4, 5], "later": [0]}
     world.topics.delete("later")
     settle(ada)
-    assert ada.has == {"orders": [0, 1, 2, 3, 4, 5]}
+    assert ada.assignment == {"orders": [0, 1, 2, 3, 4, 5]}
 
 
 def test_assignment_interval_delays_the_next_assignment() -> None:
-    world = World()
+    world = GroupHarness()
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
-    ada.beat()
-    assert ada.has == {"orders": [0, 1, 2, 3]}, "consumer.assignment.interval.ms is not over"
+    ada.heartbeat()
+    assert ada.assignment == {"orders": [0, 1, 2, 3]}, "consumer.assignment.interval.ms is not over"
     world.advance(1_000)
     settle(ada, bob)
-    assert (ada.has, bob.has) == ({"orders": [0, 1]}, {"orders": [2, 3]})
+    assert (ada.assignment, bob.assignment) == ({"orders": [0, 1]}, {"orders": [2, 3]})
 
 
-def test_static_member_keeps_its_assignment(world: World) -> None:
+def test_static_member_keeps_its_assignment(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada-1", instance_id="ada"), Member(world, "bob")
     ada.join()
     bob.join()
     settle(ada, bob)
-    had = ada.has
+    had = ada.assignment
     again = Member(world, "ada-2", instance_id="ada")
     again.join().assert_error(ErrorCode.UNRELEASED_INSTANCE_ID)
     assert ada.leave(-2).ok().member_epoch == -2
     again.join().ok()
-    assert again.has == had
-    ada.beat().assert_error(ErrorCode.FENCED_INSTANCE_ID)
+    assert again.assignment == had
+    ada.heartbeat().assert_error(ErrorCode.FENCED_INSTANCE_ID)
     settle(again, bob)
 
 
-def test_regex_subscription_matches_existing_and_new_topics(world: World) -> None:
+def test_regex_subscription_matches_existing_and_new_topics(world: GroupHarness) -> None:
     ada = Member(world, "ada", regex="ord.*")
     ada.join().ok()
     world.advance(0)
-    ada.beat(says_what_it_has=False)
-    assert ada.has == {"orders": [0, 1, 2, 3]}
+    ada.heartbeat(report_owned=False)
+    assert ada.assignment == {"orders": [0, 1, 2, 3]}
     world.topics.put("ordinary", 1)
     for _ in range(4):
         world.advance(5_000)
-        ada.beat(says_what_it_has=False)
-    assert ada.has == {"orders": [0, 1, 2, 3], "ordinary": [0]}
+        ada.heartbeat(report_owned=False)
+    assert ada.assignment == {"orders": [0, 1, 2, 3], "ordinary": [0]}
     Member(world, "bob", regex="(").join().assert_error(ErrorCode.INVALID_REGULAR_EXPRESSION)
 
 
-def test_regex_subscription_skips_unauthorized_topics(world: World) -> None:
+def test_regex_subscription_skips_unauthorized_topics(world: GroupHarness) -> None:
     hidden = {"orders"}
     ada = Member(world, "ada", regex=".*", sees_topic=lambda topic: topic not in hidden)
     ada.join().ok()
     world.advance(0)
-    ada.beat(says_what_it_has=False)
-    assert "users" in ada.has
-    assert "orders" not in ada.has
+    ada.heartbeat(report_owned=False)
+    assert "users" in ada.assignment
+    assert "orders" not in ada.assignment
     hidden.clear()
     world.topics.put("more", 1)
     for _ in range(4):
         world.advance(5_000)
-        ada.beat(says_what_it_has=False)
-    assert {"orders", "users", "more"} <= ada.has.keys()
+        ada.heartbeat(report_owned=False)
+    assert {"orders", "users", "more"} <= ada.assignment.keys()
 
 
-def test_simple_group_with_offsets_becomes_a_consumer_group(world: World) -> None:
+def test_simple_group_with_offsets_becomes_a_consumer_group(world: GroupHarness) -> None:
     assert world.commit_error({("orders", 0): 5}) is ErrorCode.NONE
     ada = Member(world, "ada")
     ada.join().ok()
@@ -251,7 +253,7 @@ def test_simple_group_with_offsets_becomes_a_consumer_group(world: World) -> Non
     assert [(g.group_id, g.group_type) for g in world.machine.list((), ())] == [("g", "consumer")]
 
 
-def test_offset_commit_validates_the_member_epoch(world: World) -> None:
+def test_offset_commit_validates_the_member_epoch(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     orders = world.topics.topics["orders"].id
@@ -270,7 +272,7 @@ def test_offset_commit_validates_the_member_epoch(world: World) -> None:
     assert commit(2, partition=3) is ErrorCode.STALE_MEMBER_EPOCH, "bob owns the partition"
 
 
-def test_reloaded_state_equals_the_live_state(world: World) -> None:
+def test_reloaded_state_equals_the_live_state(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada", "orders", "users"), Member(world, "bob", regex="u.*", instance_id="b")
     ada.join()
     bob.join()
@@ -281,21 +283,21 @@ def test_reloaded_state_equals_the_live_state(world: World) -> None:
     ada.world = bob.world = loaded
     settle(ada, bob)
     loaded.advance(46_000)
-    assert ada.beat().error is ErrorCode.UNKNOWN_MEMBER_ID
+    assert ada.heartbeat().error is ErrorCode.UNKNOWN_MEMBER_ID
 
 
 @pytest.mark.parametrize("is_reloaded", [False, True])
-def test_departed_static_member_has_no_rebalance_timeout(world: World, *, is_reloaded: bool) -> None:
+def test_departed_static_member_has_no_rebalance_timeout(world: GroupHarness, *, is_reloaded: bool) -> None:
     ada = Member(world, "ada", instance_id="ada", rebalance_timeout_ms=10_000)
     bob = Member(world, "bob")
     ada.join()
     bob.join()
-    ada.beat(says_what_it_has=False)
-    assert ada.has == {"orders": [0, 1]}
+    ada.heartbeat(report_owned=False)
+    assert ada.assignment == {"orders": [0, 1]}
     ada.leave(-2).ok()
     if is_reloaded:
-        world = World(world.log, settings=AT_ONCE, topics=world.topics)
+        world = GroupHarness(world.log, settings=NO_DELAY_SETTINGS, topics=world.topics)
     world.advance(20_000)
     again = Member(world, "ada-2", instance_id="ada")
     again.join().ok()
-    assert again.has == {"orders": [0, 1]}
+    assert again.assignment == {"orders": [0, 1]}

@@ -7,11 +7,11 @@ import pytest
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolAssignment
 from blumfeld.protocol.messages.coordinator_log import encode_versioned
-from tests.coordinator.group.consumer.classic import Classic
+from tests.coordinator.group.consumer.classic import ClassicConsumer
 from tests.coordinator.group.consumer.members import Member
-from tests.coordinator.group.world import World
+from tests.coordinator.group.world import GroupHarness
 
-AT_ONCE = {
+NO_DELAY_SETTINGS = {
     "consumer.session.timeout.ms": 45_000,
     "consumer.heartbeat.interval.ms": 5_000,
     "consumer.assignment.interval.ms": 0,
@@ -19,46 +19,46 @@ AT_ONCE = {
 
 
 @pytest.fixture
-def world() -> World:
-    return World(settings=AT_ONCE)
+def world() -> GroupHarness:
+    return GroupHarness(settings=NO_DELAY_SETTINGS)
 
 
-def go_on(world: World, *clients: Classic | Member, rounds: int = 12) -> None:
+def run_clients(world: GroupHarness, *clients: ClassicConsumer | Member, rounds: int = 12) -> None:
     """Let every client take its next step, `rounds` times."""
     for _ in range(rounds):
         for client in clients:
-            if isinstance(client, Classic):
+            if isinstance(client, ClassicConsumer):
                 client.step()
             elif client.epoch <= 0:
                 client.join()
             else:
-                client.beat()
+                client.heartbeat()
         world.advance(100)
 
 
-def kind(world: World) -> str:
+def kind(world: GroupHarness) -> str:
     [group] = [g for g in world.machine.list((), ()) if g.group_id == "g"]
     return group.group_type
 
 
-def check_whole(world: World, *clients: Classic | Member) -> None:
+def check_fully_assigned(world: GroupHarness, *clients: ClassicConsumer | Member) -> None:
     """Check that every partition of `orders` has exactly one owner."""
-    owned = [partition for client in clients for partition in client.has.get("orders", ())]
-    assert sorted(owned) == [0, 1, 2, 3], [client.has for client in clients]
+    owned = [partition for client in clients for partition in client.assignment.get("orders", ())]
+    assert sorted(owned) == [0, 1, 2, 3], [client.assignment for client in clients]
 
 
-def test_a_classic_group_becomes_a_consumer_group_and_classic_again(world: World) -> None:
-    old = [Classic(world, "ada"), Classic(world, "bob")]
-    go_on(world, *old)
+def test_a_classic_group_becomes_a_consumer_group_and_classic_again(world: GroupHarness) -> None:
+    old = [ClassicConsumer(world, "ada"), ClassicConsumer(world, "bob")]
+    run_clients(world, *old)
     assert kind(world) == "classic"
-    check_whole(world, *old)
+    check_fully_assigned(world, *old)
     world.commit({("orders", 0): 7}, member_id=old[0].member_id, generation=old[0].generation)
 
     new = Member(world, "eve")
-    go_on(world, *old, new)
+    run_clients(world, *old, new)
     assert kind(world) == "consumer"
-    check_whole(world, *old, new)
-    assert all(client.has for client in (*old, new))
+    check_fully_assigned(world, *old, new)
+    assert all(client.assignment for client in (*old, new))
     described = world.machine.consumer.describe("g")
     assert sorted(m.member_type for m in described.members) == [0, 0, 1]
     assert world.offsets() == {("orders", 0): 7}
@@ -66,104 +66,104 @@ def test_a_classic_group_becomes_a_consumer_group_and_classic_again(world: World
 
     new.leave().ok()
     assert kind(world) == "classic"
-    go_on(world, *old)
-    check_whole(world, *old)
+    run_clients(world, *old)
+    check_fully_assigned(world, *old)
     assert world.offsets() == {("orders", 0): 7}
 
 
-def test_rolling_upgrade_and_downgrade(world: World) -> None:
-    clients: list[Classic | Member] = [Classic(world, name) for name in ("ada", "bob", "cyd")]
-    go_on(world, *clients)
+def test_rolling_upgrade_and_downgrade(world: GroupHarness) -> None:
+    clients: list[ClassicConsumer | Member] = [ClassicConsumer(world, name) for name in ("ada", "bob", "cyd")]
+    run_clients(world, *clients)
     for index, name in enumerate(("ada", "bob", "cyd")):
         clients[index].leave()
         clients[index] = Member(world, f"new-{name}")
-        go_on(world, *clients, rounds=20)
-        check_whole(world, *clients)
+        run_clients(world, *clients, rounds=20)
+        check_fully_assigned(world, *clients)
     assert kind(world) == "consumer"
     for index, name in enumerate(("ada", "bob", "cyd")):
         clients[index].leave()
-        clients[index] = Classic(world, name)
-        go_on(world, *clients, rounds=20)
-        check_whole(world, *clients)
+        clients[index] = ClassicConsumer(world, name)
+        run_clients(world, *clients, rounds=20)
+        check_fully_assigned(world, *clients)
     assert kind(world) == "classic"
 
 
-def test_static_member_rejoining_as_classic_downgrades_the_group(world: World) -> None:
-    new, old = Member(world, "ada-1", instance_id="ada"), Classic(world, "bob", instance_id="bob")
-    go_on(world, new, old)
+def test_static_member_rejoining_as_classic_downgrades_the_group(world: GroupHarness) -> None:
+    new, old = Member(world, "ada-1", instance_id="ada"), ClassicConsumer(world, "bob", instance_id="bob")
+    run_clients(world, new, old)
     assert kind(world) == "consumer"
-    check_whole(world, new, old)
+    check_fully_assigned(world, new, old)
     new.leave(-2)
-    again = Classic(world, "ada", instance_id="ada")
-    go_on(world, again, old, rounds=20)
+    again = ClassicConsumer(world, "ada", instance_id="ada")
+    run_clients(world, again, old, rounds=20)
     assert kind(world) == "classic"
-    check_whole(world, again, old)
+    check_fully_assigned(world, again, old)
 
 
-def test_downgraded_group_rebalances_after_coordinator_failover(world: World) -> None:
+def test_downgraded_group_rebalances_after_coordinator_failover(world: GroupHarness) -> None:
     """The downgrade record leaves the departed member's partitions unassigned."""
-    old, new = Classic(world, "ada"), Member(world, "eve")
-    go_on(world, old, new)
-    assert len(old.has["orders"]) == 2
+    old, new = ClassicConsumer(world, "ada"), Member(world, "eve")
+    run_clients(world, old, new)
+    assert len(old.assignment["orders"]) == 2
     new.leave().ok()
     old.world = world.restarted()
-    go_on(old.world, old)
+    run_clients(old.world, old)
     assert kind(old.world) == "classic"
-    check_whole(old.world, old)
+    check_fully_assigned(old.world, old)
 
 
-def test_empty_group_takes_the_protocol_of_the_next_member(world: World) -> None:
+def test_empty_group_takes_the_protocol_of_the_next_member(world: GroupHarness) -> None:
     new = Member(world, "ada")
     new.join()
     new.leave()
-    old = Classic(world, "bob")
-    go_on(world, old)
+    old = ClassicConsumer(world, "bob")
+    run_clients(world, old)
     assert kind(world) == "classic"
-    check_whole(world, old)
+    check_fully_assigned(world, old)
 
 
-def test_epochs_begin_again_when_an_empty_group_changes_its_protocol(world: World) -> None:
+def test_epochs_begin_again_when_an_empty_group_changes_its_protocol(world: GroupHarness) -> None:
     """As in Apache Kafka, it is a new group, so two members may own a partition in equal epochs."""
-    first, second = Classic(world, "ada"), Classic(world, "bob")
-    go_on(world, first)
-    go_on(world, first, second)
+    first, second = ClassicConsumer(world, "ada"), ClassicConsumer(world, "bob")
+    run_clients(world, first)
+    run_clients(world, first, second)
     assert (first.generation, second.generation) == (2, 2)
-    check_whole(world, first, second)
+    check_fully_assigned(world, first, second)
     first.leave().ok()
     second.leave().ok()
     new = Member(world, "eve")
     new.join().ok()
     assert new.epoch == 2
-    check_whole(world, new)
+    check_fully_assigned(world, new)
     new.leave().ok()
-    go_on(world, first)
+    run_clients(world, first)
     assert first.generation == 1
-    check_whole(world, first)
+    check_fully_assigned(world, first)
 
 
 def test_migration_policy_can_forbid_conversion() -> None:
-    world = World(settings=AT_ONCE, consumer_migration_policy="disabled")
-    old, new = Classic(world, "ada"), Member(world, "eve")
-    go_on(world, old)
+    world = GroupHarness(settings=NO_DELAY_SETTINGS, consumer_migration_policy="disabled")
+    old, new = ClassicConsumer(world, "ada"), Member(world, "eve")
+    run_clients(world, old)
     new.join().assert_error(ErrorCode.GROUP_ID_NOT_FOUND)
-    world = World(settings=AT_ONCE, consumer_migration_policy="upgrade")
-    old, new = Classic(world, "ada"), Member(world, "eve")
-    go_on(world, old)
-    go_on(world, old, new)
+    world = GroupHarness(settings=NO_DELAY_SETTINGS, consumer_migration_policy="upgrade")
+    old, new = ClassicConsumer(world, "ada"), Member(world, "eve")
+    run_clients(world, old)
+    run_clients(world, old, new)
     new.leave()
-    go_on(world, old)
+    run_clients(world, old)
     assert kind(world) == "consumer", "the policy forbids a downgrade"
-    check_whole(world, old)
+    check_fully_assigned(world, old)
 
 
-def test_group_with_another_protocol_type_is_not_converted(world: World) -> None:
+def test_group_with_another_protocol_type_is_not_converted(world: GroupHarness) -> None:
     world.join("g", protocol_type="connect", protocols=(("default", b"x"),), version=0)
     Member(world, "eve").join().assert_error(ErrorCode.GROUP_ID_NOT_FOUND)
 
 
-def test_classic_member_is_removed_if_it_does_not_rejoin_in_time(world: World) -> None:
-    new, old = Member(world, "ada"), Classic(world, "bob", rebalance_timeout_ms=3_000)
-    go_on(world, new, old)
+def test_classic_member_is_removed_if_it_does_not_rejoin_in_time(world: GroupHarness) -> None:
+    new, old = Member(world, "ada"), ClassicConsumer(world, "bob", rebalance_timeout_ms=3_000)
+    run_clients(world, new, old)
     Member(world, "eve").join()
     for _ in range(10):
         world.heartbeat(old.member_id, old.generation)
@@ -171,29 +171,29 @@ def test_classic_member_is_removed_if_it_does_not_rejoin_in_time(world: World) -
     world.heartbeat(old.member_id, old.generation).assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def test_pending_join_completes_only_when_the_upgrade_succeeds(world: World) -> None:
+def test_pending_join_completes_only_when_the_upgrade_succeeds(world: GroupHarness) -> None:
     first = world.join(version=3)
     world.advance(0)
-    assert not first.is_parked
+    assert not first.is_pending
     waits = world.join(version=3)
-    waits.assert_parked()
+    waits.assert_pending()
     Member(world, "eve", regex="(").join().assert_error(ErrorCode.INVALID_REGULAR_EXPRESSION)
-    waits.assert_parked()
+    waits.assert_pending()
     Member(world, "eve").join().ok()
     waits.assert_error(ErrorCode.REBALANCE_IN_PROGRESS)
     assert kind(world) == "consumer"
 
 
-def test_upgrade_resolves_partitions_assigned_to_two_members(world: World) -> None:
-    old = [Classic(world, "ada"), Classic(world, "bob")]
+def test_upgrade_resolves_partitions_assigned_to_two_members(world: GroupHarness) -> None:
+    old = [ClassicConsumer(world, "ada"), ClassicConsumer(world, "bob")]
     for client in old:
         client._assign = lambda members: {  # type: ignore[method-assign]
             m.member_id: _assigned({"orders": [0, 1, 99], "gone": [0]}) for m in members
         }
-    go_on(world, *old)
+    run_clients(world, *old)
     new = Member(world, "eve")
-    go_on(world, *old, new, rounds=20)
-    check_whole(world, *old, new)
+    run_clients(world, *old, new, rounds=20)
+    check_fully_assigned(world, *old, new)
 
 
 def _assigned(own: dict[str, list[int]]) -> bytes:

@@ -17,7 +17,7 @@ from blumfeld.coordinator.group.consumer.member import ClassicMembership, Consum
 from blumfeld.coordinator.group.member import MemberProtocol
 from blumfeld.coordinator.group.modern.metadata import TopicHashes
 from blumfeld.coordinator.group.records import decode
-from tests.coordinator.group.world import Topic, Topics
+from tests.coordinator.group.world import FakeTopics, Topic
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "ConsumerGroupRecords.java"
@@ -25,7 +25,7 @@ NOW = 1_700_000_000_000
 ORDERS = bytes(range(1, 17))
 USERS = (-2).to_bytes(8, "big", signed=True) + (77).to_bytes(8, "big")
 
-KAFKAS = {
+KAFKA_BYTES = {
     "member": (
         "00050001670003616461",
         (
@@ -89,7 +89,7 @@ BOB = ConsumerMember(
     classic=ClassicMembership(45_000, (MemberProtocol("range", b"\1\2\3"),)),
 )
 
-OURS = {
+RECORDS = {
     "member": records.member("g", ADA),
     "classic member": records.member("g", BOB),
     "member tombstone": records.member_tombstone("g", "ada"),
@@ -109,7 +109,7 @@ OURS = {
 }
 
 
-class RackedTopics(Topics):
+class RackedTopics(FakeTopics):
     """Topics on brokers that have racks."""
 
     def __init__(self) -> None:
@@ -120,17 +120,17 @@ class RackedTopics(Topics):
         return iter([["r2", "r1"], ["r1"], []] if topic_id == ORDERS else [[]])
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_encoded_records_match_apache_kafka(name: str) -> None:
-    record = OURS[name]
+    record = RECORDS[name]
     value = "-" if record.value_bytes is None else record.value_bytes.hex()
-    assert (record.key_bytes.hex(), value) == KAFKAS[name]
+    assert (record.key_bytes.hex(), value) == KAFKA_BYTES[name]
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
-    key, value = KAFKAS[name]
-    assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == OURS[name]
+    key, value = KAFKA_BYTES[name]
+    assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
 
 
 def test_topic_hashes_match_apache_kafka() -> None:
@@ -149,5 +149,5 @@ def test_kafka_still_writes_these_bytes() -> None:
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr
     printed = [line.split("\t") for line in done.stdout.splitlines() if "\t" in line]
-    assert {name: (key, value) for name, key, value in printed if value != "-" or name in KAFKAS} == KAFKAS
+    assert {name: (key, value) for name, key, value in printed if value != "-" or name in KAFKA_BYTES} == KAFKA_BYTES
     assert {name: int(key) for name, key, _ in printed if name in HASHES} == HASHES

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from blumfeld.coordinator.group.modern.assignors.range import assign_ranges
-from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec, at_once
+from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec, run_to_completion
 from blumfeld.coordinator.group.modern.assignors.uniform import assign_uniformly
 from blumfeld.coordinator.group.modern.group import Assignment
 from tests.interop.java import java_command, require_java
@@ -25,7 +25,7 @@ def topic(number: int) -> bytes:
     return number.to_bytes(16, "big")
 
 
-class Life:
+class RandomGroup:
     """A random group whose members join and leave and whose topics grow."""
 
     def __init__(self, seed: int, name: str) -> None:
@@ -70,30 +70,32 @@ class Life:
     def assign(self) -> tuple[str, str]:
         """Compute an assignment and return the Java program's input line and expected output line."""
         spec = self.spec()
-        told = [
+        java_input = [
             self.name,
-            str(int(spec.all_subscribe_alike)),
+            str(int(spec.is_homogeneous)),
             ",".join(_size(*item) for item in spec.partition_counts.items()),
         ]
         for member_id, member in spec.members.items():
             topics = ",".join(str(int.from_bytes(t, "big")) for t in member.topic_ids)
-            told.append(f"{member_id}|{member.instance_id or ''}|{topics}|{_shown(member.target)}")
-        self.targets = at_once(ASSIGNORS[self.name](spec))
-        return " ".join(told), " ".join(f"{m}|{_shown(own)}" for m, own in sorted(self.targets.items()))
+            java_input.append(f"{member_id}|{member.instance_id or ''}|{topics}|{_format_assignment(member.target)}")
+        self.targets = run_to_completion(ASSIGNORS[self.name](spec))
+        return " ".join(java_input), " ".join(
+            f"{m}|{_format_assignment(own)}" for m, own in sorted(self.targets.items())
+        )
 
 
 def _size(topic_id: bytes, count: int) -> str:
     return f"{int.from_bytes(topic_id, 'big')}:{count}"
 
 
-def _shown(own: Assignment) -> str:
+def _format_assignment(own: Assignment) -> str:
     return ",".join(f"{int.from_bytes(t, 'big')}:{'.'.join(map(str, p))}" for t, p in sorted(own.items()))
 
 
 @pytest.mark.parametrize("name", ASSIGNORS)
 @pytest.mark.parametrize("seed", range(60))
 def test_every_partition_has_one_owner_and_the_load_is_balanced(name: str, seed: int) -> None:
-    life = Life(seed, name)
+    life = RandomGroup(seed, name)
     for _ in range(8):
         life.assign()
         spec = life.spec()
@@ -107,7 +109,7 @@ def test_every_partition_has_one_owner_and_the_load_is_balanced(name: str, seed:
 
 
 def test_leaving_member_moves_only_its_own_partitions() -> None:
-    life = Life(3, "uniform")
+    life = RandomGroup(3, "uniform")
     life.are_alike, life.subscriptions = True, {}
     for _ in range(4):
         life._join()
@@ -123,22 +125,24 @@ def test_leaving_member_moves_only_its_own_partitions() -> None:
 @pytest.mark.java
 def test_assignments_match_apache_kafka() -> None:
     jars = require_java()
-    told, expected = [], []
+    java_input, expected = [], []
     for seed in range(300):
         for name in ASSIGNORS:
-            life = Life(seed, name)
+            life = RandomGroup(seed, name)
             for _ in range(6):
-                line, answer = life.assign()
-                told.append(line)
-                expected.append(answer)
+                line, output = life.assign()
+                java_input.append(line)
+                expected.append(output)
                 life.change()
     command = [*java_command(jars), str(PROGRAM)]
-    done = subprocess.run(command, input="\n".join(told), capture_output=True, text=True, timeout=120, check=False)
-    answers = [line[2:] for line in done.stdout.splitlines() if line.startswith("= ")]
-    assert len(answers) == len(expected), done.stderr[-2000:]
-    different = [(t, a, e) for t, a, e in zip(told, answers, expected, strict=True) if a != e]
+    done = subprocess.run(
+        command, input="\n".join(java_input), capture_output=True, text=True, timeout=120, check=False
+    )
+    outputs = [line[2:] for line in done.stdout.splitlines() if line.startswith("= ")]
+    assert len(outputs) == len(expected), done.stderr[-2000:]
+    different = [(t, a, e) for t, a, e in zip(java_input, outputs, expected, strict=True) if a != e]
     assert not different, (
-        f"{len(different)} of {len(told)}; for {different[0][0]}\nKafka {different[0][1]}\nours  {different[0][2]}"
+        f"{len(different)} of {len(java_input)}; for {different[0][0]}\nKafka {different[0][1]}\nours  {different[0][2]}"
     )
 
 
@@ -151,7 +155,7 @@ def test_partition_in_two_targets_ends_up_with_one_member(others: list[bytes]) -
         "eve": MemberSpec(others, {}),
     }
     are_alike = others == [topic(1)]
-    assigned = at_once(assign_uniformly(GroupSpec(members, {topic(1): 6, topic(2): 1}, are_alike)))
+    assigned = run_to_completion(assign_uniformly(GroupSpec(members, {topic(1): 6, topic(2): 1}, are_alike)))
     partitions = [sorted(own.get(topic(1), ())) for own in assigned.values()]
     assert sorted(p for own in partitions for p in own) == list(range(6))
     assert sorted(map(len, partitions)) == ([2, 2, 2] if are_alike else [0, 3, 3])

@@ -12,7 +12,7 @@ import pytest
 
 from blumfeld.coordinator.group.records import decode
 from blumfeld.coordinator.group.share import records
-from blumfeld.coordinator.group.share.group import ShareMember, States, StateTopic
+from blumfeld.coordinator.group.share.group import ShareMember, StatePartitionMetadata, StateTopic
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "ShareGroupRecords.java"
@@ -21,7 +21,7 @@ ORDERS = bytes(range(1, 17))
 USERS = (-2).to_bytes(8, "big", signed=True) + (77).to_bytes(8, "big")
 OLD = bytes(7) + b"\1" + bytes(7) + b"\1"
 
-KAFKAS = {
+KAFKA_BYTES = {
     "member": (
         "000a0001670003616461",
         "000003723107636c69656e740b2f3132372e302e302e3103076f726465727306757365727300",
@@ -58,10 +58,10 @@ ADA = ShareMember(
     subscribed_topics=("orders", "users"),
     assigned={ORDERS: (0, 1)},
 )
-STATES = States(
+STATES = StatePartitionMetadata(
     {ORDERS: StateTopic("orders", frozenset({3}))}, {USERS: StateTopic("users", frozenset({0, 1, 2}))}, {OLD: "old"}
 )
-OURS = {
+RECORDS = {
     "member": records.member("g", ADA),
     "member tombstone": records.member_tombstone("g", "ada"),
     "group": records.group_epoch("g", 8, -5),
@@ -77,17 +77,17 @@ OURS = {
 }
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_encoded_records_match_apache_kafka(name: str) -> None:
-    record = OURS[name]
+    record = RECORDS[name]
     value = "-" if record.value_bytes is None else record.value_bytes.hex()
-    assert (record.key_bytes.hex(), value) == KAFKAS[name]
+    assert (record.key_bytes.hex(), value) == KAFKA_BYTES[name]
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
-    key, value = KAFKAS[name]
-    assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == OURS[name]
+    key, value = KAFKA_BYTES[name]
+    assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
 
 
 @pytest.mark.java
@@ -101,4 +101,4 @@ def test_kafka_still_writes_these_bytes() -> None:
     )
     assert done.returncode == 0, done.stderr
     lines = (line.split("\t") for line in done.stdout.splitlines() if "\t" in line)
-    assert {name: (key, value) for name, key, value in lines} == KAFKAS
+    assert {name: (key, value) for name, key, value in lines} == KAFKA_BYTES

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from blumfeld.coordinator.group.member import Client
-from blumfeld.coordinator.group.streams.groups import Beat
+from blumfeld.coordinator.group.streams.groups import HeartbeatResult
 from blumfeld.coordinator.group.streams.statuses import StatusCode
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.streams_group_heartbeat import (
@@ -14,7 +14,7 @@ from blumfeld.protocol.messages.streams_group_heartbeat import (
     StreamsGroupHeartbeatResponse,
     TaskIds,
 )
-from tests.coordinator.group.world import Answered, World
+from tests.coordinator.group.world import CapturedResponse, GroupHarness
 
 Topology = StreamsGroupHeartbeatRequest.Topology
 TopicInfo = Topology.Subtopology.TopicInfo
@@ -65,14 +65,14 @@ def topology(*subtopologies: Topology.Subtopology, epoch: int = 0) -> Topology:
 STATELESS = topology(subtopology("0", "orders"))
 
 
-def beat(world: World, **fields: Any) -> Answered:
+def heartbeat(world: GroupHarness, **fields: Any) -> CapturedResponse:
     """Send one StreamsGroupHeartbeat. The ticket's `missing` attribute lists the internal topics to create."""
-    ticket = Answered()
+    ticket = CapturedResponse()
     client = Client(fields.pop("client_id", "client"), fields.pop("host", "/127.0.0.1"))
     fields = {"group_id": "g", "member_epoch": 0, "endpoint_information_epoch": 0, **fields}
     request = StreamsGroupHeartbeatRequest(**fields)
-    world.carry_out(world.machine.streams.heartbeat(request, client, ticket, world.now_ms), ticket)
-    if isinstance(ticket.response, Beat):
+    world.apply_decision(world.machine.streams.heartbeat(request, client, ticket, world.now_ms), ticket)
+    if isinstance(ticket.response, HeartbeatResult):
         ticket.missing = ticket.response.missing  # type: ignore[attr-defined]
         ticket.response = ticket.response.response
     return ticket
@@ -83,7 +83,7 @@ class Member:
 
     def __init__(
         self,
-        world: World,
+        world: GroupHarness,
         name: str,
         runs: Topology = STATELESS,
         *,
@@ -107,7 +107,7 @@ class Member:
         self.partitions: dict[tuple[str, int], dict[str, list[int]]] = {}
         self.error = ErrorCode.NONE
 
-    def join(self) -> Answered:
+    def join(self) -> CapturedResponse:
         """Send a full heartbeat with epoch 0, as at startup or after fencing."""
         self.epoch, self.tasks = 0, {role: {} for role in ROLES}
         host_and_port = self.endpoint
@@ -120,27 +120,27 @@ class Member:
             **{f"{role}_tasks": [] for role in ROLES},
         )
 
-    def beat(self, *, says_what_it_has: bool = True, **fields: Any) -> Answered:
+    def heartbeat(self, *, report_owned: bool = True, **fields: Any) -> CapturedResponse:
         """Send a heartbeat, by default with the owned tasks."""
-        if says_what_it_has:
+        if report_owned:
             for role, tasks in self.tasks.items():
                 fields[f"{role}_tasks"] = [TaskIds(subtopology_id=n, partitions=p) for n, p in tasks.items()]
         return self._send(**fields)
 
-    def leave(self, **fields: Any) -> Answered:
-        answered = self._send(member_epoch=-1, **fields)
+    def leave(self, **fields: Any) -> CapturedResponse:
+        result = self._send(member_epoch=-1, **fields)
         self.tasks = {role: {} for role in ROLES}
-        return answered
+        return result
 
-    def _send(self, **fields: Any) -> Answered:
+    def _send(self, **fields: Any) -> CapturedResponse:
         fields = {"member_epoch": self.epoch, "endpoint_information_epoch": self.endpoint_epoch, **fields}
-        answered = beat(self.world, group_id=self.group_id, member_id=self.member_id, **fields)
-        if answered.response is not None:
-            self.missing = [topic.name for topic in getattr(answered, "missing", ())]
-            self.take(answered.response)
-        return answered
+        result = heartbeat(self.world, group_id=self.group_id, member_id=self.member_id, **fields)
+        if result.response is not None:
+            self.missing = [topic.name for topic in getattr(result, "missing", ())]
+            self.apply_response(result.response)
+        return result
 
-    def take(self, response: StreamsGroupHeartbeatResponse) -> None:
+    def apply_response(self, response: StreamsGroupHeartbeatResponse) -> None:
         """Apply a heartbeat response."""
         self.error = ErrorCode(response.error_code)
         if self.error is ErrorCode.NONE:
@@ -169,17 +169,17 @@ class Member:
         return self.tasks["standby"]
 
 
-def make_missing(world: World, *members: Member) -> None:
+def create_missing_topics(world: GroupHarness, *members: Member) -> None:
     """Create the missing internal topics, as the broker does."""
-    answered = [beat_missing(member) for member in members]
-    for name, count in {pair for some in answered for pair in some}:
+    result = [beat_missing(member) for member in members]
+    for name, count in {pair for some in result for pair in some}:
         world.topics.put(name, count)
 
 
 def beat_missing(member: Member) -> list[tuple[str, int]]:
     """Send a heartbeat and return the missing internal topics with their partition counts."""
-    answered = member.beat()
-    return [(topic.name, topic.num_partitions) for topic in answered.missing]  # type: ignore[attr-defined]
+    result = member.heartbeat()
+    return [(topic.name, topic.num_partitions) for topic in result.missing]  # type: ignore[attr-defined]
 
 
 def settle(*members: Member, rounds: int = 10) -> None:
@@ -187,7 +187,7 @@ def settle(*members: Member, rounds: int = 10) -> None:
     for _ in range(rounds):
         before = [(member.epoch, dict(member.tasks)) for member in members]
         for member in members:
-            member.beat().ok()
+            member.heartbeat().ok()
         members[0].world.advance(0)
         if before == [(member.epoch, member.tasks) for member in members]:
             return

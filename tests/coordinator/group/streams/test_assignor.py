@@ -10,15 +10,15 @@ from random import Random
 
 import pytest
 
-from blumfeld.coordinator.group.modern.assignors.spec import at_once
-from blumfeld.coordinator.group.streams.assignor import Work, Worker, assign
+from blumfeld.coordinator.group.modern.assignors.spec import run_to_completion
+from blumfeld.coordinator.group.streams.assignor import StreamsMemberSpec, TaskSpec, assign
 from blumfeld.coordinator.group.streams.tasks import NOTHING, Target
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "TaskAssignors.java"
 
 
-class Life:
+class RandomGroup:
     """A random Streams application whose processes join and leave and whose topics grow."""
 
     def __init__(self, seed: int) -> None:
@@ -38,13 +38,13 @@ class Life:
         for thread in range(self.random.randint(1, 3)):
             self.processes[f"p{self._number}-{thread}"] = f"p{self._number}"
 
-    def leave(self, process: str) -> None:
+    def remove(self, process: str) -> None:
         self.processes = {thread: its for thread, its in self.processes.items() if its != process}
 
     def change(self) -> None:
         processes = sorted(set(self.processes.values()))
         if self.random.random() < 0.4 and len(processes) > 1:
-            self.leave(self.random.choice(processes))
+            self.remove(self.random.choice(processes))
         if self.random.random() < 0.5:
             self.join()
         if self.random.random() < 0.3:
@@ -52,9 +52,10 @@ class Life:
 
     def assign(self) -> dict[str, Target]:
         workers = {
-            thread: Worker(process, self.targets.get(thread, NOTHING)) for thread, process in self.processes.items()
+            thread: StreamsMemberSpec(process, self.targets.get(thread, NOTHING))
+            for thread, process in self.processes.items()
         }
-        self.targets = at_once(assign(Work(self.counts, self.stateful, self.standbys), workers))  # type: ignore[arg-type,assignment]
+        self.targets = run_to_completion(assign(TaskSpec(self.counts, self.stateful, self.standbys), workers))  # type: ignore[arg-type,assignment]
         return self.targets
 
 
@@ -64,7 +65,7 @@ def tasks(target: Target, role: str) -> set[tuple[str, int]]:
 
 @pytest.mark.parametrize("seed", range(100))
 def test_every_task_has_one_active_owner_and_standbys_in_other_processes(seed: int) -> None:
-    life = Life(seed)
+    life = RandomGroup(seed)
     for _ in range(8):
         targets = life.assign()
         wanted = {(name, p) for name, count in life.counts.items() for p in range(count)}
@@ -83,7 +84,7 @@ def test_every_task_has_one_active_owner_and_standbys_in_other_processes(seed: i
 
 @pytest.mark.parametrize("seed", range(40))
 def test_assignment_is_stable_without_changes(seed: int) -> None:
-    life = Life(seed)
+    life = RandomGroup(seed)
     life.assign()
     life.change()
     life.assign()
@@ -93,7 +94,7 @@ def test_assignment_is_stable_without_changes(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(40))
 def test_active_tasks_are_balanced(seed: int) -> None:
-    life = Life(seed)
+    life = RandomGroup(seed)
     life.standbys = 0
     for _ in range(5):
         loads = [len(tasks(target, "active")) for target in life.assign().values()]
@@ -102,13 +103,13 @@ def test_active_tasks_are_balanced(seed: int) -> None:
 
 
 def test_leaving_process_moves_only_its_own_tasks() -> None:
-    life = Life(3)
+    life = RandomGroup(3)
     life.counts, life.stateful, life.standbys, life.processes = {"0": 12}, frozenset("0"), 1, {}
     for _ in range(4):
         life.join()
     before = life.assign()
     gone = life.processes[next(iter(life.processes))]
-    life.leave(gone)
+    life.remove(gone)
     after = life.assign()
     assert all(tasks(before[thread], "active") <= tasks(after[thread], "active") for thread in after)
     lost = [task for thread, target in before.items() if thread not in after for task in tasks(target, "active")]
@@ -117,15 +118,15 @@ def test_leaving_process_moves_only_its_own_tasks() -> None:
     assert len(with_copy) >= len(heirs) / 2, "most tasks must move to a thread with their standby"
 
 
-def shown(tasks: Mapping[str, tuple[int, ...]]) -> str:
+def format_values(tasks: Mapping[str, tuple[int, ...]]) -> str:
     return ",".join(f"{name}:{'.'.join(map(str, partitions))}" for name, partitions in tasks.items())
 
 
-def told(life: Life) -> str:
+def java_input(life: RandomGroup) -> str:
     """Return the application as an input line for the Java program."""
     parts = ",".join(f"{name}:{count}:{int(name in life.stateful)}" for name, count in life.counts.items())
     threads = [
-        f"{thread}|{process}|{shown(before.active)}|{shown(before.standby)}"
+        f"{thread}|{process}|{format_values(before.active)}|{format_values(before.standby)}"
         for thread, process in life.processes.items()
         for before in [life.targets.get(thread, NOTHING)]
     ]
@@ -150,10 +151,10 @@ def test_stickiness_and_balance_are_as_good_as_apache_kafkas() -> None:
     """Apache Kafka breaks ties by hash order, so only the totals are compared."""
     lines, ours = [], []
     for seed in range(400):
-        life = Life(seed)
+        life = RandomGroup(seed)
         for _ in range(4):
             before = life.targets
-            lines.append(told(life))
+            lines.append(java_input(life))
             ours.append((before, life.assign()))
             life.change()
     command = [*java_command(require_java()), str(PROGRAM)]
@@ -161,9 +162,9 @@ def test_stickiness_and_balance_are_as_good_as_apache_kafkas() -> None:
     answers = [line[2:] for line in done.stdout.splitlines() if line.startswith("= ")]
     assert len(answers) == len(ours), done.stderr[-2000:]
     kept_here = kept_there = spread_here = spread_there = 0
-    for answer, (before, after) in zip(answers, ours, strict=True):
+    for result_line, (before, after) in zip(answers, ours, strict=True):
         theirs = {}
-        for word in answer.split():
+        for word in result_line.split():
             name, *roles = word.split("|")
             theirs[name] = Target(*(_read(role) for role in roles))
         spread_here += spread(after)

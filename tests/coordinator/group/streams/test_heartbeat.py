@@ -8,10 +8,17 @@ from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.config import SETTINGS
 from blumfeld.coordinator.group.streams.statuses import StatusCode
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.streams.members import Member, beat, make_missing, settle, subtopology, topology
-from tests.coordinator.group.world import World
+from tests.coordinator.group.streams.members import (
+    Member,
+    create_missing_topics,
+    heartbeat,
+    settle,
+    subtopology,
+    topology,
+)
+from tests.coordinator.group.world import GroupHarness
 
-AT_ONCE = {**SETTINGS, "streams.assignment.interval.ms": 0, "streams.initial.rebalance.delay.ms": 0}
+NO_DELAY_SETTINGS = {**SETTINGS, "streams.assignment.interval.ms": 0, "streams.initial.rebalance.delay.ms": 0}
 
 COUNTING = topology(
     subtopology("0", "orders", sinks=("g-by-word",)),
@@ -20,20 +27,22 @@ COUNTING = topology(
 STATEFUL = topology(subtopology("0", "orders", changelogs=("g-counts",)))
 
 
-def world_with(**settings: int) -> World:
-    return World(settings={**AT_ONCE, **{f"streams.{name.replace('_', '.')}": n for name, n in settings.items()}})
+def world_with(**settings: int) -> GroupHarness:
+    return GroupHarness(
+        settings={**NO_DELAY_SETTINGS, **{f"streams.{name.replace('_', '.')}": n for name, n in settings.items()}}
+    )
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> GroupHarness:
     return world_with()
 
 
-def state(world: World) -> str:
+def state(world: GroupHarness) -> str:
     return str(world.machine.streams.describe("g").group_state)
 
 
-def test_first_member_gets_all_tasks_in_its_first_heartbeat(world: World) -> None:
+def test_first_member_gets_all_tasks_in_its_first_heartbeat(world: GroupHarness) -> None:
     ada = Member(world, "ada")
     response = ada.join().ok()
     assert (response.member_id, response.member_epoch, response.heartbeat_interval_ms) == ("ada", 2, 5_000)
@@ -41,28 +50,28 @@ def test_first_member_gets_all_tasks_in_its_first_heartbeat(world: World) -> Non
     assert state(world) == "Stable"
 
 
-def test_stable_member_gets_no_tasks_and_writes_no_records(world: World) -> None:
+def test_stable_member_gets_no_tasks_and_writes_no_records(world: GroupHarness) -> None:
     ada = Member(world, "ada")
     ada.join()
-    ada.beat()
+    ada.heartbeat()
     written = len(world.log)
-    response = ada.beat(says_what_it_has=False).ok()
+    response = ada.heartbeat(report_owned=False).ok()
     assert (response.member_epoch, response.active_tasks, len(world.log)) == (2, None, written)
 
 
-def test_second_member_gets_tasks_after_the_first_revokes_them(world: World) -> None:
+def test_second_member_gets_tasks_after_the_first_revokes_them(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
     assert (bob.epoch, bob.active) == (3, {})
-    ada.beat(says_what_it_has=False)
+    ada.heartbeat(report_owned=False)
     assert (ada.epoch, ada.active) == (2, {"0": [0, 1]}), "the epoch must not change before revocation"
-    bob.beat(says_what_it_has=False)
+    bob.heartbeat(report_owned=False)
     assert bob.active == {}
     assert state(world) == "Reconciling"
-    ada.beat()
+    ada.heartbeat()
     assert ada.epoch == 3
-    bob.beat(says_what_it_has=False)
+    bob.heartbeat(report_owned=False)
     assert bob.active == {"0": [2, 3]}
     assert state(world) == "Stable"
 
@@ -77,12 +86,12 @@ def test_clock_moving_backwards_does_not_delay_the_assignment() -> None:
     assert (ada.active, bob.active) == ({"0": [0, 1]}, {"0": [2, 3]})
 
 
-def test_internal_topics_are_created_before_any_assignment(world: World) -> None:
+def test_internal_topics_are_created_before_any_assignment(world: GroupHarness) -> None:
     ada = Member(world, "ada", COUNTING)
     ada.join()
     assert ada.missing == ["g-by-word", "g-counts"]
     assert (ada.statuses, ada.active, state(world)) == ([StatusCode.MISSING_INTERNAL_TOPICS], {}, "NotReady")
-    make_missing(world, ada)
+    create_missing_topics(world, ada)
     assert {name: topic.partition_count for name, topic in world.topics.topics.items()} == {
         "orders": 4,
         "users": 2,
@@ -94,7 +103,7 @@ def test_internal_topics_are_created_before_any_assignment(world: World) -> None
     assert ada.active == {"0": [0, 1, 2, 3], "1": [0, 1, 2, 3]}
 
 
-def test_nothing_is_assigned_while_a_source_topic_is_missing(world: World) -> None:
+def test_nothing_is_assigned_while_a_source_topic_is_missing(world: GroupHarness) -> None:
     ada = Member(world, "ada", topology(subtopology("0", "orders", "nothing")))
     response = ada.join().ok()
     assert (ada.statuses, ada.active) == ([StatusCode.MISSING_SOURCE_TOPICS], {})
@@ -107,7 +116,7 @@ def test_nothing_is_assigned_while_a_source_topic_is_missing(world: World) -> No
     assert (ada.statuses, ada.active) == ([StatusCode.MISSING_SOURCE_TOPICS], {})
 
 
-def test_new_partitions_add_tasks(world: World) -> None:
+def test_new_partitions_add_tasks(world: GroupHarness) -> None:
     ada = Member(world, "ada")
     ada.join()
     world.topics.put("orders", 6)
@@ -115,7 +124,7 @@ def test_new_partitions_add_tasks(world: World) -> None:
     assert ada.active == {"0": [0, 1, 2, 3, 4, 5]}
 
 
-def test_large_assignment_is_computed_in_the_background(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_assignment_is_computed_in_the_background(world: GroupHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "INLINE_ASSIGNMENT_PARTITIONS", 0)
     ada = Member(world, "ada")
     ada.join()
@@ -133,7 +142,7 @@ def test_background_assignment_during_the_initial_delay_goes_to_the_new_member(m
     world.advance(3_100)
     settle(ada)
     world.topics.put("orders", 6)
-    ada.beat()
+    ada.heartbeat()
     ada.leave()
     bob.join()
     for _ in range(4):
@@ -151,8 +160,8 @@ def test_initial_rebalance_delay_postpones_the_first_assignment() -> None:
     assert (ada.epoch, ada.statuses, ada.active) == (1, [StatusCode.ASSIGNMENT_DELAYED], {})
     assert bob.statuses == [StatusCode.ASSIGNMENT_DELAYED]
     world.advance(1_000)
-    ada.beat(says_what_it_has=False)
-    bob.beat(says_what_it_has=False)
+    ada.heartbeat(report_owned=False)
+    bob.heartbeat(report_owned=False)
     assert (ada.active, bob.active) == ({"0": [0, 2]}, {"0": [1, 3]}), "no task must need revocation"
 
 
@@ -181,7 +190,7 @@ def test_threads_of_one_process_share_no_task() -> None:
     assert (one.standby, two.standby) == ({}, {}), "a standby in the same process adds no redundancy"
 
 
-def test_group_config_changes_the_number_of_standbys(world: World) -> None:
+def test_group_config_changes_the_number_of_standbys(world: GroupHarness) -> None:
     world.topics.put("g-counts", 4)
     ada, bob = Member(world, "ada", STATEFUL), Member(world, "bob", STATEFUL)
     ada.join()
@@ -193,7 +202,7 @@ def test_group_config_changes_the_number_of_standbys(world: World) -> None:
     assert (ada.standby, bob.standby) == (bob.active, ada.active)
 
 
-def test_tasks_of_a_leaving_member_are_reassigned(world: World) -> None:
+def test_tasks_of_a_leaving_member_are_reassigned(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -207,50 +216,50 @@ def test_tasks_of_a_leaving_member_are_reassigned(world: World) -> None:
     assert "g" not in world.machine.modern
 
 
-def test_member_is_removed_after_its_session_timeout(world: World) -> None:
+def test_member_is_removed_after_its_session_timeout(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
     settle(ada, bob)
     world.advance(44_000)
-    ada.beat()
+    ada.heartbeat()
     world.advance(2_000)
-    assert bob.beat().error is ErrorCode.UNKNOWN_MEMBER_ID
+    assert bob.heartbeat().error is ErrorCode.UNKNOWN_MEMBER_ID
     settle(ada)
     assert ada.active == {"0": [0, 1, 2, 3]}
 
 
-def test_member_is_removed_if_it_does_not_revoke_in_time(world: World) -> None:
+def test_member_is_removed_if_it_does_not_revoke_in_time(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada", rebalance_timeout_ms=10_000), Member(world, "bob")
     ada.join()
     bob.join()
-    ada.beat(says_what_it_has=False)
+    ada.heartbeat(report_owned=False)
     world.advance(10_000)
-    assert ada.beat().error is ErrorCode.UNKNOWN_MEMBER_ID
+    assert ada.heartbeat().error is ErrorCode.UNKNOWN_MEMBER_ID
     settle(bob)
     assert bob.active == {"0": [0, 1, 2, 3]}
 
 
-def test_previous_epoch_is_accepted_after_a_lost_response(world: World) -> None:
+def test_previous_epoch_is_accepted_after_a_lost_response(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
-    ada.beat()
+    ada.heartbeat()
     epoch, tasks = ada.epoch, ada.tasks
-    ada.beat()
+    ada.heartbeat()
     assert ada.epoch == epoch + 1
     ada.epoch, ada.tasks = epoch, tasks
-    response = ada.beat().ok()
+    response = ada.heartbeat().ok()
     assert (response.member_epoch, ada.active) == (epoch + 1, {"0": [0, 1]})
-    assert ada.beat(member_epoch=epoch - 1).error is ErrorCode.FENCED_MEMBER_EPOCH
+    assert ada.heartbeat(member_epoch=epoch - 1).error is ErrorCode.FENCED_MEMBER_EPOCH
 
 
-def test_shutdown_request_reaches_all_members(world: World) -> None:
+def test_shutdown_request_reaches_all_members(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
-    ada.beat(shutdown_application=True)
-    bob.beat()
+    ada.heartbeat(shutdown_application=True)
+    bob.heartbeat()
     assert StatusCode.SHUTDOWN_APPLICATION in ada.statuses
     assert StatusCode.SHUTDOWN_APPLICATION in bob.statuses
     ada.leave()
@@ -259,7 +268,7 @@ def test_shutdown_request_reaches_all_members(world: World) -> None:
     assert ada.statuses == [], "the application may be started again"
 
 
-def test_different_topology_is_rejected_or_reported_as_stale(world: World) -> None:
+def test_different_topology_is_rejected_or_reported_as_stale(world: GroupHarness) -> None:
     ada = Member(world, "ada", topology(subtopology("0", "orders"), epoch=1))
     ada.join()
     other = Member(world, "bob", topology(subtopology("0", "users"), epoch=1))
@@ -269,7 +278,7 @@ def test_different_topology_is_rejected_or_reported_as_stale(world: World) -> No
     assert older.statuses == [StatusCode.STALE_TOPOLOGY]
 
 
-def test_members_receive_the_partitions_of_each_user_endpoint(world: World) -> None:
+def test_members_receive_the_partitions_of_each_user_endpoint(world: GroupHarness) -> None:
     ada = Member(world, "ada", endpoint=("ada.example", 7070))
     bob = Member(world, "bob", endpoint=("bob.example", 7070))
     ada.join()
@@ -280,21 +289,21 @@ def test_members_receive_the_partitions_of_each_user_endpoint(world: World) -> N
     assert (ada.partitions, bob.partitions) == (everywhere, everywhere)
 
 
-def test_first_member_learns_the_endpoint_of_a_member_without_tasks(world: World) -> None:
+def test_first_member_learns_the_endpoint_of_a_member_without_tasks(world: GroupHarness) -> None:
     world.topics.put("single", 1)
     runs = topology(subtopology("0", "single"))
     ada, bob = (Member(world, name, runs, endpoint=(f"{name}.example", 7070)) for name in ("ada", "bob"))
     ada.join()
     bob.join()
-    ada.beat()
+    ada.heartbeat()
     assert set(ada.partitions) == {("ada.example", 7070), ("bob.example", 7070)}
 
 
-def test_group_continues_after_coordinator_failover(world: World) -> None:
+def test_group_continues_after_coordinator_failover(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
-    ada.beat()
+    ada.heartbeat()
     again = world.restarted()
     assert again.machine.durable_state() == world.machine.durable_state()
     ada.world = bob.world = again
@@ -304,7 +313,7 @@ def test_group_continues_after_coordinator_failover(world: World) -> None:
     assert state(again) == "Empty"
 
 
-def test_offset_commit_validates_the_task_owner_and_epoch(world: World) -> None:
+def test_offset_commit_validates_the_task_owner_and_epoch(world: GroupHarness) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -321,11 +330,11 @@ def test_offset_commit_validates_the_task_owner_and_epoch(world: World) -> None:
     assert world.delete("g") == [ErrorCode.NON_EMPTY_GROUP]
 
 
-def test_group_of_another_type_cannot_be_joined(world: World) -> None:
+def test_group_of_another_type_cannot_be_joined(world: GroupHarness) -> None:
     ada = Member(world, "ada")
     ada.join()
     assert world.join("g").error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
     ada.leave()
     world.stable("g", "classic")
     assert ada.join().error is ErrorCode.GROUP_ID_NOT_FOUND
-    assert beat(world, group_id="nothing", member_id="ada", member_epoch=3).error is ErrorCode.GROUP_ID_NOT_FOUND
+    assert heartbeat(world, group_id="nothing", member_id="ada", member_epoch=3).error is ErrorCode.GROUP_ID_NOT_FOUND

@@ -23,7 +23,7 @@ from tests.interop.java import java_command, require_java
 PROGRAM = Path(__file__).parent / "java" / "StreamsGroupRecords.java"
 NOW = 1_700_000_000_000
 
-KAFKAS = {
+KAFKA_BYTES = {
     "member": (
         "00130001670003616461",
         (
@@ -89,10 +89,10 @@ def topology() -> Topology:
     again = second.repartition_source_topics[0]
     again.replication_factor = 2
     again.topic_configs = [KeyValue(key="k", value="v")]
-    return Topology.of_request(Given(epoch=3, subtopologies=[subtopology("0", "orders", sinks=("again",)), second]))
+    return Topology.from_request(Given(epoch=3, subtopologies=[subtopology("0", "orders", sinks=("again",)), second]))
 
 
-OURS = {
+RECORDS = {
     "member": records.member("g", ADA),
     "member of few words": records.member("g", BOB),
     "member tombstone": records.member_tombstone("g", "ada"),
@@ -111,17 +111,17 @@ OURS = {
 }
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_encoded_records_match_apache_kafka(name: str) -> None:
-    record = OURS[name]
+    record = RECORDS[name]
     value = "-" if record.value_bytes is None else record.value_bytes.hex()
-    assert (record.key_bytes.hex(), value) == KAFKAS[name]
+    assert (record.key_bytes.hex(), value) == KAFKA_BYTES[name]
 
 
-@pytest.mark.parametrize("name", KAFKAS)
+@pytest.mark.parametrize("name", KAFKA_BYTES)
 def test_apache_kafka_records_are_decoded(name: str) -> None:
-    key, value = KAFKAS[name]
-    assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == OURS[name]
+    key, value = KAFKA_BYTES[name]
+    assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == RECORDS[name]
 
 
 @pytest.mark.java
@@ -130,4 +130,4 @@ def test_kafka_still_writes_these_bytes() -> None:
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr
     printed = [line.split("\t") for line in done.stdout.splitlines() if "\t" in line]
-    assert {name: (key, value) for name, key, value in printed} == KAFKAS
+    assert {name: (key, value) for name, key, value in printed} == KAFKA_BYTES

@@ -8,24 +8,24 @@ from random import Random
 
 import pytest
 
-from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.group.streams.statuses import StatusCode
-from blumfeld.coordinator.group.streams.topics import Configured, configure
+from blumfeld.coordinator.group.streams.topics import ConfiguredTopology, configure
 from blumfeld.coordinator.group.streams.topology import Topology
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.streams.members import Topology as Given
 from tests.coordinator.group.streams.members import subtopology, topology
-from tests.coordinator.group.world import Topics
+from tests.coordinator.group.world import FakeTopics
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "Topologies.java"
 
 
-def configured(given: Given, **sizes: int) -> Configured:
-    return configure(Topology.of_request(given), Topics(**sizes))
+def configured(given: Given, **sizes: int) -> ConfiguredTopology:
+    return configure(Topology.from_request(given), FakeTopics(**sizes))
 
 
-def missing(found: Configured) -> dict[str, int]:
+def missing(found: ConfiguredTopology) -> dict[str, int]:
     return {topic.name: topic.num_partitions for topic in found.missing}
 
 
@@ -70,18 +70,18 @@ def test_internal_topic_with_a_wrong_partition_count_is_reported() -> None:
     ids=["cycle", "repartition topic without a writer", "no sources", "negative partition count"],
 )
 def test_unsatisfiable_topology_is_rejected(given: Given) -> None:
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(RequestRejected) as refused:
         configured(given, orders=4)
     assert refused.value.error is ErrorCode.STREAMS_INVALID_TOPOLOGY
 
 
-def story(random: Random) -> tuple[str, Given, dict[str, int]]:
+def random_topology(random: Random) -> tuple[str, Given, dict[str, int]]:
     """Return a random, possibly invalid topology as Java input and as request, with the partition counts."""
     sizes = {f"t{n}": random.choice((1, 2, 3, 3, 3)) for n in range(random.randint(1, 4))}
     count = random.choice((1, 2, 3, 5, 14))
     internal = [f"r{n}" for n in range(random.randint(0, count))]
     fixed = {name: random.choice((0, 0, 0, 0, 3)) for name in internal}
-    told, parts = [], []
+    java_input, parts = [], []
     unread = list(internal)
     for number in range(count):
         sources = random.sample(sorted(sizes), random.randint(0 if internal and number else 1, min(2, len(sizes))))
@@ -102,40 +102,42 @@ def story(random: Random) -> tuple[str, Given, dict[str, int]]:
                 counts=counts,
             )
         )
-        shown = ",".join(f"{name}:{size}" for name, size in counts.items())
+        format_values = ",".join(f"{name}:{size}" for name, size in counts.items())
         groups = ",".join(".".join(group) for group in joined)
-        told.append(f"{number}|{','.join(sources)}|{','.join(sinks)}|{shown}|{','.join(changelogs)}|{groups}")
+        java_input.append(
+            f"{number}|{','.join(sources)}|{','.join(sinks)}|{format_values}|{','.join(changelogs)}|{groups}"
+        )
     for name in [*internal, *(f"c{n}" for n in range(count))]:
         if random.random() < 0.1:
             sizes[name] = random.choice((2, 3))
     if random.random() < 0.05:
         del sizes["t0"]
         sizes["other"] = 1
-    return " ".join([",".join(f"{name}:{size}" for name, size in sizes.items()), *told]), topology(*parts), sizes
+    return " ".join([",".join(f"{name}:{size}" for name, size in sizes.items()), *java_input]), topology(*parts), sizes
 
 
-def answer(given: Given, sizes: dict[str, int]) -> str:
+def result_line(given: Given, sizes: dict[str, int]) -> str:
     """Return Blumfeld's result in the output format of the Java program."""
     try:
         found = configured(given, **sizes)
-    except Refused:
+    except RequestRejected:
         return "invalid"
 
-    def shown(counts: dict[str, int]) -> str:
+    def format_values(counts: dict[str, int]) -> str:
         return ",".join(f"{name}:{count}" for name, count in sorted(counts.items())) or "-"
 
     status = "-" if found.problem is None else str(found.problem.code)
-    return f"{status} {shown(dict(found.task_counts))} {shown(missing(found))}"
+    return f"{status} {format_values(dict(found.task_counts))} {format_values(missing(found))}"
 
 
 @pytest.mark.java
 def test_results_match_apache_kafka() -> None:
-    stories = [story(Random(seed)) for seed in range(5_000)]
-    ours = [answer(given, sizes) for _, given, sizes in stories]
+    stories = [random_topology(Random(seed)) for seed in range(5_000)]
+    ours = [result_line(given, sizes) for _, given, sizes in stories]
     assert len({text[0] for text in ours}) == 5, "all statuses occur"
     done = subprocess.run(
         [*java_command(require_java()), str(PROGRAM)],
-        input="\n".join(told for told, _, _ in stories),
+        input="\n".join(java_input for java_input, _, _ in stories),
         capture_output=True,
         text=True,
         timeout=120,
@@ -143,7 +145,7 @@ def test_results_match_apache_kafka() -> None:
     )
     kafkas = [line[2:] for line in done.stdout.splitlines() if line.startswith("= ")]
     assert len(kafkas) == len(ours), done.stderr[-2000:]
-    different = [(told, k, o) for (told, _, _), k, o in zip(stories, kafkas, ours, strict=True) if k != o]
+    different = [(java_input, k, o) for (java_input, _, _), k, o in zip(stories, kafkas, ours, strict=True) if k != o]
     assert not different, (
         f"{len(different)} of {len(ours)}; for {different[0][0]}\nKafka {different[0][1]}\nours  {different[0][2]}"
     )

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.modern.assignors.spec import STEPS_BETWEEN_YIELDS, Assigning, GroupSpec
+from blumfeld.coordinator.group.modern.assignors.spec import STEPS_BETWEEN_YIELDS, AssignorRun, GroupSpec
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.group.modern.group import Assignment
 
 
-def assign_ranges(spec: GroupSpec) -> Assigning:
+def assign_ranges(spec: GroupSpec) -> AssignorRun:
     """Compute a range assignment."""
     counts: dict[bytes, int] = {}
     steps = 0
@@ -25,7 +25,7 @@ def assign_ranges(spec: GroupSpec) -> Assigning:
     extra = {topic_id: spec.partition_counts[topic_id] % count for topic_id, count in counts.items()}
     assignment: dict[str, Assignment] = {}
     for member_id, member in sorted(spec.members.items(), key=lambda item: (*_rank(item[1].instance_id), item[0])):
-        own: dict[bytes, tuple[int, ...]] = {}
+        member_partitions: dict[bytes, tuple[int, ...]] = {}
         for topic_id in member.topic_ids:
             start = next_partition[topic_id]
             end = start + spec.partition_counts[topic_id] // counts[topic_id]
@@ -34,12 +34,12 @@ def assign_ranges(spec: GroupSpec) -> Assigning:
                 end += 1
             next_partition[topic_id] = end
             if start < end:
-                own[topic_id] = tuple(range(start, end))
+                member_partitions[topic_id] = tuple(range(start, end))
             steps += 1 + end - start
             if steps >= STEPS_BETWEEN_YIELDS:
                 steps = 0
                 yield
-        assignment[member_id] = own
+        assignment[member_id] = member_partitions
     return assignment
 
 

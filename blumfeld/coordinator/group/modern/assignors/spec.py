@@ -24,21 +24,21 @@ class GroupSpec(NamedTuple):
     members: Mapping[str, MemberSpec]
     partition_counts: Mapping[bytes, int]
     """The partition count of every subscribed topic."""
-    all_subscribe_alike: bool
+    is_homogeneous: bool
 
 
-Assigning: TypeAlias = Generator[None, None, dict[str, Assignment]]
-Assignor: TypeAlias = Callable[[GroupSpec], Assigning]
+AssignorRun: TypeAlias = Generator[None, None, dict[str, Assignment]]
+Assignor: TypeAlias = Callable[[GroupSpec], AssignorRun]
 
 STEPS_BETWEEN_YIELDS = 1_000
 """The number of members or partitions processed between yields, which takes less than a millisecond."""
 
 
-def at_once(assigning: Assigning) -> dict[str, Assignment]:
+def run_to_completion(assigning: AssignorRun) -> dict[str, Assignment]:
     """Run an assignor to completion and return the assignment."""
     while True:
         try:
             next(assigning)
         except StopIteration as done:
-            found: dict[str, Assignment] = done.value
-            return found
+            result: dict[str, Assignment] = done.value
+            return result

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.modern.assignors.spec import STEPS_BETWEEN_YIELDS, Assigning, GroupSpec
+from blumfeld.coordinator.group.modern.assignors.spec import STEPS_BETWEEN_YIELDS, AssignorRun, GroupSpec
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
@@ -15,12 +15,12 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.modern.group import Assignment
 
 
-def assign_uniformly(spec: GroupSpec) -> Assigning:
+def assign_uniformly(spec: GroupSpec) -> AssignorRun:
     """Compute a uniform assignment."""
     if not spec.members:
         return {}
-    if spec.all_subscribe_alike:
-        assignment = yield from _assign_alike(spec)
+    if spec.is_homogeneous:
+        assignment = yield from _assign_homogeneous(spec)
         if assignment is not None:
             return assignment
     from blumfeld.coordinator.group.modern.assignors.uniform_mixed import assign_mixed
@@ -28,7 +28,7 @@ def assign_uniformly(spec: GroupSpec) -> Assigning:
     return (yield from assign_mixed(spec))
 
 
-def _assign_alike(spec: GroupSpec) -> Generator[None, None, dict[str, Assignment] | None]:
+def _assign_homogeneous(spec: GroupSpec) -> Generator[None, None, dict[str, Assignment] | None]:
     """Assign a homogeneous group. Return None if previous targets overlap, as after a partially written assignment."""
     topic_ids = next(iter(spec.members.values())).topic_ids
     if not topic_ids:
@@ -52,27 +52,27 @@ def _assign_alike(spec: GroupSpec) -> Generator[None, None, dict[str, Assignment
     assignment: dict[str, Assignment] = {}
     unfilled: list[tuple[str, int]] = []
     total = sum(spec.partition_counts[topic_id] for topic_id in topic_ids)
-    least, with_one_more = divmod(total, len(spec.members))
+    min_quota, extra_partitions = divmod(total, len(spec.members))
     for index, (member_id, member) in enumerate(spec.members.items()):
-        has_one_more = with_one_more > 0
-        kept, quota = _kept(member.target, assigned, least + has_one_more, free)
-        if quota and has_one_more and len(spec.members) - index > with_one_more:
+        has_extra = extra_partitions > 0
+        kept, quota = _kept(member.target, assigned, min_quota + has_extra, free)
+        if quota and has_extra and len(spec.members) - index > extra_partitions:
             quota -= 1  # Leave the extra partition to a later member that may already have it.
-            has_one_more = False
-        with_one_more -= has_one_more
+            has_extra = False
+        extra_partitions -= has_extra
         if quota:
             unfilled.append((member_id, quota))
         assignment[member_id] = kept
-        if (steps := steps + 1 + least) >= STEPS_BETWEEN_YIELDS:
+        if (steps := steps + 1 + min_quota) >= STEPS_BETWEEN_YIELDS:
             steps = 0
             yield
-    places = iter(free)
+    unassigned = iter(free)
     for member_id, quota in unfilled:
-        assignment[member_id] = _filled(assignment[member_id], quota, places)
+        assignment[member_id] = _filled(assignment[member_id], quota, unassigned)
         if (steps := steps + 1 + quota) >= STEPS_BETWEEN_YIELDS:
             steps = 0
             yield
-    assert next(places, None) is None, "partitions were left unassigned"
+    assert next(unassigned, None) is None, "partitions were left unassigned"
     return assignment
 
 
@@ -94,11 +94,11 @@ def _kept(
     return kept, quota
 
 
-def _filled(kept: Assignment, quota: int, places: Iterator[tuple[bytes, int]]) -> Assignment:
-    more: dict[bytes, list[int]] = {}
+def _filled(kept: Assignment, quota: int, unassigned: Iterator[tuple[bytes, int]]) -> Assignment:
+    added: dict[bytes, list[int]] = {}
     for _ in range(quota):
-        place = next(places, None)
-        if place is None:
+        topic_partition = next(unassigned, None)
+        if topic_partition is None:
             break
-        more.setdefault(place[0], []).append(place[1])
-    return {**kept, **{topic_id: tuple(sorted((*kept.get(topic_id, ()), *new))) for topic_id, new in more.items()}}
+        added.setdefault(topic_partition[0], []).append(topic_partition[1])
+    return {**kept, **{topic_id: tuple(sorted((*kept.get(topic_id, ()), *new))) for topic_id, new in added.items()}}

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.modern.assignors.spec import STEPS_BETWEEN_YIELDS, Assigning, GroupSpec
+from blumfeld.coordinator.group.modern.assignors.spec import STEPS_BETWEEN_YIELDS, AssignorRun, GroupSpec
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable
@@ -18,20 +18,20 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.modern.group import Assignment
 
 MAX_ROUNDS = 16
-NOBODY = -1
+NO_MEMBER = -1
 
 
-def assign_mixed(spec: GroupSpec) -> Assigning:
+def assign_mixed(spec: GroupSpec) -> AssignorRun:
     """Compute a uniform assignment for heterogeneous subscriptions."""
-    work = _Work(spec)
-    if not work.subscribers:
+    builder = _AssignmentBuilder(spec)
+    if not builder.subscribers:
         return {}
-    yield from work.hand_out()
-    yield from work.even_out()
-    return (yield from work.assignment())
+    yield from builder.assign_unassigned()
+    yield from builder.balance()
+    return (yield from builder.assignment())
 
 
-class _Work:
+class _AssignmentBuilder:
     """An assignment under construction. Members are represented by their index in the group spec."""
 
     def __init__(self, spec: GroupSpec) -> None:
@@ -42,76 +42,80 @@ class _Work:
             for topic_id in member.topic_ids:
                 self.subscribers.setdefault(topic_id, []).append(index)
         counts = spec.partition_counts
-        self._owners = {topic_id: [NOBODY] * counts[topic_id] for topic_id in self.subscribers}
+        self._owners = {topic_id: [NO_MEMBER] * counts[topic_id] for topic_id in self.subscribers}
 
-    def hand_out(self) -> Generator[None, None, None]:
+    def assign_unassigned(self) -> Generator[None, None, None]:
         """Keep the previous assignments and assign the remaining partitions."""
         for index, member in enumerate(self._spec.members.values()):
             for topic_id, partitions in member.target.items():
                 if topic_id in member.topic_ids:
                     for partition in partitions:
-                        self._give(topic_id, partition, index)
+                        self._assign(topic_id, partition, index)
         yield
-        free = {topic_id: [p for p, o in enumerate(owners) if o == NOBODY] for topic_id, owners in self._owners.items()}
-        for topic_id in self._in_order(topic_id for topic_id, partitions in free.items() if partitions):
-            scale = _Scale(self.subscribers[topic_id], self._loads)
+        free = {
+            topic_id: [p for p, o in enumerate(owners) if o == NO_MEMBER] for topic_id, owners in self._owners.items()
+        }
+        for topic_id in self._sort_topics(topic_id for topic_id, partitions in free.items() if partitions):
+            balancer = _LoadBalancer(self.subscribers[topic_id], self._loads)
             for number, partition in enumerate(free[topic_id], 1):
-                self._give(topic_id, partition, scale.next_least())
+                self._assign(topic_id, partition, balancer.next_least_loaded())
                 if number % STEPS_BETWEEN_YIELDS == 0:
                     yield
             yield
 
-    def even_out(self) -> Generator[None, None, None]:
+    def balance(self) -> Generator[None, None, None]:
         """Move partitions until a full round moves none, or until MAX_ROUNDS is reached."""
-        topics = self._in_order(topic_id for topic_id, members in self.subscribers.items() if len(members) > 1)
+        topics = self._sort_topics(topic_id for topic_id, members in self.subscribers.items() if len(members) > 1)
         last: bytes | None = None
         for _ in range(MAX_ROUNDS):
             for topic_id in topics:
                 if topic_id == last:
                     return
-                moved = yield from self._even_out_topic(topic_id)
+                moved = yield from self._balance_topic(topic_id)
                 if moved or last is None:
                     last = topic_id
 
-    def _even_out_topic(self, topic_id: bytes) -> Generator[None, None, int]:
-        scale = _Scale(self.subscribers[topic_id], self._loads)
-        if scale.difference <= 1:
+    def _balance_topic(self, topic_id: bytes) -> Generator[None, None, int]:
+        balancer = _LoadBalancer(self.subscribers[topic_id], self._loads)
+        if balancer.difference <= 1:
             return 0
         owned: dict[int, list[int]] = {}
         for partition, owner in enumerate(self._owners[topic_id]):
             owned.setdefault(owner, []).append(partition)
         moved = 0
-        while not scale.is_even():
-            most = scale.next_most()
-            while most != NOBODY and not owned.get(most):
-                scale.leave_out_most()
-                most = scale.next_most()
-            if most == NOBODY:
+        while not balancer.is_balanced():
+            source = balancer.next_most_loaded()
+            while source != NO_MEMBER and not owned.get(source):
+                balancer.exclude_most_loaded()
+                source = balancer.next_most_loaded()
+            if source == NO_MEMBER:
                 break
-            partition = owned[most].pop()
-            least = scale.next_least()
-            if scale.is_even():
+            partition = owned[source].pop()
+            target = balancer.next_least_loaded()
+            if balancer.is_balanced():
                 break
-            self._give(topic_id, partition, least)
+            self._assign(topic_id, partition, target)
             moved += 1
             if moved % STEPS_BETWEEN_YIELDS == 0:
                 yield
         yield
         return moved
 
-    def assignment(self) -> Assigning:
+    def assignment(self) -> AssignorRun:
         """Return the partitions of each member."""
-        found: list[dict[bytes, list[int]]] = [{} for _ in self._loads]
+        result: list[dict[bytes, list[int]]] = [{} for _ in self._loads]
         for topic_id, owners in self._owners.items():
             for partition, owner in enumerate(owners):
-                found[owner].setdefault(topic_id, []).append(partition)
+                result[owner].setdefault(topic_id, []).append(partition)
             yield
-        made: dict[str, Assignment] = {}
-        for member_id, own in zip(self._spec.members, found, strict=True):
-            made[member_id] = {topic_id: tuple(partitions) for topic_id, partitions in own.items()}
-        return made
+        by_member_id: dict[str, Assignment] = {}
+        for member_id, member_partitions in zip(self._spec.members, result, strict=True):
+            by_member_id[member_id] = {
+                topic_id: tuple(partitions) for topic_id, partitions in member_partitions.items()
+            }
+        return by_member_id
 
-    def _in_order(self, topic_ids: Iterable[bytes]) -> list[bytes]:
+    def _sort_topics(self, topic_ids: Iterable[bytes]) -> list[bytes]:
         """Sort topics by descending partitions per subscriber, then by ascending subscriber count."""
 
         def rank(topic_id: bytes) -> tuple[float, int, int, int]:
@@ -121,15 +125,15 @@ class _Work:
 
         return sorted(topic_ids, key=rank)
 
-    def _give(self, topic_id: bytes, partition: int, member: int) -> None:
+    def _assign(self, topic_id: bytes, partition: int, member: int) -> None:
         owners = self._owners[topic_id]
-        if owners[partition] != NOBODY:
+        if owners[partition] != NO_MEMBER:
             self._loads[owners[partition]] -= 1
         owners[partition] = member
         self._loads[member] += 1
 
 
-class _Scale:
+class _LoadBalancer:
     """A topic's subscribers sorted by load, for picking the least and most loaded members.
 
     Two ranges of equally loaded members grow toward each other: `[0, least_end)` and `[most_start, most_end)`. Members
@@ -146,11 +150,11 @@ class _Scale:
         self._most_start = self._most_end = len(members)
         self._next_most = len(members) - 1
 
-    def is_even(self) -> bool:
+    def is_balanced(self) -> bool:
         """Return whether moving another partition would not improve the balance."""
         return self._most_load - self._least_load <= 1
 
-    def next_least(self) -> int:
+    def next_least_loaded(self) -> int:
         """Return the least loaded member, which receives the next partition."""
         if self._next_least >= self._least_end:
             self._least_load += 1
@@ -160,7 +164,7 @@ class _Scale:
         self._next_least += 1
         return self._members[self._next_least - 1]
 
-    def next_most(self) -> int:
+    def next_most_loaded(self) -> int:
         """Return the most loaded member, which gives up the next partition, or NO_MEMBER if none remains."""
         if self._next_most < self._most_start:
             if self._most_end <= self._most_start and self._most_start > 0:
@@ -171,11 +175,11 @@ class _Scale:
                 self._most_start -= 1
             self._next_most = self._most_end - 1
         if self._next_most < 0:
-            return NOBODY
+            return NO_MEMBER
         self._next_most -= 1
         return self._members[self._next_most + 1]
 
-    def leave_out_most(self) -> None:
+    def exclude_most_loaded(self) -> None:
         """Exclude the member that `next_most_loaded` last returned, because it has no partition of this topic."""
         members, index, end = self._members, self._next_most + 1, self._most_end - 1
         members[index], members[end] = members[end], members[index]
