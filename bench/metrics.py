@@ -23,8 +23,8 @@ from blumfeld.broker.middleware.topic_metrics import Meter
 from blumfeld.broker.network.connection import Connection
 from blumfeld.config.sources import load
 from blumfeld.launch import interpreter
-from blumfeld.launch.node import Node
-from blumfeld.launch.plan import Plan
+from blumfeld.node.plan import Plan
+from blumfeld.node.server import Node
 from blumfeld.protocol.frame import encode_request
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.produce import ProduceRequest

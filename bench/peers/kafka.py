@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from bench.peers.jars import JarsMissing, kafka_jars
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 
 CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 START_TIMEOUT_S = 120.0

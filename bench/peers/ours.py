@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from bench.bytecode import keep_bytecode
-from blumfeld.launch.plan import PLAN_FILE, Plan
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.node.plan import PLAN_FILE, Plan
 
 STOP_TIMEOUT_S = 30.0
 

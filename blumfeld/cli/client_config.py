@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from blumfeld.env.environment import Env
-from blumfeld.security.access import PLAINTEXT_SECURITY, ClientSecurity, client_security_from_properties
+from blumfeld.security.client_security import PLAINTEXT_SECURITY, ClientSecurity, client_security_from_properties
 
 TOKEN_VARIABLE: Final = "BLUMFELD_TOKEN"  # noqa: S105  a variable name, not a secret
 _PROTOCOL: Final = "security.protocol"

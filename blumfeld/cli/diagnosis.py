@@ -38,7 +38,7 @@ from blumfeld.rpc.node_client import (
     UnsupportedByPeer,
     probe,
 )
-from blumfeld.security.access import PLAINTEXT_SECURITY, ClientSecurity
+from blumfeld.security.client_security import PLAINTEXT_SECURITY, ClientSecurity
 
 if TYPE_CHECKING:
     from collections.abc import Callable

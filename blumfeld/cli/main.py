@@ -16,52 +16,55 @@ from typing import cast
 import click
 
 import blumfeld
-from blumfeld.cli.handing_on import ForwardingGroup
+from blumfeld.cli.option_forwarding import ForwardingGroup
 
 COMMAND_GROUPS = {
     "Run a cluster": {
-        "up": ("blumfeld.cli.up", "Start a broker or a cluster."),
-        "run": ("blumfeld.cli.run", "Run a command with a temporary broker."),
-        "clone": ("blumfeld.cli.clone", "Start a broker with another cluster's topics and records."),
-        "console": ("blumfeld.cli.console", "Serve the web console for a cluster."),
-        "config": ("blumfeld.cli.config", "Show broker properties and their effective values."),
-        "format": ("blumfeld.cli.format", "Format log directories before the first start."),
+        "up": ("blumfeld.cli.commands.up", "Start a broker or a cluster."),
+        "run": ("blumfeld.cli.commands.run", "Run a command with a temporary broker."),
+        "clone": ("blumfeld.cli.commands.clone", "Start a broker with another cluster's topics and records."),
+        "console": ("blumfeld.cli.commands.console", "Serve the web console for a cluster."),
+        "config": ("blumfeld.cli.commands.config", "Show broker properties and their effective values."),
+        "format": ("blumfeld.cli.commands.format", "Format log directories before the first start."),
     },
     "Topics and records": {
-        "topics": ("blumfeld.cli.topics", "List, create, alter and delete topics."),
-        "describe": ("blumfeld.cli.describe", "Show a topic's partitions, leaders, ISR and configs."),
-        "produce": ("blumfeld.cli.produce", "Produce records from arguments or standard input."),
-        "consume": ("blumfeld.cli.consume", "Print the records of a topic."),
-        "groups": ("blumfeld.cli.groups", "List groups, show their lag, and reset offsets."),
-        "transactions": ("blumfeld.cli.transactions", "List, describe and abort transactions."),
+        "topics": ("blumfeld.cli.commands.topics", "List, create, alter and delete topics."),
+        "describe": ("blumfeld.cli.commands.describe", "Show a topic's partitions, leaders, ISR and configs."),
+        "produce": ("blumfeld.cli.commands.produce", "Produce records from arguments or standard input."),
+        "consume": ("blumfeld.cli.commands.consume", "Print the records of a topic."),
+        "groups": ("blumfeld.cli.commands.groups", "List groups, show their lag, and reset offsets."),
+        "transactions": ("blumfeld.cli.commands.transactions", "List, describe and abort transactions."),
     },
     "Cluster administration": {
-        "brokers": ("blumfeld.cli.brokers", "List brokers, and show or change their dynamic configs."),
-        "reassign": ("blumfeld.cli.reassign", "Move replicas or change the replication factor."),
-        "decommission": ("blumfeld.cli.decommission", "Move all replicas off a broker and unregister it."),
-        "elect-leaders": ("blumfeld.cli.elect_leaders", "Elect preferred leaders, or force an unclean election."),
-        "quorum": ("blumfeld.cli.quorum", "Show the controller quorum, and add or remove voters."),
-        "features": ("blumfeld.cli.features", "List, upgrade and downgrade feature levels."),
+        "brokers": ("blumfeld.cli.commands.brokers", "List brokers, and show or change their dynamic configs."),
+        "reassign": ("blumfeld.cli.commands.reassign", "Move replicas or change the replication factor."),
+        "decommission": ("blumfeld.cli.commands.decommission", "Move all replicas off a broker and unregister it."),
+        "elect-leaders": (
+            "blumfeld.cli.commands.elect_leaders",
+            "Elect preferred leaders, or force an unclean election.",
+        ),
+        "quorum": ("blumfeld.cli.commands.quorum", "Show the controller quorum, and add or remove voters."),
+        "features": ("blumfeld.cli.commands.features", "List, upgrade and downgrade feature levels."),
     },
     "Security and quotas": {
-        "acls": ("blumfeld.cli.acls", "List, add and remove ACLs."),
-        "users": ("blumfeld.cli.users", "List, create and remove SCRAM users."),
-        "quotas": ("blumfeld.cli.quotas", "List, set and remove client quotas."),
-        "token": ("blumfeld.cli.token", "Print an OAuth token for a cluster of `up --oauth`."),
+        "acls": ("blumfeld.cli.commands.acls", "List, add and remove ACLs."),
+        "users": ("blumfeld.cli.commands.users", "List, create and remove SCRAM users."),
+        "quotas": ("blumfeld.cli.commands.quotas", "List, set and remove client quotas."),
+        "token": ("blumfeld.cli.commands.token", "Print an OAuth token for a cluster of `up --oauth`."),
     },
     "Testing": {
-        "fault": ("blumfeld.cli.fault", "Inject faults into client requests."),
-        "snapshot": ("blumfeld.cli.snapshot", "Save and restore cluster snapshots."),
-        "clock": ("blumfeld.cli.clock", "Freeze, advance and resume the broker clocks."),
+        "fault": ("blumfeld.cli.commands.fault", "Inject faults into client requests."),
+        "snapshot": ("blumfeld.cli.commands.snapshot", "Save and restore cluster snapshots."),
+        "clock": ("blumfeld.cli.commands.clock", "Freeze, advance and resume the broker clocks."),
     },
     "Troubleshooting": {
-        "doctor": ("blumfeld.cli.doctor", "Diagnose connectivity and replication problems."),
-        "health": ("blumfeld.cli.health", "Check that the local node responds."),
-        "dump-log": ("blumfeld.cli.dump_log", "Print or verify log files."),
-        "recover": ("blumfeld.cli.recover", "Repair stopped nodes after data or quorum loss."),
+        "doctor": ("blumfeld.cli.commands.doctor", "Diagnose connectivity and replication problems."),
+        "health": ("blumfeld.cli.commands.health", "Check that the local node responds."),
+        "dump-log": ("blumfeld.cli.commands.dump_log", "Print or verify log files."),
+        "recover": ("blumfeld.cli.commands.recover", "Repair stopped nodes after data or quorum loss."),
     },
     "Shell": {
-        "completion": ("blumfeld.cli.completion", "Print the completion script for bash, zsh or fish."),
+        "completion": ("blumfeld.cli.commands.completion", "Print the completion script for bash, zsh or fish."),
     },
 }
 """The module and summary of each command, by `--help` heading. The summaries let `--help` skip the imports."""

@@ -23,7 +23,7 @@ from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, R
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.rpc.node_client import Closed, HandshakeFailed, LinkError, LoginFailed
-from blumfeld.security.access import ClientSecurity
+from blumfeld.security.client_security import ClientSecurity
 
 F = TypeVar("F", bound=Callable[..., Any])
 

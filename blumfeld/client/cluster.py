@@ -30,12 +30,12 @@ from blumfeld.rpc.node_client import (
     NodeClient,
     Unreachable,
 )
-from blumfeld.security.access import PLAINTEXT_SECURITY
+from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.protocol.schema import Request
-    from blumfeld.security.access import ClientSecurity
+    from blumfeld.security.client_security import ClientSecurity
 
 T = TypeVar("T")
 

@@ -17,7 +17,7 @@ from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
-from blumfeld.console.door import HEADERS
+from blumfeld.console.auth import HEADERS
 from blumfeld.console.failures import Failure
 from blumfeld.console.templating import STATIC, url
 from blumfeld.console.visit import Visit

@@ -6,17 +6,17 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.console.answers import ResponseCache
+from blumfeld.console.active_faults import ActiveFaults
 from blumfeld.console.control import Controls
-from blumfeld.console.disturbances import ActiveFaults
 from blumfeld.console.overview import Overview
 from blumfeld.console.pages import pages
+from blumfeld.console.response_cache import ResponseCache
 from blumfeld.console.schemas import Schemas
 from blumfeld.console.templating import Templates
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.console.door import Authenticator
+    from blumfeld.console.auth import Authenticator
 
 MAX_CONCURRENT_SCANS: Final = 2
 

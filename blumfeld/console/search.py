@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from blumfeld.client.consumer.consumer import LATEST, Consumed
 from blumfeld.client.consumer.filters import Content, Filter
-from blumfeld.client.consumer.scanning import Extent, Scan, ScanPage, Topic, describe_topic, positions_at
+from blumfeld.client.consumer.scan import Extent, Scan, ScanPage, Topic, describe_topic, positions_at
 from blumfeld.client.errors import no_such_partition
 from blumfeld.client.record_json import text
 from blumfeld.concurrency.time_slicing import yield_to_loop

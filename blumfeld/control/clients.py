@@ -5,10 +5,10 @@ from __future__ import annotations
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.control.deeds import ConnectionActivity
+from blumfeld.control.connection_activity import ConnectionActivity
 from blumfeld.control.fault import is_internal_client
+from blumfeld.control.fault_injector import FaultInjector
 from blumfeld.control.request_log import ClientIdentity, RequestLog
-from blumfeld.control.wire import FaultInjector
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, cast
 
+from blumfeld.control.fault_injector import is_fetch
 from blumfeld.control.node import BadRequest
-from blumfeld.control.wire import is_fetch
 from blumfeld.env.clock import AdjustableClock
 
 if TYPE_CHECKING:

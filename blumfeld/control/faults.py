@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.control.fault import REPLY, REQUEST, Fault
-from blumfeld.control.naming import parse_apis, parse_error
+from blumfeld.control.fault_injector import FaultInjector
+from blumfeld.control.name_lookup import parse_apis, parse_error
 from blumfeld.control.node import BadRequest
-from blumfeld.control.wire import FaultInjector
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.control.faults import MAX_DELAY_S
+from blumfeld.control.network_faults import LinkFault, NetworkFaults
 from blumfeld.control.node import BadRequest
-from blumfeld.control.roads import LinkFault, NetworkFaults
 from blumfeld.control.troubles import ClusterFaults, FaultDescription
 
 if TYPE_CHECKING:

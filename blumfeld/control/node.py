@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.loader import Publisher
     from blumfeld.cluster.raft.driver import RaftDriver
     from blumfeld.rpc.connection_pool import AddressPool
-    from blumfeld.security.access import ClientSecurityProvider
+    from blumfeld.security.client_security import ClientSecurityProvider
     from blumfeld.storage.log_manager import LogManager
 
 T = TypeVar("T")

@@ -9,8 +9,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from blumfeld.broker.context import OrderedResponse
-from blumfeld.control.deeds import ConnectionActivity
-from blumfeld.control.refusing import errors_in
+from blumfeld.control.connection_activity import ConnectionActivity
+from blumfeld.control.error_injection import errors_in
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import response_class
 from blumfeld.protocol.schema import Request, Response

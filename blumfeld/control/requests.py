@@ -7,10 +7,10 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.control.fault import is_internal_client
-from blumfeld.control.naming import parse_apis
+from blumfeld.control.fault_injector import FaultInjector
+from blumfeld.control.name_lookup import parse_apis
 from blumfeld.control.node import BadRequest
 from blumfeld.control.request_log import RequestLog
-from blumfeld.control.wire import FaultInjector
 
 if TYPE_CHECKING:
     from blumfeld.control.node import Node

@@ -14,7 +14,7 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
-from blumfeld.env.names import Resolver
+from blumfeld.env.resolver import Resolver
 
 if TYPE_CHECKING:
     from ssl import SSLContext

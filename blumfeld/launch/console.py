@@ -18,12 +18,12 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.concurrency.backoff import Backoff
-from blumfeld.launch.errors import StartError, explain_bind_error
-from blumfeld.launch.private_files import write_privately
 from blumfeld.launch.process import with_package_path
+from blumfeld.node.errors import StartError, explain_bind_error
+from blumfeld.node.private_files import write_privately
 
 if TYPE_CHECKING:
-    from blumfeld.launch.ready import Ready
+    from blumfeld.node.ready_file import Ready
 
 _log = logging.getLogger("blumfeld")
 

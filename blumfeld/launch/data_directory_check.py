@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 
-from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError, is_cluster_directory, is_log_directory, stored_cluster_id
+from blumfeld.node.plan import PLAN_FILE, Plan, PlanError, is_cluster_directory, is_log_directory, stored_cluster_id
 from blumfeld.storage.directories.checkpoint import PARTITION_METADATA
 
 

@@ -4,7 +4,7 @@ A start that omits them must not fall back to defaults, because the default rete
 
 | Scope | File |
 |---|---|
-| a cluster in `--data DIR` | `DIR/cluster.json` (`plan.py`) |
+| a cluster in `--data DIR` | `DIR/cluster.json` (`node/plan.py`) |
 | overrides given with `--node 2` | `DIR/2.settings.json` |
 | a node configured by properties | `blumfeld-settings.json` in each of its log directories |
 
@@ -23,7 +23,7 @@ from blumfeld.config.options import find_option
 from blumfeld.config.profiles import PROFILES
 from blumfeld.config.sources import parse_settings
 from blumfeld.config.values import HIDDEN
-from blumfeld.launch.plan import PLAN_FILE, NodePlan, Plan, PlanError, is_cluster_directory
+from blumfeld.node.plan import PLAN_FILE, NodePlan, Plan, PlanError, is_cluster_directory
 
 LOG_DIRECTORY_FILE: Final = "blumfeld-settings.json"
 NODE_SUFFIX: Final = ".settings.json"
@@ -237,7 +237,7 @@ def _write(path: str, settings: Settings) -> None:
     if settings == _read(path):
         return
     from blumfeld.env.disk import RealDisk
-    from blumfeld.launch.private_files import write_privately
+    from blumfeld.node.private_files import write_privately
 
     contents = dict(zip(("profile", "config_file", "settings", "unset"), settings, strict=True))
     write_privately(path, json.dumps(contents, indent=2), sync=True)

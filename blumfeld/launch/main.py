@@ -19,21 +19,21 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.config import rules, unserved
+from blumfeld.config import rules, unsupported
 from blumfeld.launch import interpreter
-from blumfeld.launch.errors import StartError, explain_os_error, explain_start_error, start_failures
 from blumfeld.launch.healthcheck import READY_MESSAGE
 from blumfeld.launch.log_limit import LogRateLimiter
 from blumfeld.launch.open_files import bound_open_files, raise_open_files
-from blumfeld.launch.ready import BANNER_MARKER, DATA_READY_FILE, Ready, ReadyBroker
 from blumfeld.launch.shutdown_signals import install_shutdown_handlers
+from blumfeld.node.errors import StartError, explain_os_error, explain_start_error, start_failures
+from blumfeld.node.ready_file import BANNER_MARKER, DATA_READY_FILE, Ready, ReadyBroker
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
     from blumfeld.launch.console import ConsoleProcess
     from blumfeld.launch.kept_settings import SavedSettings
-    from blumfeld.launch.node import Node
-    from blumfeld.launch.plan import Plan
+    from blumfeld.node.plan import Plan
+    from blumfeld.node.server import Node
 
 _log = logging.getLogger("blumfeld")
 
@@ -85,7 +85,7 @@ def serve(
     started = time.monotonic()
     _set_up_logging()
     config = bound_open_files(config, raise_open_files())
-    for warning in (*config.warnings, *rules.config_warnings(config), *unserved.config_warnings(config)):
+    for warning in (*config.warnings, *rules.config_warnings(config), *unsupported.config_warnings(config)):
         _log.warning("%s", warning)
     return _run(_serve(plan, node_id, config, ready_file, stop_with_stdin, started, clients, load_seed, console, kept))
 
@@ -102,8 +102,8 @@ async def _serve(
     console: ConsoleProcess | None,
     kept: SavedSettings | None,
 ) -> int:
-    from blumfeld.launch.formatting import metadata_directory
-    from blumfeld.launch.node import Node
+    from blumfeld.node.formatting import metadata_directory
+    from blumfeld.node.server import Node
 
     stopping = asyncio.Event()
     faults: list[str] = []

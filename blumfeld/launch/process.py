@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.launch.ready import BANNER_MARKER, Ready
+from blumfeld.node.ready_file import BANNER_MARKER, Ready
 
 if TYPE_CHECKING:
     from blumfeld.launch.forkserver import ForkedProcess

@@ -19,7 +19,7 @@ from blumfeld.config.addresses import derive_addresses, metrics_address, per_bro
 from blumfeld.config.listeners import check_roles, parse_bootstrap, parse_listeners, parse_voters
 from blumfeld.config.rules import check_rules
 from blumfeld.config.sources import IMAGE, Config, Layer, load, parse_settings
-from blumfeld.config.unserved import check_supported
+from blumfeld.config.unsupported import check_supported
 from blumfeld.config.values import ConfigError, split_list
 from blumfeld.config.variables import CLUSTER_ID, CLUSTER_ID_SYNONYMS, default_properties
 from blumfeld.launch import kept_settings
@@ -27,7 +27,7 @@ from blumfeld.launch.container.mounted import mounted_data
 from blumfeld.launch.data_directory_check import check_data_directory, check_new_plan
 from blumfeld.launch.inputs import Inputs, read_inputs
 from blumfeld.launch.kept_settings import CONTROL_PORT, NO_SETTINGS, SavedSettings, Settings, without_names
-from blumfeld.launch.plan import (
+from blumfeld.node.plan import (
     LOOPBACK,
     PLAN_FILE,
     Plan,
@@ -38,10 +38,10 @@ from blumfeld.launch.plan import (
     is_log_directory,
     stored_cluster_id,
 )
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 
 if TYPE_CHECKING:
-    from blumfeld.launch.security.cluster_security import ClusterSecurity
+    from blumfeld.node.cluster_security import ClusterSecurity
 
 DEFAULT_PORT = 9092
 SHARED_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
@@ -363,7 +363,7 @@ def _resolve_single(sources: _Sources, given: Config, directories: list[str] | N
     profile = sources.profile or ("durable" if sources.image or is_bare else "dev")
     planned = None if described else _default_properties(given.node_id, profile)
     if planned is not None and request.guard is not None:
-        from blumfeld.launch.security.cluster_security import secured_listeners
+        from blumfeld.node.cluster_security import secured_listeners
 
         planned |= {**secured_listeners(LOOPBACK, DEFAULT_PORT, "", alone=True), **request.guard.node_properties}
     command = [] if request.data is None else [Layer("--data", {"log.dirs": [os.path.abspath(request.data)]})]
@@ -468,7 +468,7 @@ def _planned_config(sources: _Sources, plan: Plan, node_id: int) -> Config:
         command.append(Layer("--brokers" if sources.request.data is None else "--data", directories))
     planned = plan.properties(node_id)
     if plan.guard is not None:
-        from blumfeld.launch.security.cluster_security import read_node_properties
+        from blumfeld.node.cluster_security import read_node_properties
 
         guard = sources.request.guard
         planned |= read_node_properties(plan.guard) if guard is None else guard.node_properties
@@ -481,7 +481,7 @@ def _planned_config(sources: _Sources, plan: Plan, node_id: int) -> Config:
 
 def _check_secured_listeners(config: Config) -> None:
     """Raise ConfigError if a secured cluster has a custom listener, which would bypass the security settings."""
-    from blumfeld.launch.security.cluster_security import SECURED_LISTENERS
+    from blumfeld.node.cluster_security import SECURED_LISTENERS
 
     names = {endpoint.name for endpoint in parse_listeners(config).broker}
     if not names <= SECURED_LISTENERS:

@@ -17,10 +17,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from blumfeld.launch.process import POLL_S, BrokerProcess, StartFailed
-from blumfeld.launch.ready import Ready
+from blumfeld.node.ready_file import Ready
 
 if TYPE_CHECKING:
-    from blumfeld.launch.plan import Plan
+    from blumfeld.node.plan import Plan
 
 START_TIMEOUT_S = 60.0
 WATCH_INTERVAL_S = 0.2

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.broker.context import Broker
 from blumfeld.metrics.cluster import ClusterMetrics
-from blumfeld.metrics.own import NodeMetrics
+from blumfeld.metrics.node_metrics import NodeMetrics
 from blumfeld.metrics.text import CONTENT_TYPE, in_chunks
 
 if TYPE_CHECKING:

@@ -10,12 +10,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 
 from blumfeld.rpc.node_client import NodeClient
-from blumfeld.security.access import PLAINTEXT_SECURITY
+from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.protocol.schema import Request
-    from blumfeld.security.access import ClientSecurityProvider
+    from blumfeld.security.client_security import ClientSecurityProvider
 
 Address: TypeAlias = tuple[str, int]
 Key = TypeVar("Key", bound=Hashable)

@@ -41,12 +41,12 @@ from blumfeld.rpc.errors import (
     Unreachable,
     UnsupportedByPeer,
 )
-from blumfeld.security.access import PLAINTEXT_SECURITY
+from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.protocol.schema import Request
-    from blumfeld.security.access import ClientSecurityProvider
+    from blumfeld.security.client_security import ClientSecurityProvider
     from blumfeld.security.sasl.exchange import ClientLogin
 
 __all__ = [

@@ -25,19 +25,19 @@ from blumfeld.storage.cleaner.log_cleaner import LogCleaner
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.checkpoint import TopicPartition
 from blumfeld.storage.directories.data_directory import DataDirectory
-from blumfeld.storage.directories.loading import (
+from blumfeld.storage.directories.log_directory import DISK_FULL, full_disk_advice
+from blumfeld.storage.directories.log_loader import (
     METADATA_TOPIC,
     deleted_name,
     load_directory,
     mark_missing_logs,
     open_intact_part,
 )
-from blumfeld.storage.directories.log_directory import DISK_FULL, full_disk_advice
 from blumfeld.storage.directories.memory_bound import MemoryBound
 from blumfeld.storage.directories.stored_logs import StoredLog
 from blumfeld.storage.errors import CorruptLog, IncompleteLog, StorageError
 from blumfeld.storage.log import new_logs, retention, verification
-from blumfeld.storage.log.flushing import GroupCommit
+from blumfeld.storage.log.flush import GroupCommit
 from blumfeld.storage.log.unified_log import FUTURE, Log
 from blumfeld.storage.log_configs import LogConfigs
 from blumfeld.storage.schedule import Schedule

@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from blumfeld.testing.clients import Clients as Clients
     from blumfeld.testing.cluster import BrokerHandle as BrokerHandle
     from blumfeld.testing.cluster import Cluster as Cluster
-    from blumfeld.testing.controlling import ControlError as ControlError
-    from blumfeld.testing.controlling import ControlRefused as ControlRefused
+    from blumfeld.testing.control_client import ControlError as ControlError
+    from blumfeld.testing.control_client import ControlRefused as ControlRefused
     from blumfeld.testing.kafka import Kafka as Kafka
     from blumfeld.testing.names import unique_name as unique_name
     from blumfeld.testing.transactions import OpenTransaction as OpenTransaction
@@ -38,8 +38,8 @@ _MODULES = {
     "Clients": "blumfeld.testing.clients",
     "Cluster": "blumfeld.testing.cluster",
     "Consumed": "blumfeld.client.consumer.consumer",
-    "ControlError": "blumfeld.testing.controlling",
-    "ControlRefused": "blumfeld.testing.controlling",
+    "ControlError": "blumfeld.testing.control_client",
+    "ControlRefused": "blumfeld.testing.control_client",
     "ErrorCode": "blumfeld.protocol.errors",
     "Kafka": "blumfeld.testing.kafka",
     "Message": "blumfeld.testing.arguments",

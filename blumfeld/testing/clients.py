@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.testing import arguments
 
 if TYPE_CHECKING:
-    from blumfeld.launch.security.cluster_security import ClusterSecurity
+    from blumfeld.node.cluster_security import ClusterSecurity
     from blumfeld.testing.arguments import Seconds
 
 

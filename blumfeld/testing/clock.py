@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing import arguments
-from blumfeld.testing.controlling import ControlError
+from blumfeld.testing.control_client import ControlError
 from blumfeld.testing.faults import running_brokers
 from blumfeld.testing.undoing import UndoHandle
 

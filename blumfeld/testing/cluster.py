@@ -23,8 +23,8 @@ from blumfeld.launch.kept_settings import (
     remaining_overrides,
     restored_on_failure,
 )
-from blumfeld.launch.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.node.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
 from blumfeld.testing import arguments
 from blumfeld.testing.arguments import Configs, Seconds
 from blumfeld.testing.clients import Clients
@@ -33,13 +33,13 @@ from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
 from blumfeld.testing.names import unique_name
 
 if TYPE_CHECKING:
-    from blumfeld.launch.ready import ReadyBroker
     from blumfeld.launch.security.certificates import Fault as TlsFault
-    from blumfeld.launch.security.cluster_security import ClusterSecurity
     from blumfeld.launch.security.token_issuer import Issuer
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
+    from blumfeld.node.cluster_security import ClusterSecurity
+    from blumfeld.node.ready_file import ReadyBroker
     from blumfeld.testing.clock import Clock
-    from blumfeld.testing.controlling import Control
+    from blumfeld.testing.control_client import Control
     from blumfeld.testing.disk import Disk
     from blumfeld.testing.faults import Fault
     from blumfeld.testing.requests import Request
@@ -122,7 +122,7 @@ class BrokerHandle:
     @property
     def control(self) -> Control:
         """The client for this broker's control port."""
-        from blumfeld.testing.controlling import Control
+        from blumfeld.testing.control_client import Control
 
         self._ready_broker()
         return Control(self._control, f"broker {self.id}", lambda: self.is_paused)
@@ -348,9 +348,9 @@ class Cluster:
             user = [":".join(credentials) for credentials in seed.users.items()]
         if user is None and sasl is None and not tls and not has_security_files(data):
             return None
-        from blumfeld.launch.security.cluster_security import ClusterSecurity
         from blumfeld.launch.security.security_setup import set_up_security
         from blumfeld.launch.security.users import read_users
+        from blumfeld.node.cluster_security import ClusterSecurity
 
         guard = ClusterSecurity.for_data(data or self._scratch)
         has_tokens = str(sasl).upper() == arguments.BEARER
@@ -537,7 +537,7 @@ class Cluster:
         Raises:
             ControlError: If a broker is stopped or paused, or the cluster has no active controller.
         """
-        from blumfeld.testing.states import reset
+        from blumfeld.testing.cluster_state import reset
 
         reset(self._controls())
 
@@ -553,7 +553,7 @@ class Cluster:
         Raises:
             ControlError: If a broker is stopped or paused.
         """
-        from blumfeld.testing.states import save
+        from blumfeld.testing.cluster_state import save
 
         save(self._controls(), name)
         return name
@@ -567,7 +567,7 @@ class Cluster:
         Raises:
             ControlError: If a broker does not have the snapshot, or is stopped or paused.
         """
-        from blumfeld.testing.states import restore
+        from blumfeld.testing.cluster_state import restore
 
         restore(self._controls(), name)
 

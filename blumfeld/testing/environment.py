@@ -26,7 +26,7 @@ from blumfeld.launch.inputs import with_placeholders_resolved
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from blumfeld.launch.plan import Plan
+    from blumfeld.node.plan import Plan
 
 
 _REPLICA_COUNT_SUFFIXES = ("replication.factor", "min.insync.replicas", "min.isr")

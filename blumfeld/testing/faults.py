@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing import arguments
-from blumfeld.testing.controlling import ControlError
+from blumfeld.testing.control_client import ControlError
 from blumfeld.testing.undoing import UndoHandle
 
 if TYPE_CHECKING:

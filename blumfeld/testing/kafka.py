@@ -25,7 +25,7 @@ from blumfeld.client.producing import Producer
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.rpc.node_client import LinkError
-from blumfeld.security.access import PLAINTEXT_SECURITY, client_security_from_properties
+from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing import arguments
 from blumfeld.testing.arguments import Configs, Data, Headers, Message, Seconds, Timestamp
 from blumfeld.testing.names import unique_name
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from blumfeld.client.groups import Summary
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
     from blumfeld.testing.aio import Aio
-    from blumfeld.testing.asserting import Expected
+    from blumfeld.testing.assertions import Expected
     from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.transactions import OpenTransaction
 
@@ -452,7 +452,7 @@ class Kafka:
             AssertionError: If too few or too many records match. The message shows the topic's last records.
         """
         __tracebackhide__ = True
-        from blumfeld.testing.asserting import assert_produced
+        from blumfeld.testing.assertions import assert_produced
 
         timeout_s = arguments.seconds("timeout", timeout)
         return assert_produced(self, topic, value, key, times, timeout_s, read_committed=read_committed)
@@ -478,7 +478,7 @@ class Kafka:
             AssertionError: If the committed offset differs. The message lists the group's committed offsets.
         """
         __tracebackhide__ = True
-        from blumfeld.testing.asserting import assert_committed
+        from blumfeld.testing.assertions import assert_committed
 
         return assert_committed(self, group, topic, offset, partition, arguments.seconds("timeout", timeout))
 

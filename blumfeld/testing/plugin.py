@@ -152,7 +152,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     report = outcome.get_result()
     used = item.stash.get(USED, None)
     if used is not None and report.failed and call.when == "call":
-        from blumfeld.testing.reporting import describe
+        from blumfeld.testing.failure_report import describe
 
         report.sections.append(("Kafka state at failure", describe(*used)))
 

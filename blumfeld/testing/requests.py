@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.testing.controlling import ControlError
+from blumfeld.testing.control_client import ControlError
 from blumfeld.testing.faults import join_api_names, running_brokers
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.errors import NoBroker, RequestFailed
 from blumfeld.testing import arguments
-from blumfeld.testing.controlling import ControlError
+from blumfeld.testing.control_client import ControlError
 from blumfeld.testing.faults import running_brokers
 from blumfeld.testing.undoing import UndoHandle
 

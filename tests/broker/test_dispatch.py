@@ -13,7 +13,7 @@ from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import decode_response
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
-from tests.broker.scene import list_groups
+from tests.broker.listener_harness import list_groups
 
 PEER = Peer(1, "PLAINTEXT", "127.0.0.1", "127.0.0.1", 9092)
 

@@ -14,10 +14,10 @@ from blumfeld.broker.controller_apis import controller_table
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import decode_request_header
 from blumfeld.protocol.keys import ApiKey, request_class
-from tests.sim.fuzz.doors import fuzz_sasl, fuzz_tls
 from tests.sim.fuzz.mutate import Mutant, Mutator
-from tests.sim.fuzz.plausible import RequestGenerator
+from tests.sim.fuzz.request_generator import RequestGenerator
 from tests.sim.fuzz.run import CASES, FuzzStats, cases, framed, fuzz, fuzz_controller
+from tests.sim.fuzz.security import fuzz_sasl, fuzz_tls
 
 FRAMES = 1_500
 CONTROLLER_FRAMES = 1_000

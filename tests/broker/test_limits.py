@@ -17,7 +17,15 @@ from blumfeld.config.values import ConfigError
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.net import RealNetwork
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
-from tests.broker.scene import ListenerHarness, configured, correlation_ids, heartbeat, is_closed, list_groups, produce
+from tests.broker.listener_harness import (
+    ListenerHarness,
+    configured,
+    correlation_ids,
+    heartbeat,
+    is_closed,
+    list_groups,
+    produce,
+)
 
 
 @pytest.fixture

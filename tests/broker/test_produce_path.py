@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from blumfeld.config.sources import load
-from blumfeld.launch.node import Node
-from blumfeld.launch.plan import Plan
+from blumfeld.node.plan import Plan
+from blumfeld.node.server import Node
 from blumfeld.protocol.frame import encode_request
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest

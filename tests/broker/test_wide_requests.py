@@ -21,9 +21,9 @@ from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
-from tests.broker.scene import ListenerHarness, is_closed
-from tests.broker.scene import produce as frame
-from tests.cluster.world import FakeCluster, batch, context
+from tests.broker.listener_harness import ListenerHarness, is_closed
+from tests.broker.listener_harness import produce as frame
+from tests.cluster.fake_cluster import FakeCluster, batch, context
 
 PARTITIONS = 300
 TIMEOUT_S = 60

@@ -14,7 +14,7 @@ from blumfeld.cli.client_config import build_client_security, read_client_config
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
 from tests.cli.shell import TIMEOUT_S, blumfeld
-from tests.guarded import PASSWORD, USER, SecuredBroker, jaas
+from tests.secured_broker import PASSWORD, USER, SecuredBroker, jaas
 
 
 @pytest.fixture(scope="module")

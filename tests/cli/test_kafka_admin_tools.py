@@ -18,7 +18,7 @@ import pytest
 from blumfeld.cli.client_config import read_client_config
 from blumfeld.cli.container import install
 from blumfeld.cli.kafka_tools import TOOLS, run_tool
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster, Kafka
 from blumfeld.testing.kafka import unique_name
 from tests.cli.shell import TIMEOUT_S, commit, in_terminal

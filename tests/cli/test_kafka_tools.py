@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.cli.container import install
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.cli.shell import TIMEOUT_S

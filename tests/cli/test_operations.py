@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster
 from tests.cli.shell import TIMEOUT_S, Shell, blumfeld, in_terminal
 

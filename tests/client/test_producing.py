@@ -16,7 +16,7 @@ from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Prod
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing import Cluster, unique_name
-from tests.cluster_e2e.story import wait_for_isr
+from tests.cluster_e2e.helpers import wait_for_isr
 
 COUNT = 3000
 

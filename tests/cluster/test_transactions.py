@@ -13,7 +13,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.records import end_transaction_batch
-from tests.cluster.world import FakeBroker, FakeCluster, context
+from tests.cluster.fake_cluster import FakeBroker, FakeCluster, context
 
 READ_COMMITTED = 1
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.story import (
+from tests.cluster_e2e.helpers import (
     assert_exact,
     elect_preferred_leaders,
     leader,

@@ -12,7 +12,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.conftest import CONFIG
 from tests.cluster_e2e.conftest import TIMEOUT_S as START_S
-from tests.cluster_e2e.story import (
+from tests.cluster_e2e.helpers import (
     active_controller,
     assert_exact,
     leader,

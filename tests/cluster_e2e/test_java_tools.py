@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.plan import PLAN_FILE, Plan
+from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.testing import Cluster, Kafka
 from tests.cluster_e2e.conftest import TIMEOUT_S
-from tests.cluster_e2e.story import (
+from tests.cluster_e2e.helpers import (
     active_controller,
     leader,
     put_leader_on,

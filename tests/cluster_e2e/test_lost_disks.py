@@ -11,18 +11,18 @@ from typing import Any
 
 import pytest
 
-from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka
 from tests.broker.api.test_produce import request
-from tests.cluster.world import batch
-from tests.cluster_e2e.story import wait_until
-from tests.launch.test_quorum import ask
+from tests.cluster.fake_cluster import batch
+from tests.cluster_e2e.helpers import wait_until
 from tests.launch.test_roles import CLUSTER_ID, options
+from tests.node.test_raft_manager import ask
 from tests.raw import Closed, Raw, decoded, framed
 
 HOST = "127.0.0.1"

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from tests.testing.examples import SHELL_TIMEOUT_S, run_shell_examples, shell_steps
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides" / "operations.md"

@@ -9,7 +9,7 @@ import pytest
 
 from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.story import assert_exact, wait_for_isr
+from tests.cluster_e2e.helpers import assert_exact, wait_for_isr
 
 TIMEOUT_S = 20.0
 

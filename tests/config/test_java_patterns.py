@@ -9,7 +9,7 @@ import pytest
 from blumfeld.config.java_patterns import compile_java_pattern
 from blumfeld.config.sources import load
 from blumfeld.config.values import ConfigError
-from blumfeld.security.tls.users import PrincipalMapper
+from blumfeld.security.tls.principal_mapper import PrincipalMapper
 
 CASES = [
     (r"(?<name>a+)-\k<name>", "aa-aa", "aa-a"),

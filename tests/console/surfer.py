@@ -12,13 +12,13 @@ from typing import Any
 from bs4 import BeautifulSoup, Tag
 from httpx import ASGITransport, AsyncClient, Response
 
-from blumfeld.cli.console import CONNECT_TIMEOUT_MS, REQUEST_TIMEOUT_MS
+from blumfeld.cli.commands.console import CONNECT_TIMEOUT_MS, REQUEST_TIMEOUT_MS
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.console.app import make_app
+from blumfeld.console.auth import Authenticator
 from blumfeld.console.console import Console
-from blumfeld.console.door import Authenticator
 from blumfeld.env.environment import Env
-from blumfeld.security.access import PLAINTEXT_SECURITY, client_security_from_properties
+from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing import unique_name
 
 ORIGIN = "http://127.0.0.1:9080"
@@ -138,7 +138,7 @@ class Surfer:
 @asynccontextmanager
 async def site_of(servers: str, **options: Any) -> AsyncIterator[str]:
     """A console that browsers reach: its address. `options` are those of `Console`."""
-    from blumfeld.console.serving import serve
+    from blumfeld.console.server import serve
     from blumfeld.launch.console import HOST, open_socket, url_of
 
     listening, stopping = open_socket(HOST, 0), asyncio.Event()

@@ -7,8 +7,8 @@ from typing import Any
 from starlette.requests import Request
 
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.console.auth import Authenticator
 from blumfeld.console.console import Console
-from blumfeld.console.door import Authenticator
 from blumfeld.console.visit import Visit
 from blumfeld.env.environment import Env
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from blumfeld.console.active_faults import _from_cluster_fault, _from_request_fault
 from blumfeld.console.control import Controls
-from blumfeld.console.disturbances import _from_cluster_fault, _from_request_fault
 from blumfeld.testing import Cluster, Kafka
 from tests.console.surfer import Surfer
 

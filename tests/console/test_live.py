@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from blumfeld.console.control import Controls
-from blumfeld.console.happenings import describe_change
+from blumfeld.console.events import describe_change
 from blumfeld.testing import Cluster
 from tests.console.surfer import Surfer
 

@@ -15,7 +15,7 @@ import pytest
 
 from blumfeld.client.admin.bulk_queries import PartitionValue, list_offsets
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consumer import scanning
+from blumfeld.client.consumer import scan
 from blumfeld.client.consumer.consumer import LATEST
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
@@ -184,7 +184,7 @@ async def test_a_file_of_all_has_all_or_is_not_made(
             if known.partition != 1 or asked[-1] != LATEST:  # as by a leader that was elected just now
                 yield known
 
-    monkeypatch.setattr(scanning, "list_offsets", told)
+    monkeypatch.setattr(scan, "list_offsets", told)
     refused = await surfer.get(everything)
     assert (refused.status, "Skipped partition 1 because no leader responded." in refused.main) == (400, True)
     assert "Skipped partition 1 because no leader responded." in (await surfer.get(url(name))).main

@@ -181,7 +181,7 @@ async def test_nothing_is_changed_by_who_may_not(kafka_broker: Cluster, kafka: K
 async def test_a_password_is_asked_for_before_anything_is_shown(
     kafka_broker: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("blumfeld.console.door.FAILED_LOGIN_DELAY_S", 0.001)
+    monkeypatch.setattr("blumfeld.console.auth.FAILED_LOGIN_DELAY_S", 0.001)
     async with Surfer(kafka_broker.bootstrap_servers, password="secret") as surfer:
         login = await surfer.get("/topics?q=a")
         assert login.url == "/login?to=%2Ftopics%3Fq%3Da"

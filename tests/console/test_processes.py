@@ -17,7 +17,7 @@ import pytest
 
 from blumfeld.testing import Cluster
 from tests.cli.shell import TIMEOUT_S, blumfeld, environment
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.launch.brokers import running
 
 

@@ -8,7 +8,7 @@ from typing import Any
 from confluent_kafka import Producer
 from kafka import KafkaConsumer
 
-from blumfeld.control.deeds import MAX_ERRORS, MAX_TOPICS, ConnectionActivity
+from blumfeld.control.connection_activity import MAX_ERRORS, MAX_TOPICS, ConnectionActivity
 from blumfeld.testing import Cluster, Kafka, unique_name
 
 REQUEST = SimpleNamespace(transactional_id=None, group_id="kitchen")

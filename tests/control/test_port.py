@@ -14,7 +14,7 @@ import pytest
 
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.testing import Cluster
-from blumfeld.testing.controlling import Control, ControlRefused
+from blumfeld.testing.control_client import Control, ControlRefused
 
 
 def said(cluster: Cluster, request: str) -> tuple[int, dict[str, object]]:

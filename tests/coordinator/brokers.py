@@ -28,7 +28,7 @@ from blumfeld.protocol.messages.header import RequestHeader
 from blumfeld.protocol.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from blumfeld.protocol.schema import Request, Response
-from tests.cluster.world import FakeBroker, FakeCluster
+from tests.cluster.fake_cluster import FakeBroker, FakeCluster
 
 PARTITIONS = 3
 SETTINGS = {

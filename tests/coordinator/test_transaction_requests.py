@@ -17,7 +17,7 @@ from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from blumfeld.protocol.messages.list_transactions import ListTransactionsRequest
-from tests.cluster.world import TOPIC
+from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
 
 Make = Callable[..., Brokers]

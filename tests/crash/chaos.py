@@ -23,7 +23,6 @@ from itertools import groupby, pairwise
 from pathlib import Path
 
 from blumfeld.testing.kafka import Kafka
-from tests.company import noisy_clients
 from tests.crash.checker import CheckResult, check
 from tests.crash.history import CommittedReadHistory, GroupHistory, History
 from tests.crash.nemesis import KINDS, Nemesis
@@ -38,6 +37,7 @@ from tests.crash.workload import (
     KafkaPythonProducer,
     Load,
 )
+from tests.noisy_clients import noisy_clients
 
 CONFIG = {
     "min.insync.replicas": "2",

@@ -15,9 +15,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from blumfeld.launch.plan import PLAN_FILE, NodePlan, Plan
-from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.node.plan import PLAN_FILE, NodePlan, Plan
+from blumfeld.node.ports import free_port
 from tests.crash.links import HOST
 
 PROTOCOLS = "INTERNAL:PLAINTEXT,CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT"

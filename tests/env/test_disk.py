@@ -17,8 +17,8 @@ from blumfeld.env import paths
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk, DiskBusy, File, RealDisk, make_durable_directories
 from blumfeld.env.faulty_disk import FaultyDisk
-from blumfeld.env.hasty_disk import NoSyncDisk
 from blumfeld.env.memory_disk import MemoryDisk
+from blumfeld.env.no_sync_disk import NoSyncDisk
 
 _LARGE = 3 << 20
 

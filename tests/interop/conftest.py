@@ -8,7 +8,7 @@ import pytest
 
 from blumfeld.testing import Cluster
 from tests.interop.clients.all import CLIENTS
-from tests.interop.clients.face import TIMEOUT_S, Client
+from tests.interop.clients.interface import TIMEOUT_S, Client
 
 REBALANCE_DELAY_CONFIG = {"group.initial.rebalance.delay.ms": "500"}
 """A sole kafka-python member that joins before it has topic metadata assigns nothing and never retries. On a busy

@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 
 PROGRAM = Path(__file__).parent / "java" / "Common.java"
 HOST = "127.0.0.1"

@@ -10,8 +10,8 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from blumfeld.launch.plan import PLAN_FILE, Plan
-from blumfeld.launch.ports import free_port
+from blumfeld.node.plan import PLAN_FILE, Plan
+from blumfeld.node.ports import free_port
 from tests.interop.java import class_path
 from tests.interop.java_classes import class_archive_options
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.interop.clients.face import TIMEOUT_S
+from tests.interop.clients.interface import TIMEOUT_S
 
 PROGRAMS = Path(__file__).parent / "node"
 MODULES = Path.home() / ".cache" / "blumfeld-node"

@@ -21,16 +21,16 @@ from blumfeld.protocol.frame import decode_request_header
 from blumfeld.protocol.keys import ApiKey
 from tests.interop.clients.aio import Aio
 from tests.interop.clients.confluent import Confluent
-from tests.interop.clients.face import Client
+from tests.interop.clients.interface import Client
 from tests.interop.clients.kafka_python import KafkaPython
 from tests.interop.golden import aiokafka_calls, confluent_calls, kafka_python_calls
 from tests.interop.golden.common import Step, common_steps, last_steps
 from tests.interop.golden.logs import read_internal_logs
 from tests.interop.kafka import ApacheKafka
 from tests.interop.proxy import Connection, RecordingProxy
-from tests.protocol.golden import logged
+from tests.protocol.golden import log_records
 from tests.protocol.golden.exchanges import Exchange, write
-from tests.protocol.golden.logged import LogRecord
+from tests.protocol.golden.log_records import LogRecord
 
 CLIENTS: dict[str, tuple[type[Client], Callable[[str], Iterator[Step]]]] = {
     "kafka-python": (KafkaPython, kafka_python_calls.steps),
@@ -71,7 +71,7 @@ def main(names: list[str]) -> None:
         save_exchanges(name, f"{name} {version(name)}", release, own)
     if not names:
         save_exchanges(KAFKA, f"Apache Kafka {release}", release, broker_exchanges)
-        logged.write(logged.choose(in_logs))
+        log_records.write(log_records.choose(in_logs))
 
 
 def save_exchanges(name: str, client: str, release: str, recorded: list[Exchange]) -> None:

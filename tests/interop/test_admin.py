@@ -6,7 +6,7 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
-from tests.interop.clients.face import Client
+from tests.interop.clients.interface import Client
 from tests.interop.test_groups import wait_for
 
 

@@ -7,7 +7,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.interop.clients.confluent import ConfluentConsumerProtocol
-from tests.interop.clients.face import TIMEOUT_S, ProducerRecord
+from tests.interop.clients.interface import TIMEOUT_S, ProducerRecord
 from tests.interop.test_groups import PARTITIONS, owned_once, wait_for
 from tests.interop.test_transactions import coordinator_of
 

@@ -13,7 +13,7 @@ import pytest
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
 from tests.interop.clients.all import GROUP_CLIENTS
-from tests.interop.clients.face import TIMEOUT_S, Client, Member, ProducerRecord
+from tests.interop.clients.interface import TIMEOUT_S, Client, Member, ProducerRecord
 
 ROOT = Path(__file__).parents[2]
 PARTITIONS = 3

@@ -14,11 +14,11 @@ from confluent_kafka import KafkaError, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from kafka import KafkaConsumer as PythonConsumer
 
-from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.interop.java import java_command, require_java
 from tests.interop.test_java_tools import tool
 from tests.interop.test_raft import CLUSTER_ID, HOST, NAME, kafka_controller

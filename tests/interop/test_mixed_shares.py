@@ -11,9 +11,9 @@ from contextlib import ExitStack
 import pytest
 
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.interop.clients.shares import Java, set_group_config, take
-from tests.interop.placing import reassign_topic
+from tests.interop.reassignment import reassign_topic
 from tests.interop.test_mixed_cluster import CONTROLLER, OURS, READY_S, THEIRS, Ports, kafka_broker, nodes, ours
 from tests.interop.test_raft import HOST
 

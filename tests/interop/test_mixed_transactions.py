@@ -16,9 +16,9 @@ from blumfeld.client.admin.transactions import Transactions as TransactionsOf
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.interop.clients.transactions import ConfluentTransactions, Java, Transactions, read_with_confluent
-from tests.interop.placing import reassign_topic
+from tests.interop.reassignment import reassign_topic
 from tests.interop.test_mixed_cluster import (
     CONTROLLER,
     OURS,

@@ -20,7 +20,7 @@ from confluent_kafka import Consumer, KafkaException, Producer
 from kafka import KafkaConsumer, KafkaProducer
 
 from blumfeld.launch.process import BrokerProcess
-from tests.interop.clients.face import TIMEOUT_S
+from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools, ToolFailed
 
 SETTINGS = (

@@ -25,7 +25,7 @@ from blumfeld.cluster.raft.driver import RaftDriver
 from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
 from blumfeld.config.sources import Config
 from blumfeld.env.environment import Env
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata_log import (

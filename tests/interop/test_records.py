@@ -11,7 +11,7 @@ from confluent_kafka import TopicPartition as ConfluentPartition
 from kafka import KafkaAdminClient, TopicPartition
 
 from blumfeld.testing import Cluster
-from tests.interop.clients.face import TIMEOUT_S, Client, ProducerRecord, RecordTooLargeError
+from tests.interop.clients.interface import TIMEOUT_S, Client, ProducerRecord, RecordTooLargeError
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 

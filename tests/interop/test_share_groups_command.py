@@ -13,7 +13,7 @@ from collections.abc import Iterator
 import pytest
 
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.interop.clients.face import TIMEOUT_S
+from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.shares import Java, set_group_config, take
 from tests.interop.java_tools import JavaTools
 

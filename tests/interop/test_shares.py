@@ -15,7 +15,7 @@ from typing import TypeAlias
 import pytest
 
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.interop.clients.face import TIMEOUT_S
+from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.shares import SHARES, Confluent, Java, Member, set_group_config, take
 from tests.interop.clients.transactions import ConfluentTransactions
 from tests.interop.java_shares import DeliveredRecord

@@ -13,7 +13,7 @@ import pytest
 
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cli.shell import Shell
-from tests.interop.clients.face import TIMEOUT_S
+from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_tools import JavaTools
 from tests.interop.test_streams import WordCount
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.security.tls.jks import read_jks
 from blumfeld.testing import Cluster
 from tests.certificates import Certificates

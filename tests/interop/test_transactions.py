@@ -15,7 +15,7 @@ import pytest
 
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.interop.clients.face import TIMEOUT_S
+from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import (
     READERS,
     TRANSACTIONS,

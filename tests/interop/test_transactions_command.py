@@ -11,7 +11,7 @@ import pytest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.interop.clients.face import TIMEOUT_S
+from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import ConfluentTransactions, Fenced, read_with_confluent
 from tests.interop.java_tools import JavaTools, ToolFailed
 from tests.raw import Raw

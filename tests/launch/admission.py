@@ -10,7 +10,7 @@ from pathlib import Path
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.restrictions import bound_endpoints
 from blumfeld.config.sources import Config
-from blumfeld.config.unserved import config_warnings
+from blumfeld.config.unsupported import config_warnings
 from blumfeld.config.variables import variable_of
 from blumfeld.env.environment import Env
 from blumfeld.launch.resolution import StartOptions, resolve

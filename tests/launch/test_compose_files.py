@@ -18,9 +18,9 @@ import pytest
 import yaml
 
 from blumfeld.config.listeners import parse_listeners, parse_voters
-from blumfeld.launch.ports import free_port
-from blumfeld.launch.ready import Ready
 from blumfeld.launch.resolution import StartOptions, resolve
+from blumfeld.node.ports import free_port
+from blumfeld.node.ready_file import Ready
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.testing import Kafka
 from tests.launch.test_container import image_environment

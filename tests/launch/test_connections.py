@@ -19,7 +19,7 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.testing import Cluster, Kafka
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.raw import Raw, framed
 
 CONCURRENT_CONNECTIONS = 1_000

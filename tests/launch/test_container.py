@@ -25,8 +25,8 @@ from blumfeld.config.listeners import parse_listeners, parse_voters
 from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.config.sources import load
 from blumfeld.config.variables import environment_properties
-from blumfeld.launch.ports import free_port
-from blumfeld.launch.ready import Ready
+from blumfeld.node.ports import free_port
+from blumfeld.node.ready_file import Ready
 from blumfeld.testing import Kafka
 
 ROOT = Path(__file__).parents[2]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError
+from blumfeld.node.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.storage.directories.checkpoint import META_PROPERTIES, PARTITION_METADATA
 from tests.launch.brokers import contents, failed_start_output, running
 from tests.launch.test_resolution import found

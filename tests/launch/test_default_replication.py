@@ -9,9 +9,9 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 
-from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.launch.resolution import StartOptions, resolve
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 
 HOST = "127.0.0.1"

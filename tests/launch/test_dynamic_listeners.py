@@ -10,8 +10,8 @@ import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
-from blumfeld.launch.ports import free_port
-from blumfeld.launch.ready import Ready
+from blumfeld.node.ports import free_port
+from blumfeld.node.ready_file import Ready
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
 from tests.cli.shell import blumfeld

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.launch.process import BrokerProcess, StartFailed
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.launch.hosts import Hosts
 
 NODES = ("kafka-1", "kafka-2", "kafka-3")

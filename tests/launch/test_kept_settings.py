@@ -12,9 +12,9 @@ import pytest
 
 from blumfeld.config.sources import Config
 from blumfeld.launch.kept_settings import CONTROL_PORT, LOG_DIRECTORY_FILE, NO_FILE
-from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.launch.process import StartFailed
 from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
+from blumfeld.node.plan import PLAN_FILE, Plan, PlanError
 from blumfeld.testing import Cluster
 from tests.cli.shell import blumfeld
 from tests.launch.brokers import failed_start_output, running

@@ -17,12 +17,12 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.testing import Cluster, Kafka
-from tests.guarded import jaas
 from tests.launch.admission import JAAS, PLAIN, node, started, variables, write_properties
 from tests.launch.brokers import contents, failed_start_output, running
 from tests.launch.test_compose_files import TIMEOUT_S, Services, services
 from tests.launch.test_container import image_environment
 from tests.raw import Closed, Raw
+from tests.secured_broker import jaas
 
 __all__ = ["services"]
 

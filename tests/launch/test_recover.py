@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from blumfeld.cli.commands.recover import command
 from blumfeld.cli.main import cli
-from blumfeld.cli.recover import command
 from blumfeld.launch.process import BrokerProcess, StartFailed
 from blumfeld.testing.kafka import Kafka
 from tests.launch.brokers import contents, failed_start_output, running

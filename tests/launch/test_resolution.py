@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.config import unserved
+from blumfeld.config import unsupported
 from blumfeld.config.values import ConfigError
-from blumfeld.launch.plan import PLAN_FILE
 from blumfeld.launch.resolution import Resolved, StartOptions, resolve
+from blumfeld.node.plan import PLAN_FILE
 from tests.launch.brokers import running
 
 TWO_LISTENERS = {
@@ -88,12 +88,12 @@ def test_mounted_file_overrides_image_defaults(file: str, tmp_path: Path) -> Non
 def test_log_dir_overrides_image_data_directory_unless_that_has_data(tmp_path: Path) -> None:
     environment = {"BLUMFELD_MOUNTED_DATA": f"{tmp_path}/image", "KAFKA_LOG_DIR": f"{tmp_path}/own"}
     config = found(environment).config
-    assert (config.log_dirs, list(unserved.config_warnings(config))) == ([f"{tmp_path}/own"], [])
+    assert (config.log_dirs, list(unsupported.config_warnings(config))) == ([f"{tmp_path}/own"], [])
     (tmp_path / "image").mkdir()
     (tmp_path / "image" / "meta.properties").write_text("version=1\n")
     config = found(environment).config
     assert config.log_dirs == [f"{tmp_path}/image"]
-    [advice] = unserved.config_warnings(config)
+    [advice] = unsupported.config_warnings(config)
     assert advice.startswith(f"log.dir={tmp_path}/own (environment) has no effect")
 
 

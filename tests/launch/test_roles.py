@@ -14,8 +14,8 @@ import pytest
 
 from bench.steady import SteadyProducer
 from blumfeld.env.environment import Env
-from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
@@ -25,7 +25,7 @@ from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import LinkError, NodeClient
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.launch.brokers import contents, failed_start_output
 
 HOST = "127.0.0.1"

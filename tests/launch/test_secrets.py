@@ -22,8 +22,8 @@ from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.security.sasl.jaas import JaasError, parse_jaas
 from tests.certificates import Certificates
-from tests.guarded import jaas
 from tests.raw import Raw
+from tests.secured_broker import jaas
 
 TIMEOUT_S = 60
 

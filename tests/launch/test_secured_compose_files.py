@@ -11,10 +11,10 @@ import pytest
 
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.cluster_e2e.story import wait_until
-from tests.guarded import jaas
+from tests.cluster_e2e.helpers import wait_until
 from tests.launch.test_compose_files import TIMEOUT_S, Services, services
 from tests.launch.trio import plain_users
+from tests.secured_broker import jaas
 
 __all__ = ["services"]
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import KafkaError, Producer
 
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from tests.certificates import Certificates
 from tests.launch.admission import JAAS, PLAIN, node, variables, write_properties
 from tests.launch.brokers import MountedBroker

@@ -19,13 +19,13 @@ from pathlib import Path
 import pytest
 
 from blumfeld.launch import supervisor as launch
-from blumfeld.launch.plan import PLAN_FILE, Plan
 from blumfeld.launch.process import BrokerProcess, StartFailed
-from blumfeld.launch.ready import BANNER_MARKER, Ready, ReadyBroker
 from blumfeld.launch.supervisor import Supervisor
+from blumfeld.node.plan import PLAN_FILE, Plan
+from blumfeld.node.ready_file import BANNER_MARKER, Ready, ReadyBroker
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.story import wait_until
-from tests.launch.test_quorum import voters
+from tests.cluster_e2e.helpers import wait_until
+from tests.node.test_raft_manager import voters
 
 READY_S = 60.0
 

@@ -19,7 +19,7 @@ from typing import NamedTuple
 import pytest
 
 from blumfeld.cli.container import CONFLUENT_DIRECTORY, install
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
 from tests.cli.shell import blumfeld

@@ -22,9 +22,9 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from kafka import KafkaConsumer, KafkaProducer
 from kafka import TopicPartition as KafkaPythonPartition
 
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from tests.certificates import LOCAL_HOSTS, Certificates
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.launch.brokers import RunningBroker, failed_start_output, running
 
 VALUES = [b"a", b"b" * 100_000, b"c" * 900_000]
@@ -204,7 +204,7 @@ def test_plaintext_broker_does_not_import_security_modules(tmp_path: Path, monke
     imported = {line.rpartition("|")[2].strip() for line in lines if line.startswith("import time:")}
     assert "blumfeld.broker.network.listener" in imported
     packages = ("blumfeld.security.", "blumfeld.broker.middleware.authorization", "cryptography", "jwt")
-    small = {"blumfeld.security.access", "blumfeld.security.principal"}
+    small = {"blumfeld.security.client_security", "blumfeld.security.principal"}
     assert {name for name in imported if name.startswith(packages)} <= small
     others = {"network.sasl_connection", "network.tls_listener", "network.connection_rates", "middleware.quotas"}
     others.add("dynamic_config.certificate_changes")

@@ -10,12 +10,12 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from blumfeld.env.environment import Env
-from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.rpc.node_client import LinkError, NodeClient
-from tests.cluster_e2e.story import METADATA_TOPIC
-from tests.guarded import jaas
+from tests.cluster_e2e.helpers import METADATA_TOPIC
+from tests.secured_broker import jaas
 
 HOST = "127.0.0.1"
 NODES = (1, 2, 3)

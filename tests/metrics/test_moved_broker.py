@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from confluent_kafka import Consumer, TopicPartition
 
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.testing.kafka import Kafka
 from tests.launch.trio import HOST, NODES, READY_S, Trio
 from tests.metrics.scraping import Scrape

@@ -10,11 +10,11 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.metrics.port import MAX_CONNECTIONS
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.metrics.scraping import Scrape
 
 

@@ -10,9 +10,9 @@ import pytest
 import yaml
 
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.story import wait_until
-from tests.metrics.boards import EVERY_NODE, ONE_NODE
+from tests.cluster_e2e.helpers import wait_until
 from tests.metrics.conftest import PARTITIONS, READ, RECORDS, TOPIC
+from tests.metrics.dashboard_series import EVERY_NODE, ONE_NODE
 from tests.metrics.scraping import Scrape, grouped_by, scrapes, selectors
 
 EXTRAS = Path(__file__).parents[2] / "extras"

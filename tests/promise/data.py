@@ -21,7 +21,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from blumfeld.launch.plan import PLAN_FILE, Plan
+from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 

@@ -29,7 +29,7 @@ from confluent_kafka import (
     admin,
 )
 
-from blumfeld.launch.plan import PLAN_FILE, Plan
+from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.produce import ProduceRequest

@@ -8,7 +8,7 @@ from typing import Any
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.env.environment import Env
 from blumfeld.protocol.schema import Request
-from blumfeld.security.access import client_security_from_properties
+from blumfeld.security.client_security import client_security_from_properties
 from blumfeld.testing import Cluster
 
 

@@ -26,7 +26,7 @@ from blumfeld.rpc.node_client import (
     UnsupportedByPeer,
     probe,
 )
-from blumfeld.security.access import ClientSecurity
+from blumfeld.security.client_security import ClientSecurity
 from blumfeld.security.sasl.exchange import ClientLogin
 from blumfeld.security.sasl.plain import PlainClient
 from tests.cluster.peers import CUT, Peer, listening

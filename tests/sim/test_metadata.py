@@ -39,8 +39,8 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.schema import Record
-from tests.cluster.controller.story import Controller
-from tests.cluster.world import FakeBroker, FakeCluster, batch, context
+from tests.cluster.controller.harness import Controller
+from tests.cluster.fake_cluster import FakeBroker, FakeCluster, batch, context
 
 BROKERS = (1, 2, 3, 4)
 TOPICS = ("a", OFFSETS_TOPIC)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.sim.universe.faults import FAULTS
 from tests.sim.universe.plants import PLANTS, Patcher
-from tests.sim.universe.running import find, run_seed, run_seeds
+from tests.sim.universe.runner import find, run_seed, run_seeds
 
 SEEDS = 12
 MAX_EVENTS = 120_000

@@ -23,7 +23,16 @@ from blumfeld.storage.errors import CorruptLog, StorageError
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.log_manager import LogManager
 from tests.storage.builders import batch, keeps_deleted_files
-from tests.storage.office import CLUSTER, ID_A, ID_B, MINUTE_MS, LogManagerHarness, ManualExecutor, all_offsets, fill
+from tests.storage.manager_harness import (
+    CLUSTER,
+    ID_A,
+    ID_B,
+    MINUTE_MS,
+    LogManagerHarness,
+    ManualExecutor,
+    all_offsets,
+    fill,
+)
 
 
 @pytest.fixture

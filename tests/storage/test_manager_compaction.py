@@ -19,7 +19,7 @@ from blumfeld.storage.cleaner.compaction import (
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import batch
-from tests.storage.office import ID_A, ID_B, LogManagerHarness, ManualExecutor, fill
+from tests.storage.manager_harness import ID_A, ID_B, LogManagerHarness, ManualExecutor, fill
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from blumfeld.console import texts
 from blumfeld.console.tables import Table
 from blumfeld.console.visit import Visit
 from blumfeld.testing import Cluster, Kafka, simulation
-from blumfeld.testing.controlling import Control
+from blumfeld.testing.control_client import Control
 from blumfeld.testing.disk import Disk
 from blumfeld.testing.simulation.network import Network
 

@@ -14,7 +14,7 @@ from confluent_kafka import Consumer, KafkaException, Producer
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
 from blumfeld.testing import Cluster
-from blumfeld.testing.controlling import ControlRefused
+from blumfeld.testing.control_client import ControlRefused
 from blumfeld.testing.kafka import Kafka
 from tests.cli.shell import blumfeld
 from tests.testing import by_http

@@ -12,7 +12,7 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaError
 
 from blumfeld.testing import Cluster
-from blumfeld.testing.controlling import ControlRefused
+from blumfeld.testing.control_client import ControlRefused
 from blumfeld.testing.kafka import Kafka
 from tests.testing import by_http
 

@@ -11,7 +11,7 @@ from textwrap import dedent
 
 import pytest
 
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster, Kafka, unique_name
 
 PATIENCE_S = 200.0

@@ -12,7 +12,7 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaStorageError, NotEnoughReplicasError
 
 from blumfeld.testing import Cluster, RequestFailed
-from blumfeld.testing.controlling import ControlRefused
+from blumfeld.testing.control_client import ControlRefused
 from blumfeld.testing.names import unique_name
 from blumfeld.testing.undoing import undo_all
 from tests.testing import by_http

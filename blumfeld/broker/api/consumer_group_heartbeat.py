@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from blumfeld.coordinator.group.consumer.groups import heartbeat_error
 from blumfeld.coordinator.group.consumer.requests import check
 from blumfeld.coordinator.group.member import Client
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:

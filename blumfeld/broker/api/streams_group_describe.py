@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.api.describe_groups import group_authorized_operations
-from blumfeld.coordinator.group.streams.describing import describe_error
+from blumfeld.coordinator.group.streams.description import describe_error
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.streams_group_describe import (
     StreamsGroupDescribeRequest,

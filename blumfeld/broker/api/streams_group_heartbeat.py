@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.coordinator.group.member import Client
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.streams.groups import heartbeat_error
 from blumfeld.coordinator.group.streams.requests import check
 from blumfeld.coordinator.group.streams.statuses import NAMES_SHOWN, StatusCode

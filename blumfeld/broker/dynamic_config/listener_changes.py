@@ -1,7 +1,7 @@
 """Validation of dynamic changes to a broker's `listeners` and `listener.security.protocol.map`.
 
 A change is accepted only if this broker can apply it: every new listener is set up and bound once as a trial.
-`launch/broker_listeners.py` applies the change.
+`node/broker_listeners.py` applies the change.
 
 Invariant: the controller listeners, the name of the inter-broker listener, and the security protocol and SASL settings
 of an existing listener never change dynamically.
@@ -17,7 +17,7 @@ from blumfeld.broker.dynamic_config.certificate_changes import may_alter_broker
 from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.config.listeners import Endpoint, Listeners, parse_listeners
 from blumfeld.config.options import LISTENER_PREFIX
-from blumfeld.config.unserved import check_supported
+from blumfeld.config.unsupported import check_supported
 from blumfeld.config.values import HIDDEN, ConfigError
 from blumfeld.protocol.errors import ErrorCode
 

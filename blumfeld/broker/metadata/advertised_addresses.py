@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.config.listeners import SECURITY_PROTOCOLS, split_address
-from blumfeld.env.names import is_ip_address
+from blumfeld.env.resolver import is_ip_address
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Context, NodeContext

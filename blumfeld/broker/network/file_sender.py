@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, ClassVar
 
 from blumfeld.concurrency.executor import run_in_thread
-from blumfeld.env.direct import DirectSocket, direct_socket
+from blumfeld.env.direct_socket import DirectSocket, direct_socket
 from blumfeld.storage.errors import SliceLost
 from blumfeld.storage.segment.file_slice import FileSlice
 

@@ -21,7 +21,7 @@ from blumfeld.config.values import ConfigError
 from blumfeld.security.principal import ANONYMOUS
 from blumfeld.security.tls.credentials import Credentials
 from blumfeld.security.tls.failures import HANDSHAKE, client_failure, plaintext_client_failure
-from blumfeld.security.tls.users import NoMatchingRuleError
+from blumfeld.security.tls.principal_mapper import NoMatchingRuleError
 
 if TYPE_CHECKING:
     from blumfeld.broker.network.connection import Connection

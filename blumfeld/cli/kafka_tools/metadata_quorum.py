@@ -7,8 +7,8 @@ from argparse import Namespace
 from collections.abc import Sequence
 from typing import Any
 
+from blumfeld.cli.commands.quorum import describe_quorum
 from blumfeld.cli.kafka_tools.common import ToolParser, connect, run_with_client, with_hosts
-from blumfeld.cli.quorum import describe_quorum
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed, check
 from blumfeld.protocol.errors import ErrorCode

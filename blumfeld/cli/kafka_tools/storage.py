@@ -57,7 +57,7 @@ def _random_uuid() -> str:
 def _load(file: str | None, cluster_id: str | None) -> Config:
     import click
 
-    from blumfeld.cli.refusals import report_startup_errors
+    from blumfeld.cli.startup_errors import report_startup_errors
     from blumfeld.launch.resolution import StartOptions, resolve
 
     try:

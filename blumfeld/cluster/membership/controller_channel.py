@@ -27,14 +27,14 @@ from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
 from blumfeld.protocol.messages.envelope import EnvelopeResponse
 from blumfeld.rpc.node_client import LinkError, NodeClient, TimedOut, UnsupportedByPeer
-from blumfeld.security.access import PLAINTEXT_SECURITY
+from blumfeld.security.client_security import PLAINTEXT_SECURITY
 from blumfeld.security.principal import ANONYMOUS, Principal
 
 if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.protocol.messages.header import RequestHeader
     from blumfeld.protocol.schema import Request
-    from blumfeld.security.access import ClientSecurityProvider
+    from blumfeld.security.client_security import ClientSecurityProvider
 
 INITIAL_BACKOFF_S: Final = 0.02
 MAX_BACKOFF_S: Final = 0.2

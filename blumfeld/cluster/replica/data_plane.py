@@ -15,7 +15,7 @@ from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.cluster.replica.replica_fetcher import ReplicaFetcherManager
 from blumfeld.cluster.replica.replica_manager import ReplicaManager
 from blumfeld.concurrency.time_slicing import TimeSlicer
-from blumfeld.security.access import PLAINTEXT_SECURITY
+from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Mapping
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.purgatory import Purgatory
     from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
-    from blumfeld.security.access import ClientSecurityProvider
+    from blumfeld.security.client_security import ClientSecurityProvider
     from blumfeld.storage.log_manager import LogManager
 
 

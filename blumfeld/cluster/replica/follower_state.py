@@ -11,11 +11,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.security.access import PLAINTEXT_SECURITY
+from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
-    from blumfeld.security.access import ClientSecurityProvider
+    from blumfeld.security.client_security import ClientSecurityProvider
 
 UNKNOWN_OFFSET: Final = -1
 NEVER: Final = float("-inf")

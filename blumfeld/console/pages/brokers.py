@@ -12,8 +12,8 @@ from blumfeld.client.admin.nodes import Quorum, Replica, describe_log_dirs, quor
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import UnsupportedByPeer
 from blumfeld.console import texts
+from blumfeld.console.events import recent_events
 from blumfeld.console.failures import CLUSTER_ERRORS
-from blumfeld.console.happenings import recent_events
 from blumfeld.console.overview import Broker
 from blumfeld.console.page import Page
 from blumfeld.console.pages.configs import settings, table

@@ -8,8 +8,8 @@ from starlette.responses import Response
 
 from blumfeld.client.admin import snapshots
 from blumfeld.console import texts
+from blumfeld.console.active_faults import ActiveFault
 from blumfeld.console.commands import control_command
-from blumfeld.console.disturbances import ActiveFault
 from blumfeld.console.page import Page
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url

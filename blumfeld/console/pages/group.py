@@ -13,10 +13,10 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.groups import CLASSIC, SHARE
 from blumfeld.console import texts
 from blumfeld.console.commands import command
+from blumfeld.console.group_diagnosis import diagnose_group
 from blumfeld.console.history import curve
 from blumfeld.console.page import Page
 from blumfeld.console.pages.groups import group_url
-from blumfeld.console.reasons import diagnose_group
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit

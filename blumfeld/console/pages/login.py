@@ -6,7 +6,7 @@ from http import HTTPStatus
 
 from starlette.responses import Response
 
-from blumfeld.console.door import SESSION_S, TooManyAttempts
+from blumfeld.console.auth import SESSION_S, TooManyAttempts
 from blumfeld.console.failures import Failure
 from blumfeld.console.page import Page
 from blumfeld.console.visit import Visit

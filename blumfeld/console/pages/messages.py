@@ -8,7 +8,7 @@ from shlex import join
 
 from starlette.responses import Response, StreamingResponse
 
-from blumfeld.client.consumer.scanning import Scan, Topic, describe_topic
+from blumfeld.client.consumer.scan import Scan, Topic, describe_topic
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console.contents import VIEWS
 from blumfeld.console.exports import FORMATS, Format

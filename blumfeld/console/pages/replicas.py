@@ -9,7 +9,7 @@ from typing import Any, Final, TypeAlias
 from starlette.responses import Response
 
 from blumfeld.console import texts
-from blumfeld.console.happenings import recent_events
+from blumfeld.console.events import recent_events
 from blumfeld.console.page import Page
 from blumfeld.console.pages.topic import Partition, partitions_of
 from blumfeld.console.tables import Column, Table

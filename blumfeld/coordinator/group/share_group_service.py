@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import yield_every
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.share import states as state_changes
 from blumfeld.coordinator.group.share.group import NO_STATES, ShareGroup, StatePartitionMetadata, StateTopic
 from blumfeld.coordinator.group.share.groups import JOINING_EPOCH, LEAVING_EPOCH, describe_error, heartbeat_error

@@ -19,7 +19,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.txn import records
 from blumfeld.coordinator.txn.config import UNLIMITED_TIMEOUT_MS
-from blumfeld.coordinator.txn.ending import validate_end_txn
+from blumfeld.coordinator.txn.end_txn import validate_end_txn
 from blumfeld.coordinator.txn.markers import Markers, TopicPartition
 from blumfeld.coordinator.txn.state import (
     EPOCH_BUMP_VERSION,

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import MOUNTED_CONF_DIR, MOUNTED_CONFIG, MOUNTED_DATA
-from blumfeld.launch.plan import holds_data
+from blumfeld.node.plan import holds_data
 
 MOUNTS = "/proc/self/mountinfo"
 MOUNT_POINT = 4

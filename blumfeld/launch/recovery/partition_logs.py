@@ -9,7 +9,7 @@ from blumfeld.cluster.raft.io.files import segment_files
 from blumfeld.protocol.batch import ATTRIBUTES_AT, BASE_OFFSET, CRC, LAST_OFFSET_DELTA, LEADER_EPOCH
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories import checkpoint, strays
-from blumfeld.storage.directories.loading import METADATA_TOPIC
+from blumfeld.storage.directories.log_loader import METADATA_TOPIC
 from blumfeld.storage.log import leader_epoch_cache
 from blumfeld.storage.log.unified_log import FUTURE, parse_name
 from blumfeld.storage.segment.scan import BadBatch, scan

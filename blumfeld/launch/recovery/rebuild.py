@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.cluster.raft.io import backups
 from blumfeld.cluster.raft.io.salvage import salvage
-from blumfeld.launch.errors import StartError
 from blumfeld.launch.recovery.draft import Draft, largest
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
 from blumfeld.launch.recovery.stored_metadata import StoredMetadata, next_position, read_metadata, replay
+from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -24,7 +24,7 @@ from blumfeld.cluster.raft.io.salvage import Salvaged, salvage
 from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env.disk import make_durable_directories
-from blumfeld.launch.errors import StartError
+from blumfeld.node.errors import StartError
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages import metadata_log
 from blumfeld.protocol.records import read_records

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.raft.core.voters import VoterSet
-from blumfeld.launch.errors import StartError
 from blumfeld.launch.recovery.draft import Draft, largest
 from blumfeld.launch.recovery.partition_logs import reset_leader_epochs
 from blumfeld.launch.recovery.rebuild import survey
 from blumfeld.launch.recovery.repair import Repair
 from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
+from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

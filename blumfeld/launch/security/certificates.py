@@ -12,11 +12,11 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from blumfeld.config.listeners import split_address
-from blumfeld.launch.errors import StartError
+from blumfeld.node.errors import StartError
 from blumfeld.security.tls.stores import INSTALL
 
 if TYPE_CHECKING:
-    from blumfeld.launch.security.cluster_security import ClusterSecurity
+    from blumfeld.node.cluster_security import ClusterSecurity
 
 Fault: TypeAlias = Literal["expired", "wrong host"]
 """A deliberate defect in the server certificate, for testing how clients react."""

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.config.authorizing import STANDARD
-from blumfeld.launch.errors import StartError
-from blumfeld.launch.security.cluster_security import NODES
+from blumfeld.config.authorization import STANDARD
+from blumfeld.node.cluster_security import NODES
+from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from blumfeld.launch.security.cluster_security import ClusterSecurity
+    from blumfeld.node.cluster_security import ClusterSecurity
     from blumfeld.security.acls import AclBinding
 
 FILE: Final = "acls.tsv"

@@ -12,9 +12,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from blumfeld.launch.security.certificates import Fault
-    from blumfeld.launch.security.cluster_security import ClusterSecurity
     from blumfeld.launch.security.token_issuer import Issuer
     from blumfeld.launch.seed.seed_file import Seed
+    from blumfeld.node.cluster_security import ClusterSecurity
 
 
 def set_up_security(
@@ -49,8 +49,8 @@ def set_up_security(
     Returns the token issuer, if any, which the caller must keep running with the cluster. Raises StartError, OSError,
     and BadParameter for an invalid ACL.
     """
-    from blumfeld.launch.plan import holds_data
     from blumfeld.launch.security import initial_acls
+    from blumfeld.node.plan import holds_data
 
     is_new = data is None or not holds_data(data)
     issuer = None

@@ -21,11 +21,11 @@ from threading import Thread
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs
 
-from blumfeld.launch.errors import StartError
+from blumfeld.node.errors import StartError
 from blumfeld.security.sasl.jaas import format_login_module
 
 if TYPE_CHECKING:
-    from blumfeld.launch.security.cluster_security import ClusterSecurity
+    from blumfeld.node.cluster_security import ClusterSecurity
 
 ISSUER: Final = "blumfeld"
 AUDIENCE: Final = "kafka"

@@ -11,8 +11,8 @@ from base64 import b64encode
 from secrets import token_bytes
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.launch.errors import StartError
 from blumfeld.launch.text_files import read_text_file
+from blumfeld.node.errors import StartError
 from blumfeld.security.sasl.jaas import format_login_module
 from blumfeld.security.sasl.plain import MODULE_CLASS, USER_PREFIX
 from blumfeld.security.sasl.scram import MIN_ITERATIONS, SCRAM_MECHANISMS
@@ -21,7 +21,7 @@ from blumfeld.security.sasl.scram import MODULE_CLASS as SCRAM_CLASS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from blumfeld.launch.security.cluster_security import ClusterSecurity
+    from blumfeld.node.cluster_security import ClusterSecurity
 
 FILE: Final = "users.json"
 DEFAULT_MECHANISM: Final = "SCRAM-SHA-512"

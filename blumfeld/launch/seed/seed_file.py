@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from blumfeld.client.producing import Message
-from blumfeld.launch.errors import StartError
+from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.launch.security.cluster_security import ClusterSecurity
+    from blumfeld.node.cluster_security import ClusterSecurity
 
 TIMEOUT_S: Final = 30.0
 MAX_FILE_BYTES: Final = 256 << 20
@@ -57,7 +57,7 @@ class Seed:
 
     def users_with(self, security: ClusterSecurity, users: dict[str, str], *, is_new: bool) -> dict[str, str]:
         """Return `users` plus the seed's users and, for a new cluster, the superuser that loads the seed."""
-        from blumfeld.launch.security.cluster_security import NODES, NODES_SECRET
+        from blumfeld.node.cluster_security import NODES, NODES_SECRET
 
         return {**users, **self.users, **({NODES: security.files[NODES_SECRET]} if is_new else {})}
 
@@ -272,7 +272,7 @@ def superuser_properties(security: ClusterSecurity | None, lifetime_s: float = 6
         return {}
     from blumfeld.config.properties import parse_properties
     from blumfeld.launch.security import users
-    from blumfeld.launch.security.cluster_security import NODES, NODES_SECRET
+    from blumfeld.node.cluster_security import NODES, NODES_SECRET
 
     path = security.client_files["java"]
     properties = parse_properties(Path(path).read_bytes(), path)
@@ -292,7 +292,7 @@ async def apply_seed_at(bootstrap_servers: str, seed: Seed, properties: dict[str
     from blumfeld.client.errors import ClientError
     from blumfeld.env.environment import Env
     from blumfeld.rpc.node_client import LinkError
-    from blumfeld.security.access import PLAINTEXT_SECURITY, client_security_from_properties
+    from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 
     env = Env.real()
     access = client_security_from_properties(properties, "seed", env) if properties else PLAINTEXT_SECURITY

@@ -125,7 +125,7 @@ def _xor(one: bytes, other: bytes) -> bytes:
 
 def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
     """Return a factory for server exchanges that authenticate against the cluster's SCRAM credentials."""
-    from blumfeld.security.sasl.by_token import TokenCredentials
+    from blumfeld.security.sasl.token_credentials import TokenCredentials
 
     kind, secret = SCRAM_MECHANISMS[context.mechanism], context.env.entropy.token(32)
     by_token = TokenCredentials(context, partial(new_credential, kind)).find

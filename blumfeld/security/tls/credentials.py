@@ -13,8 +13,8 @@ from blumfeld.config.tables.tls import OPTIONS
 from blumfeld.config.values import Dynamic
 from blumfeld.security.tls.certificates import format_date, read_certificate
 from blumfeld.security.tls.contexts import require_key_store, server_context
+from blumfeld.security.tls.principal_mapper import PrincipalMapper
 from blumfeld.security.tls.stores import Fingerprints, store_fingerprints
-from blumfeld.security.tls.users import PrincipalMapper
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config

@@ -33,17 +33,9 @@ from blumfeld.protocol.batch import (
 )
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.directories.log_directory import LogDirectory
-from blumfeld.storage.log import (
-    appending,
-    flushing,
-    log_validator,
-    new_logs,
-    reading,
-    recovery,
-    removal,
-    timestamp_lookup,
-    truncation,
-)
+from blumfeld.storage.log import append, log_validator, new_logs, recovery, removal, timestamp_lookup, truncation
+from blumfeld.storage.log import flush as flushing
+from blumfeld.storage.log import read as reading
 from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs
 from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.log.log_validator import Origin
@@ -333,9 +325,7 @@ class Log:
             header = log_validator.plain_header(view, self.config, now_ms)
             if header is not None and header[ATTRIBUTES] == 0 and header[PRODUCER_ID] < 0:
                 return self._append_plain(view, header, None, leader_epoch, now_ms, reserve=True)
-        return appending.append_as_leader(
-            self, records, leader_epoch, now_ms, origin, verification, transaction_version
-        )
+        return append.append_as_leader(self, records, leader_epoch, now_ms, origin, verification, transaction_version)
 
     def _append_plain(
         self,
@@ -355,7 +345,7 @@ class Log:
         size = len(view)
         bound = self.log_dir.memory
         if bound is not None and bound.rejects(size, reserve=reserve):
-            return appending.memory_limit_error(self, bound)
+            return append.memory_limit_error(self, bound)
         base = self.log_end_offset
         delta, max_timestamp = header[LAST_OFFSET_DELTA], header[MAX_TIMESTAMP]
         last = base + delta
@@ -377,7 +367,7 @@ class Log:
                 _pack_epoch(view, _EPOCH_AT, leader_epoch)
                 segment.append(view, size, last, max_timestamp)
         except OSError as error:
-            return appending.roll_back(self, segment, before, error)
+            return append.roll_back(self, segment, before, error)
         finally:
             log_dir.appending = False
         if leader_epoch != self._latest_epoch:
@@ -403,7 +393,7 @@ class Log:
 
         The result is OFFSET_OUT_OF_RANGE if they start below the log end offset.
         """
-        return appending.append_as_follower(self, records, self.log_dir.clock.time_ms())
+        return append.append_as_follower(self, records, self.log_dir.clock.time_ms())
 
     def assign_epoch(self, leader_epoch: int, start_offset: int) -> None:
         """Record that `leader_epoch` starts at `start_offset`."""
@@ -507,7 +497,7 @@ class Log:
     # Segments
     def roll(self) -> Segment:
         """Start a new active segment at the log end offset. May raise OSError."""
-        return appending.roll(self, self.log_end_offset)
+        return append.roll(self, self.log_end_offset)
 
     def truncate_to(self, offset: int) -> bool:
         """Remove every batch that contains or follows `offset`, and return whether any was. May raise OSError."""

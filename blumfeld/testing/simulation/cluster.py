@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 from blumfeld.config.sources import load
 from blumfeld.env.entropy import SeededEntropy
-from blumfeld.launch.errors import start_failures
 from blumfeld.launch.main import start_node, stop_node
-from blumfeld.launch.node import Node
-from blumfeld.launch.plan import NodePlan, Plan
+from blumfeld.node.errors import start_failures
+from blumfeld.node.plan import NodePlan, Plan
+from blumfeld.node.server import Node
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.testing.simulation.running import ProcessEnded
 

@@ -18,8 +18,8 @@ from collections.abc import Callable, Coroutine, Generator
 from concurrent.futures import Executor
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from blumfeld.env.names import UnknownHost
-from blumfeld.testing.simulation.connecting import ConnectAttempt
+from blumfeld.env.resolver import UnknownHost
+from blumfeld.testing.simulation.handshake import ConnectAttempt
 from blumfeld.testing.simulation.names import address_of
 from blumfeld.testing.simulation.server import SimulatedServer
 from blumfeld.testing.simulation.threads import SimulatedPool

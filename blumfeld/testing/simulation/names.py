@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.env.names import Resolver, UnknownHost, is_ip_address
+from blumfeld.env.resolver import Resolver, UnknownHost, is_ip_address
 
 if TYPE_CHECKING:
     from blumfeld.testing.simulation.host import Host

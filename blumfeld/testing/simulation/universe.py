@@ -25,9 +25,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.testing.simulation.clock import SimulatedClock
 from blumfeld.testing.simulation.host import Host
-from blumfeld.testing.simulation.library import StdlibPatches
 from blumfeld.testing.simulation.logs import capture_logs
 from blumfeld.testing.simulation.network import Network
+from blumfeld.testing.simulation.stdlib_patches import StdlibPatches
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -20,7 +20,7 @@ from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from blumfeld.security.authorizer import Authorizer
 from blumfeld.security.principal import Principal
-from tests.broker.api.admin_story import Admin
+from tests.broker.api.admin_harness import Admin
 from tests.certificates import LOCAL_HOSTS, Certificates
 
 TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32

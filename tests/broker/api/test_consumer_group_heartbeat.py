@@ -9,7 +9,7 @@ import pytest
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, FeatureLevelRecord
-from tests.cluster.world import TOPIC
+from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
 
 JOINING: dict[str, Any] = {

@@ -13,7 +13,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from blumfeld.storage.log.log_config import LogConfig
-from tests.cluster.world import FakeCluster, context
+from tests.cluster.fake_cluster import FakeCluster, context
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.protocol.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
 from blumfeld.protocol.messages.list_config_resources import ListConfigResourcesRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
-from tests.broker.api.admin_story import Admin
+from tests.broker.api.admin_harness import Admin
 from tests.cluster.controller.test_features import register_controller
 
 

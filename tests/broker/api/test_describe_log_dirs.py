@@ -10,7 +10,7 @@ from blumfeld.broker.api.describe_log_dirs import describe_log_dirs
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
-from tests.cluster.world import FakeCluster, context
+from tests.cluster.fake_cluster import FakeCluster, context
 
 
 @pytest.fixture

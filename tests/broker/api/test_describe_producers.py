@@ -10,7 +10,7 @@ from blumfeld.broker.api.describe_producers import describe_producers
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse
-from tests.cluster.world import FakeCluster, context
+from tests.cluster.fake_cluster import FakeCluster, context
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.replica_selector import select_replica_in_rack
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlicer
-from blumfeld.control.wire import is_fetch
+from blumfeld.control.fault_injector import is_fetch
 from blumfeld.env.memory_disk import MemoryFile
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
@@ -27,7 +27,7 @@ from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.records import end_transaction_batch, read_records
 from blumfeld.storage.log.results import ReadResult
 from blumfeld.storage.segment.txn_index import TransactionIndex
-from tests.cluster.world import FakeCluster, batch, context
+from tests.cluster.fake_cluster import FakeCluster, batch, context
 
 _PartitionRequest = FetchRequest.Topic.Partition
 _PartitionResponse = FetchResponse.Topic.Partition

@@ -11,7 +11,7 @@ from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
-from tests.cluster.world import FakeCluster, context
+from tests.cluster.fake_cluster import FakeCluster, context
 
 
 @pytest.fixture

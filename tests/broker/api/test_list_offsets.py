@@ -16,7 +16,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from blumfeld.protocol.records import Record, build_batch
-from tests.cluster.world import FakeCluster, context
+from tests.cluster.fake_cluster import FakeCluster, context
 
 T0 = 1_700_000_000_000
 

@@ -14,8 +14,8 @@ from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
-from tests.broker.api.admin_story import Admin
-from tests.cluster.controller.story import CLUSTER_ID, uuid
+from tests.broker.api.admin_harness import Admin
+from tests.cluster.controller.harness import CLUSTER_ID, uuid
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.storage.log.log_config import LogConfig
-from tests.cluster.world import FakeCluster, batch, context
+from tests.cluster.fake_cluster import FakeCluster, batch, context
 
 _Data = ProduceRequest.Topic.Partition
 

@@ -9,7 +9,7 @@ import pytest
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import FeatureLevelRecord
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, TaskIds
-from tests.cluster.world import TOPIC
+from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
 from tests.coordinator.group.streams.members import subtopology, topology
 

@@ -26,8 +26,8 @@ from blumfeld.protocol.messages.list_partition_reassignments import ListPartitio
 from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.primitives import ZERO_UUID
-from tests.broker.api.admin_story import Admin
-from tests.cluster.controller.story import new_topic
+from tests.broker.api.admin_harness import Admin
+from tests.cluster.controller.harness import new_topic
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
 from tests.coordinator.brokers import Brokers
-from tests.coordinator.marking_scene import markers
+from tests.coordinator.txn.marker_harness import markers
 
 Topic = TxnOffsetCommitRequest.Topic
 PRODUCER, EPOCH = 7, 3

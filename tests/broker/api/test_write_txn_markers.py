@@ -10,8 +10,8 @@ from blumfeld.config.sources import Config, Layer
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
-from tests.cluster.world import FakeCluster, context
-from tests.coordinator.marking_scene import FakeGroupCoordinator
+from tests.cluster.fake_cluster import FakeCluster, context
+from tests.coordinator.txn.marker_harness import FakeGroupCoordinator
 
 _Marker = WriteTxnMarkersRequest.Marker
 

@@ -9,7 +9,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest
-from tests.cluster.world import FakeCluster
+from tests.cluster.fake_cluster import FakeCluster
 
 NAMES_VERSION = 12
 IDS_VERSION = 17

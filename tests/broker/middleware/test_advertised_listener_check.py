@@ -18,7 +18,7 @@ from kafka.admin import KafkaAdminClient
 from kafka.errors import KafkaError
 
 from blumfeld.env.environment import Env
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
@@ -27,7 +27,7 @@ from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import NodeClient
 from tests.cli.shell import blumfeld
-from tests.cluster_e2e.story import wait_until
+from tests.cluster_e2e.helpers import wait_until
 from tests.interop.proxy import RecordingProxy
 from tests.launch.brokers import RunningBroker, running
 from tests.raw import Raw

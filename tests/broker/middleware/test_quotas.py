@@ -21,8 +21,8 @@ from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.messages.metadata import MetadataResponse
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.security.quotas.limits import Entity
-from tests.broker.scene import ListenerHarness, configured, correlation_ids, is_closed, list_groups, produce
-from tests.cluster.world import FakeCluster, context
+from tests.broker.listener_harness import ListenerHarness, configured, correlation_ids, is_closed, list_groups, produce
+from tests.cluster.fake_cluster import FakeCluster, context
 
 TEST: Entity = frozenset({("client-id", "test")})
 

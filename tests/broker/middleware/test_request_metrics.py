@@ -13,7 +13,7 @@ from blumfeld.broker.middleware.request_metrics import RequestMetrics, RequestSt
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
-from tests.broker.scene import ListenerHarness, correlation_ids, framed, heartbeat, list_groups, produce
+from tests.broker.listener_harness import ListenerHarness, correlation_ids, framed, heartbeat, list_groups, produce
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from blumfeld.concurrency.scheduler import LONG, OTHERS, RECORDS
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
-from tests.broker.scene import ListenerHarness, correlation_ids, heartbeat, is_closed, list_groups, produce
+from tests.broker.listener_harness import ListenerHarness, correlation_ids, heartbeat, is_closed, list_groups, produce
 
 
 @pytest.fixture(params=["alone", "polled"])

@@ -13,8 +13,8 @@ import pytest
 from blumfeld.broker.network import file_sender
 from blumfeld.config.sources import load
 from blumfeld.env.disk import RealFile
-from blumfeld.launch.node import Node
-from blumfeld.launch.plan import Plan
+from blumfeld.node.plan import Plan
+from blumfeld.node.server import Node
 from blumfeld.protocol.frame import decode_response, encode_request
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest

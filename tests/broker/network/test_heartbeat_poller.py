@@ -11,7 +11,7 @@ import pytest
 from blumfeld.broker.network import heartbeat_poller, listener
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.keys import ApiKey
-from tests.broker.scene import ListenerHarness, correlation_ids, heartbeat, list_groups, produce
+from tests.broker.listener_harness import ListenerHarness, correlation_ids, heartbeat, list_groups, produce
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
 

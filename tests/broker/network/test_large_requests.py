@@ -10,7 +10,7 @@ import pytest
 from blumfeld.broker.network.large_requests import is_slow_to_decode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest
-from tests.broker.scene import ListenerHarness, correlation_ids, framed, is_closed, list_groups, produce
+from tests.broker.listener_harness import ListenerHarness, correlation_ids, framed, is_closed, list_groups, produce
 
 
 def producing(topics: int, partitions: int, transactional_id: str | None = None, size: int = 100) -> ProduceRequest:

@@ -34,7 +34,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from blumfeld.rpc.node_client import LinkError, NodeClient
-from blumfeld.security.access import client_security_from_properties
+from blumfeld.security.client_security import client_security_from_properties
 from tests.raw import decoded, framed
 
 SETTINGS = (

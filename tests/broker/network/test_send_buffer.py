@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from blumfeld.broker.network.send_buffer import FLUSH_THRESHOLD_BYTES, SendBuffer
-from tests.broker.scene import ListenerHarness, correlation_ids, list_groups, produce
+from tests.broker.listener_harness import ListenerHarness, correlation_ids, list_groups, produce
 
 
 class Transport(asyncio.WriteTransport):

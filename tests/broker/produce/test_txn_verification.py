@@ -15,9 +15,9 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.storage.log.log_config import LogConfig
-from tests.broker.scene import ListenerHarness, correlation_ids
-from tests.broker.scene import produce as produce_frame
-from tests.cluster.world import FakeCluster, batch, context
+from tests.broker.listener_harness import ListenerHarness, correlation_ids
+from tests.broker.listener_harness import produce as produce_frame
+from tests.cluster.fake_cluster import FakeCluster, batch, context
 
 
 class Coordinator:

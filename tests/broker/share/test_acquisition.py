@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from blumfeld.broker.share.delivery_state import RELEASE
-from tests.broker.share.story import SharePartitionHarness
+from tests.broker.share.harness import SharePartitionHarness
 
 
 def test_batches_are_acquired_whole() -> None:

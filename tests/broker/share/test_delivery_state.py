@@ -6,7 +6,7 @@ import pytest
 
 from blumfeld.broker.share.delivery_state import ACCEPT, GAP, REJECT, RELEASE, RENEW, StateBatch
 from blumfeld.protocol.errors import ErrorCode
-from tests.broker.share.story import LOCK_MS, SharePartitionHarness
+from tests.broker.share.harness import LOCK_MS, SharePartitionHarness
 
 NONE, INVALID = ErrorCode.NONE, ErrorCode.INVALID_RECORD_STATE
 AVAILABLE, ACKNOWLEDGED, ARCHIVED = 0, 2, 4

@@ -15,7 +15,7 @@ from blumfeld.coordinator.share.machine import ReadResult, WriteResult
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
-from tests.cluster.world import FakeCluster, context
+from tests.cluster.fake_cluster import FakeCluster, context
 
 ADA = MemberKey("g", "ada")
 

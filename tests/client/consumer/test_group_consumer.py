@@ -23,7 +23,7 @@ from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
 from blumfeld.testing import Cluster, unique_name
-from tests.cluster_e2e.story import wait_for_isr
+from tests.cluster_e2e.helpers import wait_for_isr
 
 TIMEOUT_S = 60.0
 

@@ -15,7 +15,7 @@ from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from blumfeld.protocol.messages.header import RequestHeader
 from blumfeld.security.principal import ANONYMOUS, Principal
-from tests.cluster.controller.story import new_topic
+from tests.cluster.controller.harness import new_topic
 
 REQUEST = CreateTopicsRequest(topics=[new_topic("orders", 1, 1)])
 ALICE = Principal("User", "alice", by_token=True)

@@ -18,7 +18,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from tests.cluster.controller.api.test_reassignments import reassign
-from tests.cluster.controller.story import Controller
+from tests.cluster.controller.harness import Controller
 
 OFFSETS, TRANSACTIONS = "offsets.topic", "transaction.state.log"
 

@@ -14,7 +14,7 @@ from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIds
 from blumfeld.protocol.messages.controller_registration import ControllerRegistrationRequest
 from blumfeld.protocol.messages.metadata_log import AbortTransactionRecord, ConfigRecord, FeatureLevelRecord
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
-from tests.cluster.controller.story import Controller, uuid
+from tests.cluster.controller.harness import Controller, uuid
 
 UPGRADE, SAFE, UNSAFE = 1, 2, 3
 

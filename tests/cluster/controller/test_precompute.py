@@ -15,7 +15,7 @@ from blumfeld.config.sources import Config
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
-from tests.cluster.controller.story import Controller, new_topic
+from tests.cluster.controller.harness import Controller, new_topic
 from tests.cluster.controller.test_quorum_controller import Harness, eventually
 
 PARTITIONS = precompute.EXPENSIVE_PARTITION_COUNT + 1

@@ -33,7 +33,7 @@ from blumfeld.protocol.messages.list_partition_reassignments import ListPartitio
 from blumfeld.protocol.messages.metadata_log import BeginTransactionRecord, NoOpRecord, encode_metadata_record
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.schema import Record
-from tests.cluster.controller.story import CLUSTER_ID, FEATURES, new_topic, uuid
+from tests.cluster.controller.harness import CLUSTER_ID, FEATURES, new_topic, uuid
 
 
 class Quorum:

@@ -13,7 +13,7 @@ from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToD
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest
 from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
 from blumfeld.protocol.primitives import ZERO_UUID
-from tests.cluster.controller.story import Controller, uuid
+from tests.cluster.controller.harness import Controller, uuid
 
 
 @pytest.fixture

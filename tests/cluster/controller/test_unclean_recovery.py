@@ -15,7 +15,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatResponse
 from tests.cluster.controller.api.test_elections import UNCLEAN, elect
-from tests.cluster.controller.story import AT_KAFKA_4_0, Controller, uuid
+from tests.cluster.controller.harness import AT_KAFKA_4_0, Controller, uuid
 
 BROKERS = (1, 2, 3)
 BLANK, SHORT, COMPLETE = (-1, 0), (0, 40), (0, 100)

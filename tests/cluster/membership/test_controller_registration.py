@@ -13,7 +13,7 @@ from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.cluster.membership.controller_registration import ControllerRegistrar, controller_registration
 from blumfeld.cluster.metadata.cluster import Endpoint
 from blumfeld.cluster.metadata.delta import MetadataDelta
-from tests.cluster.controller.story import Controller, uuid
+from tests.cluster.controller.harness import Controller, uuid
 
 
 class Harness:

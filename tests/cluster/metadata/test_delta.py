@@ -28,7 +28,7 @@ from blumfeld.protocol.messages.metadata_log import (
     UnregisterBrokerRecord,
 )
 from blumfeld.protocol.schema import Record
-from tests.cluster.controller.story import uuid
+from tests.cluster.controller.harness import uuid
 from tests.cluster.metadata.records import partition_record
 
 ORDERS, USERS = uuid(1), uuid(2)

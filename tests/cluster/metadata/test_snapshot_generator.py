@@ -20,7 +20,7 @@ from blumfeld.protocol.messages.metadata_log import (
     encode_metadata_record,
 )
 from blumfeld.protocol.schema import Record
-from tests.cluster.controller.story import uuid
+from tests.cluster.controller.harness import uuid
 
 
 class Writer:

@@ -12,7 +12,7 @@ from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionManag
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionResponse
-from tests.cluster.world import FakeCluster
+from tests.cluster.fake_cluster import FakeCluster
 
 
 class Channel:

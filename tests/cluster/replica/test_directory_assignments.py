@@ -11,7 +11,7 @@ from blumfeld.cluster.replica.directory_assignments import DirectoryAssignments
 from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsResponse
-from tests.cluster.world import FakeCluster
+from tests.cluster.fake_cluster import FakeCluster
 
 A, B = b"a" * 16, b"b" * 16
 TOPIC = b"t" * 16

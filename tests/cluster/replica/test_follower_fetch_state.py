@@ -9,7 +9,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchResponse
 from blumfeld.storage.log.log_config import LogConfig
-from tests.cluster.world import FakeCluster
+from tests.cluster.fake_cluster import FakeCluster
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from blumfeld.cluster.replica.partition import Role
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
-from tests.cluster.world import FakeCluster
+from tests.cluster.fake_cluster import FakeCluster
 
 
 @pytest.fixture

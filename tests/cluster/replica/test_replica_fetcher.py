@@ -25,8 +25,8 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchResponse
 from blumfeld.protocol.messages.metadata_log import BrokerRegistrationChangeRecord, RegisterBrokerRecord
 from blumfeld.storage.log.log_config import LogConfig
+from tests.cluster.fake_cluster import FakeBroker, FakeCluster, batch, context
 from tests.cluster.peers import Peer, listening
-from tests.cluster.world import FakeBroker, FakeCluster, batch, context
 
 
 class ListeningCluster(FakeCluster):

@@ -34,7 +34,7 @@ from blumfeld.storage.directories.checkpoint import encode_partition_metadata
 from blumfeld.storage.directories.strays import StrayLog, list_strays
 from blumfeld.storage.log.verification import check_batches
 from tests.storage.builders import sized_batch
-from tests.storage.office import ID_A, ID_B, LogManagerHarness, all_offsets, fill
+from tests.storage.manager_harness import ID_A, ID_B, LogManagerHarness, all_offsets, fill
 
 BATCH_BYTES = 1000
 OTHER_DIRECTORY = b"o" * 16

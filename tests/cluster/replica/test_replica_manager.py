@@ -9,7 +9,7 @@ from blumfeld.env.memory_disk import MemoryFile
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log
-from tests.cluster.world import TOPIC, FakeCluster, batch
+from tests.cluster.fake_cluster import TOPIC, FakeCluster, batch
 
 
 def test_topic_is_not_found_by_name_once_its_deletion_has_begun() -> None:

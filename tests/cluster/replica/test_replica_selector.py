@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.cluster.replica.replica_selector import NO_PREFERRED_REPLICA, select_replica_in_rack
-from tests.cluster.world import FakeCluster
+from tests.cluster.fake_cluster import FakeCluster
 
 RACKS = {1: "north", 2: "south", 3: "south", 4: "west"}
 

@@ -7,7 +7,7 @@ import pytest
 from blumfeld.cluster.replica.replication_throttle import build_throttles
 from blumfeld.config.sources import Config
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
-from tests.cluster.world import TOPIC, FakeCluster
+from tests.cluster.fake_cluster import TOPIC, FakeCluster
 
 TOPICS, BROKERS = 2, 4
 

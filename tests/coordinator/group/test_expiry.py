@@ -6,7 +6,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group import expiry, records
 from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import SESSION_MS, START_MS, GroupHarness
+from tests.coordinator.group.harness import SESSION_MS, START_MS, GroupHarness
 
 RETENTION = 100_000
 CHECK = 10_000

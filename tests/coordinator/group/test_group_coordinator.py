@@ -15,7 +15,7 @@ from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
-from tests.cluster.world import TOPIC
+from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
 
 Make = Callable[..., Brokers]

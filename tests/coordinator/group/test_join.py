@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import RANGE, SESSION_MS, GroupHarness, subscription
+from tests.coordinator.group.harness import RANGE, SESSION_MS, GroupHarness, subscription
 
 
 def test_a_new_member_is_given_an_id_first_and_joins_with_it() -> None:

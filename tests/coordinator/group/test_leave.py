@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import GroupHarness
+from tests.coordinator.group.harness import GroupHarness
 
 
 def errors(response: object) -> list[ErrorCode]:

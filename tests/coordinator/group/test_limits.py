@@ -10,7 +10,7 @@ import pytest
 
 from blumfeld.coordinator.group import join as join_module
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import SESSION_MS, GroupHarness
+from tests.coordinator.group.harness import SESSION_MS, GroupHarness
 
 
 def joined(world: GroupHarness, count: int) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import RANGE, SESSION_MS, GroupHarness, subscription
+from tests.coordinator.group.harness import RANGE, SESSION_MS, GroupHarness, subscription
 
 T0 = ("orders", 0)
 T1 = ("orders", 1)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import RANGE, GroupHarness
+from tests.coordinator.group.harness import RANGE, GroupHarness
 
 T0 = ("orders", 0)
 

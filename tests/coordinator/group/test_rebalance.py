@@ -7,7 +7,7 @@ from typing import Any
 from blumfeld.coordinator.group.config import NEW_MEMBER_JOIN_TIMEOUT_MS
 from blumfeld.coordinator.runtime.decision import Decision
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import REBALANCE_MS, SESSION_MS, GroupHarness
+from tests.coordinator.group.harness import REBALANCE_MS, SESSION_MS, GroupHarness
 
 
 def test_new_member_extends_the_initial_rebalance_delay() -> None:

@@ -13,7 +13,7 @@ import pytest
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.state import GroupState
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import START_MS, CapturedResponse, Consumer, GroupHarness, subscription
+from tests.coordinator.group.harness import START_MS, CapturedResponse, Consumer, GroupHarness, subscription
 
 STEPS = 400
 STEPS_BETWEEN_LOADS = 40

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import CapturedResponse, Consumer, GroupHarness
+from tests.coordinator.group.harness import CapturedResponse, Consumer, GroupHarness
 
 NONE = ErrorCode.NONE
 UNKNOWN = ErrorCode.UNKNOWN_MEMBER_ID

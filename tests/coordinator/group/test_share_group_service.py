@@ -16,8 +16,8 @@ from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
+from tests.coordinator.group.harness import CapturedResponse, GroupHarness
 from tests.coordinator.group.share.test_heartbeat import NO_DELAY_SETTINGS
-from tests.coordinator.group.world import CapturedResponse, GroupHarness
 
 
 class Harness:

@@ -6,7 +6,7 @@ import pytest
 
 from blumfeld.coordinator.runtime.decision import Decision
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import RANGE, REBALANCE_MS, SESSION_MS, Consumer, GroupHarness
+from tests.coordinator.group.harness import RANGE, REBALANCE_MS, SESSION_MS, Consumer, GroupHarness
 
 
 def statics(world: GroupHarness, *names: str) -> list[Consumer]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.world import SESSION_MS, Consumer, GroupHarness
+from tests.coordinator.group.harness import SESSION_MS, Consumer, GroupHarness
 
 
 def joined(world: GroupHarness, *names: str) -> tuple[Consumer, list[Consumer]]:

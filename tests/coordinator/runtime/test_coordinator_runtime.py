@@ -21,7 +21,7 @@ from blumfeld.protocol.messages.heartbeat import HeartbeatResponse
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
 from blumfeld.storage.producer_state.state_manager import read_marker
 from tests.coordinator.fake_log import FakeLog
-from tests.coordinator.marking_scene import markers
+from tests.coordinator.txn.marker_harness import markers
 
 WRITE_TIMEOUT_MS = 5_000
 

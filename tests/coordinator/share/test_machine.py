@@ -6,7 +6,7 @@ from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.config import ShareStateConfig
 from blumfeld.coordinator.share.machine import ShareMachine
 from blumfeld.coordinator.share.state import ShareKey, ShareState
-from tests.coordinator.group.world import MachineTimers
+from tests.coordinator.group.harness import MachineTimers
 
 HERE, GONE = b"h" * 16, b"g" * 16
 

@@ -8,9 +8,9 @@ from typing import Any
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
+from tests.cluster.fake_cluster import TOPIC
 from tests.cluster.peers import CUT
-from tests.cluster.world import TOPIC
-from tests.coordinator.marking_scene import MarkerHarness, markers, requested_partitions, respond_with
+from tests.coordinator.txn.marker_harness import MarkerHarness, markers, requested_partitions, respond_with
 
 HERE, THERE = (TOPIC, 0), ("elsewhere", 0)
 

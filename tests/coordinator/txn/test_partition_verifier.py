@@ -15,9 +15,9 @@ from blumfeld.protocol.messages.add_partitions_to_txn import (
     AddPartitionsToTxnResponse,
     AddPartitionsToTxnTopicResult,
 )
+from tests.cluster.fake_cluster import FakeCluster
 from tests.cluster.peers import CUT, Peer, listening
-from tests.cluster.world import FakeCluster
-from tests.coordinator.marking_scene import CONFIG, register
+from tests.coordinator.txn.marker_harness import CONFIG, register
 
 TOPIC_PARTITIONS = [("t", 0), ("t", 1)]
 

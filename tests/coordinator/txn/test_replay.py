@@ -11,7 +11,7 @@ import pytest
 
 from blumfeld.coordinator.txn.state import TransactionState
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.txn.world import Producer, TransactionHarness
+from tests.coordinator.txn.harness import Producer, TransactionHarness
 
 STEPS = 300
 STEPS_BETWEEN_LOADS = 25

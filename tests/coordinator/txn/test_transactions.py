@@ -6,7 +6,7 @@ import pytest
 
 from blumfeld.coordinator.txn.state import MAX_EPOCH, MAX_ISSUED_EPOCH, TransactionState
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.txn.world import TIMEOUT_MS, TransactionHarness
+from tests.coordinator.txn.harness import TIMEOUT_MS, TransactionHarness
 
 CLIENTS = pytest.mark.parametrize("client_version", [0, 2])
 

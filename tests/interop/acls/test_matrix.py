@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.launch.ports import free_port
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster
 from tests.interop.acls.matrix import RECORDED, ROWS, SETTINGS, run_matrix, run_matrix_on_kafka
 

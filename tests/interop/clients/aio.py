@@ -13,7 +13,7 @@ from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import MessageSizeTooLargeError
 
-from tests.interop.clients.face import (
+from tests.interop.clients.interface import (
     TIMEOUT_S,
     Client,
     ConsumedRecord,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.interop.clients.aio import Aio
 from tests.interop.clients.confluent import Confluent, ConfluentConsumerProtocol
-from tests.interop.clients.face import Client
+from tests.interop.clients.interface import Client
 from tests.interop.clients.kafka_python import KafkaPython
 
 CLIENTS: tuple[type[Client], ...] = (KafkaPython, Confluent, Aio)

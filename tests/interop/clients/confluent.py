@@ -20,7 +20,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
-from tests.interop.clients.face import (
+from tests.interop.clients.interface import (
     TIMEOUT_S,
     Client,
     ConsumedRecord,

@@ -11,7 +11,7 @@ from kafka.admin import ConfigResource, ConfigResourceType, NewTopic
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
 from kafka.errors import KafkaConnectionError, MessageSizeTooLargeError, RecordListTooLargeError
 
-from tests.interop.clients.face import (
+from tests.interop.clients.interface import (
     TIMEOUT_S,
     Client,
     ConsumedRecord,

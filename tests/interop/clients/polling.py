@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from abc import abstractmethod
 
-from tests.interop.clients.face import TIMEOUT_S, ConsumedRecord, Member
+from tests.interop.clients.interface import TIMEOUT_S, ConsumedRecord, Member
 
 
 class PollingMember(Member):

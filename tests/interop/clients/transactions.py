@@ -19,7 +19,7 @@ from kafka.errors import InvalidProducerEpochError, ProducerFencedError
 from kafka.structs import OffsetAndMetadata
 
 from tests.interop.clients.aio import _loop
-from tests.interop.clients.face import TIMEOUT_S
+from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.java_transactions import JavaTransactions
 
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.schema import Request
 from tests.interop.differential import transactions
 from tests.interop.differential.script import RESPONSE_TIMEOUT_S, Script
-from tests.interop.placing import reassign_topic
+from tests.interop.reassignment import reassign_topic
 
 LEADER, COORDINATOR = 1, 2
 COORDINATED = {

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from tests.interop.clients.face import Client, ProducerRecord
+from tests.interop.clients.interface import Client, ProducerRecord
 
 Step = tuple[str, Callable[[], object]]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import read_records
-from tests.protocol.golden.logged import METADATA, OFFSETS, TRANSACTIONS, LogRecord
+from tests.protocol.golden.log_records import METADATA, OFFSETS, TRANSACTIONS, LogRecord
 
 
 def read_internal_logs(data: Path) -> Iterator[LogRecord]:

@@ -21,8 +21,8 @@ from itertools import product as product_of
 from pathlib import Path
 from typing import Any
 
-from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.node.ports import free_port
 from tests.interop.java import require_java
 from tests.interop.java_tools import JavaTools, ToolFailed
 from tests.interop.kafka import KafkaServer

@@ -10,7 +10,7 @@ from confluent_kafka import Producer
 
 from blumfeld.config.properties import parse_properties
 from blumfeld.launch.security.certificates import enable_tls
-from blumfeld.launch.security.cluster_security import ClusterSecurity
+from blumfeld.node.cluster_security import ClusterSecurity
 from blumfeld.security.tls.certificates import read_certificate
 from blumfeld.testing import Kafka
 from tests.launch.brokers import running

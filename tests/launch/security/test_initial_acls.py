@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.launch.errors import StartError
 from blumfeld.launch.security.acl_options import parse_rules
-from blumfeld.launch.security.cluster_security import ClusterSecurity
 from blumfeld.launch.security.initial_acls import enable_acls
+from blumfeld.node.cluster_security import ClusterSecurity
+from blumfeld.node.errors import StartError
 
 RULES = parse_rules("alice --consumer --topic orders --group g")
 

@@ -10,10 +10,10 @@ import pytest
 from blumfeld.client.errors import NoBroker
 from blumfeld.config.properties import parse_properties
 from blumfeld.env.entropy import SystemEntropy
-from blumfeld.launch.bootstrap_metadata import parse_user
-from blumfeld.launch.errors import StartError
-from blumfeld.launch.security.cluster_security import ClusterSecurity
 from blumfeld.launch.security.users import enable_users, read_users
+from blumfeld.node.bootstrap_metadata import parse_user
+from blumfeld.node.cluster_security import ClusterSecurity
+from blumfeld.node.errors import StartError
 from blumfeld.security.sasl.jaas import parse_jaas
 from blumfeld.testing import Kafka
 from tests.launch.brokers import running

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.client.admin.leaders import UNCLEAN, Leaders
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.launch.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE
+from blumfeld.node.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE
 from blumfeld.testing.simulation import SimulatedCluster, Universe
 from blumfeld.testing.simulation.cluster import CONTROLLER_PORT, DIRECTORY
 from tests.sim.accidents.accident import Accident, AccidentFailed

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.protocol.batch import iterate_batches
-from tests.sim.cluster.promises import DurabilityGuarantee
+from tests.sim.cluster.durability import DurabilityGuarantee
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,8 +14,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.sim.fuzz.doors import fuzz_sasl, fuzz_tls
 from tests.sim.fuzz.run import Defect, FuzzStats, fuzz, fuzz_controller
+from tests.sim.fuzz.security import fuzz_sasl, fuzz_tls
 
 BROKER, CONTROLLER, LOGINS, TLS = "broker", "controller", "logins", "tls"
 SHARES = {BROKER: 1, CONTROLLER: 10, LOGINS: 10, TLS: 50}

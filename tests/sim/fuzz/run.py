@@ -37,11 +37,11 @@ from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.schema import Request
 from blumfeld.testing import Cluster
 from blumfeld.testing.cluster import BrokerHandle
-from tests.company import noisy_clients
+from tests.noisy_clients import noisy_clients
 from tests.protocol.golden.exchanges import clients, golden
 from tests.sim.fuzz.batches import Batches, make_bombs
 from tests.sim.fuzz.mutate import Mutant, Mutator
-from tests.sim.fuzz.plausible import RequestGenerator
+from tests.sim.fuzz.request_generator import RequestGenerator
 
 CONNECTIONS = 12
 MAX_GROWTH_BYTES = 64 << 20

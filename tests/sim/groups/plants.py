@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from blumfeld.coordinator.group.consumer import reconciling
+from blumfeld.coordinator.group.consumer import reconciliation
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.groups import ConsumerGroups
 from blumfeld.coordinator.group.consumer.membership import Membership
-from blumfeld.coordinator.group.modern.assigning import TargetAssignmentBuilder
 from blumfeld.coordinator.group.modern.group import ModernGroup
+from blumfeld.coordinator.group.modern.target_assignment import TargetAssignmentBuilder
 from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.protocol.errors import ErrorCode
@@ -24,7 +24,7 @@ def give_partitions_before_they_are_free(patch: Patcher) -> None:
 
 def skip_revocation_ack(patch: Patcher) -> None:
     """Treat partitions as revoked without the member's confirmation."""
-    patch.setattr(reconciling, "_owns_any", lambda held, revoking: False)
+    patch.setattr(reconciliation, "_owns_any", lambda held, revoking: False)
 
 
 def accept_stale_commits(patch: Patcher) -> None:

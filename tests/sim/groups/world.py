@@ -22,7 +22,7 @@ from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.runtime.decision import Completion, Decision
 from blumfeld.protocol.messages.heartbeat import HeartbeatResponse
-from tests.coordinator.group.world import FakeTopics
+from tests.coordinator.group.harness import FakeTopics
 from tests.sim.groups import streams
 from tests.sim.groups.clients import (
     HEARTBEAT_MS,

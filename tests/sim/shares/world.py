@@ -18,7 +18,7 @@ from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.initialize_share_group_state import InitializeShareGroupStateRequest
 from tests.sim.shares.checks import Checks, require
-from tests.sim.shares.keeper import Decide, Reply, ShareCoordinator
+from tests.sim.shares.coordinator import Decide, Reply, ShareCoordinator
 from tests.sim.shares.leader import Leader
 from tests.sim.shares.members import Member
 from tests.sim.shares.topic import Topic

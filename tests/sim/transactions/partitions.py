@@ -15,7 +15,7 @@ from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
-from blumfeld.storage.log import appending
+from blumfeld.storage.log import append
 from blumfeld.storage.log.log_validator import AppendRejected
 from blumfeld.storage.producer_state.state_manager import ProducerStates, Verification
 from tests.sim.transactions.checks import require
@@ -101,7 +101,7 @@ class DataPartition:
             transactional=True,
         )
         try:
-            if self.origin == "client" and appending._find_duplicate(self, [RecordBatch(batch)]) is not None:  # type: ignore[arg-type]
+            if self.origin == "client" and append._find_duplicate(self, [RecordBatch(batch)]) is not None:  # type: ignore[arg-type]
                 return ErrorCode.NONE
         except AppendRejected as refused:
             return refused.error
@@ -145,11 +145,11 @@ class DataPartition:
         origin: Any = "coordinator" if batch.is_control else self.origin
         log: Any = self
         try:
-            staged = appending._stage(log, [batch], origin, guard, transaction_version)
+            staged = append._stage(log, [batch], origin, guard, transaction_version)
         except AppendRejected as refused:
             return refused.error
         self.log_end_offset += 1
-        appending._update_producer_state(log, OPEN_SEGMENT, [batch], staged)  # type: ignore[arg-type]
+        append._update_producer_state(log, OPEN_SEGMENT, [batch], staged)  # type: ignore[arg-type]
         self.producers.high_watermark_moved(self.log_end_offset)
         return ErrorCode.NONE
 

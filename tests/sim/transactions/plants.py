@@ -12,7 +12,7 @@ from blumfeld.coordinator.group.offset_store import OffsetStore
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.coordinator.txn.machine import TransactionMachine
 from blumfeld.coordinator.txn.state import Transaction
-from blumfeld.storage.log import appending
+from blumfeld.storage.log import append
 
 
 class Patcher(Protocol):
@@ -79,7 +79,7 @@ def keep_markers_of_old_epoch(patch: Patcher) -> None:
 
 def skip_verification_guard(patch: Patcher) -> None:
     """Accept a transaction's first batch although the transaction ended after its verification."""
-    patch.setattr(appending, "_check_verified", lambda log, batch, verification: None)
+    patch.setattr(append, "_check_verified", lambda log, batch, verification: None)
 
 
 PLANTS: dict[Callable[[Patcher], None], int] = {

@@ -13,7 +13,7 @@ from collections import Counter
 from heapq import nlargest
 
 from tests.sim.universe.plants import PLANTS
-from tests.sim.universe.running import SeedResult, find, run_seeds
+from tests.sim.universe.runner import SeedResult, find, run_seeds
 
 REPORTED_SEEDS = 10
 """The number of most expensive seeds whose cost is reported."""

@@ -13,8 +13,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from blumfeld.env.paths import join, parent
-from blumfeld.launch.formatting import METADATA_DIRECTORY, metadata_directory
-from blumfeld.launch.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE
+from blumfeld.node.formatting import METADATA_DIRECTORY, metadata_directory
+from blumfeld.node.plan import FORMATTED_MARKER_SUFFIX, PLAN_FILE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 from blumfeld.protocol.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest

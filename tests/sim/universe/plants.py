@@ -15,7 +15,7 @@ from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.log import appending, truncation
+from blumfeld.storage.log import append, truncation
 from blumfeld.storage.producer_state.state_manager import ProducerStates
 
 
@@ -70,8 +70,8 @@ def forget_producers_with_the_leader(patch: Patcher) -> None:
                 staged.producers.pop(batch.producer_id, None)
         return staged
 
-    original = appending._stage_fetched
-    patch.setattr(appending, "_stage_fetched", stage)
+    original = append._stage_fetched
+    patch.setattr(append, "_stage_fetched", stage)
 
 
 def take_open_transactions_for_committed(patch: Patcher) -> None:

@@ -40,17 +40,17 @@ from tests.sim.universe.clients import (
 from tests.sim.universe.coordinator_checks import OFFSETS_LOG, TRANSACTIONS_LOG
 from tests.sim.universe.coverage import Coverage
 from tests.sim.universe.faults import FAULTS, TARGETED_FAULTS, UNCLEAN_SHUTDOWNS, move_logs, pause
-from tests.sim.universe.flooding import Flooder
+from tests.sim.universe.flooder import Flooder
 from tests.sim.universe.history import History, Partition, Violation
-from tests.sim.universe.inspecting import Inspector
+from tests.sim.universe.inspector import Inspector
 from tests.sim.universe.monitor import Monitor
-from tests.sim.universe.operating import Operator
-from tests.sim.universe.probing import Probe
-from tests.sim.universe.retrying import RetryingProducer
-from tests.sim.universe.sharing import PROPERTIES as SHARING
-from tests.sim.universe.sharing import SHARERS, ShareConsumer, reset_to_earliest
+from tests.sim.universe.operator_client import Operator
+from tests.sim.universe.probe import Probe
+from tests.sim.universe.retrying_producer import RetryingProducer
+from tests.sim.universe.share_consumer import PROPERTIES as SHARING
+from tests.sim.universe.share_consumer import SHARERS, ShareConsumer, reset_to_earliest
 from tests.sim.universe.stale_requests import send_stale_requests
-from tests.sim.universe.transacting import TransactionProbe
+from tests.sim.universe.transaction_probe import TransactionProbe
 from tests.sim.universe.zombie_members import ZombieMember
 
 if TYPE_CHECKING:

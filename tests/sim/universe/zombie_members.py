@@ -28,7 +28,7 @@ from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from tests.sim.universe.clients import PAYMENTS, SESSION_MS, TRANSIENT_ERRORS
 from tests.sim.universe.coordinator_checks import OFFSETS_LOG
 from tests.sim.universe.history import Violation
-from tests.sim.universe.probing import Probe
+from tests.sim.universe.probe import Probe
 
 if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request

@@ -15,12 +15,12 @@ from blumfeld.env.disk import Disk, RealDisk
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.threads import RealThreads
-from blumfeld.storage.directories import checkpoint, loading
+from blumfeld.storage.directories import checkpoint, log_loader
 from blumfeld.storage.directories.data_directory import DataDirectory
-from blumfeld.storage.directories.loading import load_directory
+from blumfeld.storage.directories.log_loader import load_directory
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log.log_config import LogConfig
-from tests.storage.office import CLUSTER, ID_A, ID_B, LogManagerHarness, all_offsets, fill
+from tests.storage.manager_harness import CLUSTER, ID_A, ID_B, LogManagerHarness, all_offsets, fill
 
 
 @pytest.fixture
@@ -180,7 +180,7 @@ class _SlowFile:
 def test_parallel_loading_works_with_more_threads_than_open_files(
     clock: ManualClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loading, "_GRACE_LOGS", 0)
+    monkeypatch.setattr(log_loader, "_GRACE_LOGS", 0)
     office = LogManagerHarness(RealDisk(), clock, f"{tmp_path}/a")
     for partition in range(8):
         fill(office.manager.create("t", partition, ID_A), clock=clock)

@@ -16,7 +16,7 @@ from blumfeld.env.disk import Disk
 from blumfeld.storage.directories import future_logs
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log.unified_log import Log
-from tests.storage.office import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill
+from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.log import max_timestamps, retention
 from tests.storage.builders import NOW, look_up
-from tests.storage.office import ID_A, LogManagerHarness
+from tests.storage.manager_harness import ID_A, LogManagerHarness
 
 DAY_MS = 86_400_000
 IDEMPOTENT = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}

@@ -11,7 +11,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from tests.storage.builders import NOW, LogHarness, batch
-from tests.storage.office import ID_A
+from tests.storage.manager_harness import ID_A
 
 FAR = 2**31 + 5
 

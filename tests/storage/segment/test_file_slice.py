@@ -11,7 +11,7 @@ import pytest
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import RealDisk
 from blumfeld.storage.errors import SliceLost
-from blumfeld.storage.log.reading import IN_FILE_FROM_BYTES
+from blumfeld.storage.log.read import IN_FILE_FROM_BYTES
 from blumfeld.storage.log.results import ReadResult
 from blumfeld.storage.segment.file_slice import FileSlice
 from tests.storage.builders import NOW, LogHarness, sized_batch

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.network.rate_limited_log import RateLimitedLog
-from blumfeld.config.authorizing import authorization
+from blumfeld.config.authorization import authorization
 from blumfeld.security.authorizer import Authorizer
 
 if TYPE_CHECKING:

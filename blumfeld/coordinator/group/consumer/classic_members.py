@@ -13,7 +13,7 @@ from blumfeld.coordinator.group.consumer import conversion, protocol
 from blumfeld.coordinator.group.consumer.member import ClassicMembership, ConsumerMember, MemberState
 from blumfeld.coordinator.group.consumer.membership import KIND, Membership, check_instance
 from blumfeld.coordinator.group.join import FIRST_VERSION_WITH_MEMBER_IDS, Join
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.rebalance import sync_error
 from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision
 from blumfeld.protocol.errors import ErrorCode, ProtocolError

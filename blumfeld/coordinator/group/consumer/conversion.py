@@ -16,8 +16,8 @@ from blumfeld.coordinator.group.consumer import protocol, records
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.member import ClassicMembership, ConsumerMember
 from blumfeld.coordinator.group.member import Client, Member
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.modern.group import NO_PARTITIONS
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.group.rebalance import join_error, sync_error
 from blumfeld.coordinator.runtime.decision import Completion, Decision
 from blumfeld.protocol.errors import ErrorCode, ProtocolError

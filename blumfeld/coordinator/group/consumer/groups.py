@@ -36,8 +36,8 @@ from blumfeld.coordinator.group.consumer.member import (
 )
 from blumfeld.coordinator.group.consumer.membership import KIND, Membership, check_instance
 from blumfeld.coordinator.group.consumer.regexes import Regexes
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.modern.groups import RETRY_MS, ModernGroups
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.coordinator.group.records import group_tombstone
 from blumfeld.coordinator.runtime.decision import NOTHING, Completion, Decision, Ticket
 from blumfeld.protocol.errors import ErrorCode
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from blumfeld.coordinator.group.consumer.member import Owned
-    from blumfeld.coordinator.group.consumer.reconciling import ReportedPartitions
+    from blumfeld.coordinator.group.consumer.reconciliation import ReportedPartitions
     from blumfeld.coordinator.group.member import Client
     from blumfeld.coordinator.group.modern.group import Assignment
     from blumfeld.coordinator.group.modern.kind import GroupShardState

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 from blumfeld.coordinator.group.consumer import records
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.member import ConsumerMember, MemberState
-from blumfeld.coordinator.group.consumer.reconciling import ReportedPartitions, Target, reconciled
-from blumfeld.coordinator.group.modern.assigning import TargetAssignmentBuilder
+from blumfeld.coordinator.group.consumer.reconciliation import ReportedPartitions, Target, reconciled
 from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.modern.group import NO_EPOCH, NO_PARTITIONS, Assignment
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.target_assignment import TargetAssignmentBuilder
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.protocol.errors import ErrorCode
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from blumfeld.protocol.messages.coordinator_log import encode_versioned

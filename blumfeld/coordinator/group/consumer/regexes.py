@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.consumer import records
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup, ResolvedRegex
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.patterns import error_message, matcher
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.protocol.errors import ErrorCode

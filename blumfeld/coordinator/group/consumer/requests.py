@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.coordinator.group.consumer.member import JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVING_EPOCH
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:

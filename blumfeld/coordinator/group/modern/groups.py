@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.modern.group import ModernGroup
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:

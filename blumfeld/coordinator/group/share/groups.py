@@ -14,11 +14,11 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.group.modern.assigning import TargetAssignmentBuilder
 from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.modern.group import NO_EPOCH, NO_PARTITIONS, Assignment
 from blumfeld.coordinator.group.modern.groups import RETRY_MS, ModernGroups
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.target_assignment import TargetAssignmentBuilder
 from blumfeld.coordinator.group.share import records, states
 from blumfeld.coordinator.group.share.group import ShareGroup, ShareMember, StateTopics
 from blumfeld.coordinator.group.share.simple import assign_simple

@@ -14,13 +14,12 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.group.modern.assigning import TargetAssignmentBuilder
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.modern.groups import RETRY_MS, ModernGroups
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.target_assignment import TargetAssignmentBuilder
 from blumfeld.coordinator.group.records import group_tombstone
 from blumfeld.coordinator.group.streams import records
-from blumfeld.coordinator.group.streams.assigning import Assignments
-from blumfeld.coordinator.group.streams.describing import describe_error, describe_group, endpoints
+from blumfeld.coordinator.group.streams.description import describe_error, describe_group, endpoints
 from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.group.streams.member import (
     JOINING_EPOCH,
@@ -29,8 +28,9 @@ from blumfeld.coordinator.group.streams.member import (
     MemberState,
     StreamsMember,
 )
-from blumfeld.coordinator.group.streams.reconciling import reconciled
+from blumfeld.coordinator.group.streams.reconciliation import reconciled
 from blumfeld.coordinator.group.streams.statuses import Status, StatusCode, status
+from blumfeld.coordinator.group.streams.target_assignment import Assignments
 from blumfeld.coordinator.group.streams.tasks import NOTHING, Target, tasks
 from blumfeld.coordinator.group.streams.topics import ConfiguredTopology, NewTopic, configure
 from blumfeld.coordinator.group.streams.topology import Topology

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.topic_names import invalid_topic_name, is_internal_topic
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.streams.member import JOINING_EPOCH, STATIC_LEAVING_EPOCH
 from blumfeld.protocol.errors import ErrorCode
 

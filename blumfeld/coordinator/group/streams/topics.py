@@ -10,7 +10,7 @@ from __future__ import annotations
 import heapq
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.streams.statuses import Problem, StatusCode, format_names
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest

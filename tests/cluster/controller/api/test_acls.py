@@ -10,7 +10,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_acls import CreateAclsRequest
 from blumfeld.protocol.messages.delete_acls import DeleteAclsRequest
 from blumfeld.security.acls import Operation, PatternType, Permission, ResourceType
-from tests.cluster.controller.story import Controller
+from tests.cluster.controller.harness import Controller
 
 NONE, INVALID = ErrorCode.NONE, ErrorCode.INVALID_REQUEST
 TOPIC = ResourceType.TOPIC

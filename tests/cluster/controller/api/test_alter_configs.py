@@ -8,7 +8,7 @@ from blumfeld.cluster.metadata.configs import ConfigResource
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from tests.cluster.controller.story import Controller
+from tests.cluster.controller.harness import Controller
 
 TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)

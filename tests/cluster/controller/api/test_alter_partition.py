@@ -11,7 +11,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord
-from tests.cluster.controller.story import Controller, uuid
+from tests.cluster.controller.harness import Controller, uuid
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from blumfeld.protocol.messages.metadata_log import (
     UnregisterBrokerRecord,
 )
 from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
-from tests.cluster.controller.story import Controller, uuid
+from tests.cluster.controller.harness import Controller, uuid
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionRecord, TopicRecord
-from tests.cluster.controller.story import Controller, new_topic, uuid
+from tests.cluster.controller.harness import Controller, new_topic, uuid
 
 
 @pytest.fixture

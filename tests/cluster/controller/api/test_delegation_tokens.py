@@ -19,7 +19,7 @@ from blumfeld.protocol.messages.renew_delegation_token import (
 )
 from blumfeld.security.delegation_tokens import token_hmac
 from blumfeld.security.principal import ANONYMOUS, Principal
-from tests.cluster.controller.story import Controller
+from tests.cluster.controller.harness import Controller
 
 ALICE, BOB, CAROL = (Principal("User", name) for name in ("alice", "bob", "carol"))
 BY_TOKEN = Principal("User", "alice", by_token=True)

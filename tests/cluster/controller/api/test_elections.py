@@ -11,7 +11,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from tests.cluster.controller.api.test_alter_configs import set_topic_config
-from tests.cluster.controller.story import Controller
+from tests.cluster.controller.harness import Controller
 
 PREFERRED, UNCLEAN = 0, 1
 

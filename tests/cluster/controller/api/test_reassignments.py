@@ -10,7 +10,7 @@ import pytest
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from blumfeld.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
-from tests.cluster.controller.story import Controller, uuid
+from tests.cluster.controller.harness import Controller, uuid
 
 
 @pytest.fixture

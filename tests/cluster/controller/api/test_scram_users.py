@@ -8,7 +8,7 @@ import pytest
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
-from tests.cluster.controller.story import Controller
+from tests.cluster.controller.harness import Controller
 
 NONE, TWICE = ErrorCode.NONE, ErrorCode.DUPLICATE_RESOURCE
 SHA_256, SHA_512 = 1, 2

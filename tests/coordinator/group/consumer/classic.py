@@ -9,7 +9,7 @@ from blumfeld.coordinator.group.consumer import protocol
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from blumfeld.protocol.messages.coordinator_log import decode_versioned, encode_versioned
-from tests.coordinator.group.world import SESSION_MS, CapturedResponse, GroupHarness
+from tests.coordinator.group.harness import SESSION_MS, CapturedResponse, GroupHarness
 
 VERSION = 1
 Owned = dict[str, list[int]]

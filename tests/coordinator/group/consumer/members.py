@@ -11,7 +11,7 @@ from blumfeld.protocol.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
 )
-from tests.coordinator.group.world import CapturedResponse, GroupHarness
+from tests.coordinator.group.harness import CapturedResponse, GroupHarness
 
 Owned = dict[str, list[int]]
 

@@ -7,7 +7,7 @@ import pytest
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.consumer.members import Member, heartbeat, settle
-from tests.coordinator.group.world import FakeTopics, GroupHarness
+from tests.coordinator.group.harness import FakeTopics, GroupHarness
 
 NO_DELAY_SETTINGS = {
     "consumer.session.timeout.ms": 45_000,

@@ -9,7 +9,7 @@ from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolAssignm
 from blumfeld.protocol.messages.coordinator_log import encode_versioned
 from tests.coordinator.group.consumer.classic import ClassicConsumer
 from tests.coordinator.group.consumer.members import Member
-from tests.coordinator.group.world import GroupHarness
+from tests.coordinator.group.harness import GroupHarness
 
 NO_DELAY_SETTINGS = {
     "consumer.session.timeout.ms": 45_000,

@@ -17,7 +17,7 @@ from blumfeld.coordinator.group.consumer.member import ClassicMembership, Consum
 from blumfeld.coordinator.group.member import MemberProtocol
 from blumfeld.coordinator.group.modern.metadata import TopicHashes
 from blumfeld.coordinator.group.records import decode
-from tests.coordinator.group.world import FakeTopics, Topic
+from tests.coordinator.group.harness import FakeTopics, Topic
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "ConsumerGroupRecords.java"

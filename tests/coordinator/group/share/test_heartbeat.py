@@ -10,7 +10,7 @@ from blumfeld.coordinator.group.member import Client
 from blumfeld.coordinator.group.share.group import StateTopic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from tests.coordinator.group.world import CapturedResponse, FakeTopics, GroupHarness
+from tests.coordinator.group.harness import CapturedResponse, FakeTopics, GroupHarness
 
 NO_DELAY_SETTINGS = {
     "share.session.timeout.ms": 45_000,

@@ -14,7 +14,7 @@ from blumfeld.protocol.messages.streams_group_heartbeat import (
     StreamsGroupHeartbeatResponse,
     TaskIds,
 )
-from tests.coordinator.group.world import CapturedResponse, GroupHarness
+from tests.coordinator.group.harness import CapturedResponse, GroupHarness
 
 Topology = StreamsGroupHeartbeatRequest.Topology
 TopicInfo = Topology.Subtopology.TopicInfo

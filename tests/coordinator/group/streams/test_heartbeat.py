@@ -8,6 +8,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.config import SETTINGS
 from blumfeld.coordinator.group.streams.statuses import StatusCode
 from blumfeld.protocol.errors import ErrorCode
+from tests.coordinator.group.harness import GroupHarness
 from tests.coordinator.group.streams.members import (
     Member,
     create_missing_topics,
@@ -16,7 +17,6 @@ from tests.coordinator.group.streams.members import (
     subtopology,
     topology,
 )
-from tests.coordinator.group.world import GroupHarness
 
 NO_DELAY_SETTINGS = {**SETTINGS, "streams.assignment.interval.ms": 0, "streams.initial.rebalance.delay.ms": 0}
 

@@ -8,14 +8,14 @@ from random import Random
 
 import pytest
 
-from blumfeld.coordinator.group.modern.refusing import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected
 from blumfeld.coordinator.group.streams.statuses import StatusCode
 from blumfeld.coordinator.group.streams.topics import ConfiguredTopology, configure
 from blumfeld.coordinator.group.streams.topology import Topology
 from blumfeld.protocol.errors import ErrorCode
+from tests.coordinator.group.harness import FakeTopics
 from tests.coordinator.group.streams.members import Topology as Given
 from tests.coordinator.group.streams.members import subtopology, topology
-from tests.coordinator.group.world import FakeTopics
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "Topologies.java"

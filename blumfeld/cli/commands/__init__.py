@@ -1,0 +1,1 @@
+"""The subcommands of `blumfeld`, one module each, imported on first use."""

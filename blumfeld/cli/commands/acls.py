@@ -1,0 +1,116 @@
+"""`blumfeld acls`: list, add and remove access control lists (ACLs)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+import click
+
+from blumfeld.cli.option_forwarding import ForwardingGroup
+from blumfeld.cli.session import bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.client.admin.acls import create_acls, delete_acls, list_acls
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.launch.security.acl_options import AclSelection, acl_options
+from blumfeld.security.acls import AclBinding
+
+COLUMNS = ("principal", "permission", "operation", "resource", "name", "pattern", "host")
+HEADINGS = {"resource": "resource type", "name": "resource name", "pattern": "pattern type"}
+
+
+@click.group(
+    "acls",
+    cls=ForwardingGroup,
+    otherwise="use `blumfeld acls list NAME` to list the ACLs of a principal",
+    invoke_without_command=True,
+)
+@json_option
+@bootstrap_option
+@command_config_option
+@click.pass_context
+def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
+    """List, add and remove ACLs. Without a subcommand, list all ACLs.
+
+    \b
+    Examples:
+      blumfeld acls
+      blumfeld acls add alice --producer --topic orders
+    """
+    if context.invoked_subcommand is None:
+        arguments = ["--bootstrap", bootstrap, *(["--json"] if as_json else [])]
+        if command_config is not None:
+            arguments += ["--command-config", command_config]
+        with list_command.make_context("list", arguments, parent=context) as list_context:
+            list_command.invoke(list_context)
+
+
+@command.command("list")
+@acl_options
+@json_option
+@client_command
+async def list_command(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
+    """List ACLs, optionally filtered by principal or resource.
+
+    \b
+    Examples:
+      blumfeld acls list alice
+      blumfeld acls list --topic orders
+    """
+    found: dict[AclBinding, None] = {}
+    for selection in AclSelection.of(options).filters():
+        found.update(dict.fromkeys(await list_acls(cluster, selection)))
+    _show(
+        found,
+        as_json=as_json,
+        empty_message=(
+            "No ACLs found. Without a matching ACL, only super.users have access, unless "
+            "allow.everyone.if.no.acl.found is true."
+        ),
+    )
+
+
+@command.command("add")
+@acl_options
+@json_option
+@client_command
+async def add(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
+    """Add ACLs that allow or deny operations to a principal.
+
+    \b
+    Examples:
+      blumfeld acls add alice --producer --topic orders
+      blumfeld acls add bob --consumer --topic orders --group billing
+      blumfeld acls add carol --operation describe --topic pay --prefixed
+    """
+    rules = AclSelection.of(options).rules()
+    await create_acls(cluster, rules)
+    _show(rules, as_json=as_json)
+
+
+@command.command("remove")
+@acl_options
+@json_option
+@client_command
+async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
+    """Remove the ACLs that match the options, and print them.
+
+    \b
+    Example:
+      blumfeld acls remove alice --topic orders
+    """
+    selection = AclSelection.of(options)
+    if not (selection.allowed or selection.denied or selection.resources):
+        raise click.UsageError(
+            "Specify the ACLs to remove: give a PRINCIPAL or a resource, such as --topic or --group."
+        )
+    _show(await delete_acls(cluster, selection.filters()), as_json=as_json, empty_message="No matching ACLs found.")
+
+
+def _show(rules: Iterable[AclBinding], *, as_json: bool, empty_message: str = "") -> None:
+    show(
+        sorted(rule.display_fields for rule in rules),
+        COLUMNS,
+        as_json=as_json,
+        empty_message=empty_message,
+        headings=HEADINGS,
+    )

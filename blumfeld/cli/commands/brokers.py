@@ -1,0 +1,163 @@
+"""`blumfeld brokers`: list brokers, and show and change their dynamic configs."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+
+import click
+
+from blumfeld.cli.broker_options import Integer
+from blumfeld.cli.config_changes import (
+    apply_changes,
+    change_options,
+    display_value,
+    parse_changes,
+    print_changes,
+    warn_of_unknown_names,
+)
+from blumfeld.cli.option_forwarding import ForwardingGroup
+from blumfeld.cli.session import EMPTY_CELL, bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.client.admin.configs import EVERY_BROKER, ConfigResourceType, Configs, ConfigSource
+from blumfeld.client.admin.topology import describe_brokers, describe_partitions
+from blumfeld.client.cluster import ClusterClient
+
+_SOURCES: dict[int, str] = {
+    ConfigSource.BROKER: "broker",
+    ConfigSource.ALL_BROKERS: "cluster",
+    ConfigSource.FILE: "static",
+    ConfigSource.DEFAULT: "default",
+}
+
+broker_argument = click.argument("broker", type=Integer(min=0), required=False)
+all_option = click.option(
+    "--all", "all_brokers", is_flag=True, help="Use the cluster-wide defaults for all brokers instead of one BROKER."
+)
+
+
+@click.group(
+    "brokers",
+    cls=ForwardingGroup,
+    otherwise="use `blumfeld brokers describe ID` to show one broker",
+    invoke_without_command=True,
+)
+@json_option
+@bootstrap_option
+@command_config_option
+@click.pass_context
+def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
+    """List brokers, and show or change their dynamic configs.
+
+    \b
+    Examples:
+      blumfeld brokers
+      blumfeld brokers describe 1
+    """
+    if context.invoked_subcommand is None:
+        context.invoke(list_brokers, as_json=as_json, bootstrap=bootstrap, command_config=command_config)
+
+
+@command.command("list")
+@json_option
+@client_command
+async def list_brokers(cluster: ClusterClient, as_json: bool) -> None:
+    """List the registered brokers with their replica and leader counts.
+
+    \b
+    Example:
+      blumfeld brokers list --json
+    """
+    brokers = await describe_brokers(cluster)
+    partitions = (await describe_partitions(cluster)).values()
+    replicas = Counter(broker for state in partitions for broker in state.replicas)
+    leaders = Counter(state.leader for state in partitions)
+    rows = [
+        (
+            info.id,
+            info.address,
+            info.rack if as_json else info.rack or EMPTY_CELL,
+            "down" if info.is_fenced else "up",
+            replicas[info.id],
+            leaders[info.id],
+        )
+        for info in brokers.values()
+    ]
+    show(rows, ("broker", "address", "rack", "state", "replicas", "leaders"), as_json=as_json)
+
+
+@command.command("describe")
+@broker_argument
+@all_option
+@click.option("--all-configs", is_flag=True, help="Include configs that have their default value.")
+@json_option
+@client_command
+async def describe(
+    cluster: ClusterClient, broker: int | None, all_brokers: bool, all_configs: bool, as_json: bool
+) -> None:
+    """Show the configs of BROKER and the source of each value.
+
+    \b
+    Example:
+      blumfeld brokers describe 1 --all-configs
+    """
+    name, _ = await _resolve_resource(cluster, broker, all_brokers)
+    missing = None if as_json else EMPTY_CELL
+    rows = [
+        (
+            setting.name,
+            missing if (value := display_value(setting)) is None else value,
+            _SOURCES.get(setting.source, "unknown"),
+        )
+        for setting in await Configs(cluster).describe(ConfigResourceType.BROKER, name)
+        if all_configs or setting.source != ConfigSource.DEFAULT
+    ]
+    show(rows, ("name", "value", "source"), as_json=as_json, empty_message="No configs are set.")
+
+
+@command.command("alter")
+@broker_argument
+@all_option
+@change_options
+@json_option
+@client_command
+async def alter(
+    cluster: ClusterClient,
+    broker: int | None,
+    all_brokers: bool,
+    configs: tuple[tuple[str, str], ...],
+    deleted: tuple[str, ...],
+    as_json: bool,
+) -> None:
+    """Change configs of BROKER, or of --all brokers, without a restart.
+
+    The cluster stores the values, and they override the properties that a broker starts with.
+
+    \b
+    Example:
+      blumfeld brokers alter --all --config log.retention.ms=86400000
+    """
+    changes = parse_changes(configs, deleted)
+    if not changes:
+        raise click.UsageError("Nothing to change: give --config or --delete-config")
+    name, running = await _resolve_resource(cluster, broker, all_brokers)
+    known = [setting.name for setting in await Configs(cluster).describe(ConfigResourceType.BROKER, str(running))]
+    values = await apply_changes(cluster, ConfigResourceType.BROKER, name, changes)
+    warn_of_unknown_names(changes, known, ConfigResourceType.BROKER)
+    if as_json:
+        click.echo(json.dumps({"broker": broker, "configs": values}, indent=2))
+    else:
+        print_changes("all brokers" if all_brokers else f"broker {broker}", changes, values)
+
+
+async def _resolve_resource(cluster: ClusterClient, broker: int | None, all_brokers: bool) -> tuple[str, int]:
+    """Return the name of the config resource and the ID of a running broker that it applies to."""
+    if all_brokers == (broker is not None):
+        raise click.UsageError("Give either a broker ID or --all")
+    brokers = await describe_brokers(cluster)
+    if broker is None:
+        return EVERY_BROKER, min(brokers, key=lambda broker_id: brokers[broker_id].is_fenced)
+    if broker not in brokers:
+        raise click.ClickException(f"Broker {broker} is not registered. The brokers are {','.join(map(str, brokers))}.")
+    if brokers[broker].is_fenced:
+        raise click.ClickException(f"Broker {broker} is down. Start it first: only the broker can serve its configs.")
+    return str(broker), broker

@@ -1,0 +1,150 @@
+"""`blumfeld clone`: copy a cluster's topics and ACLs to a new cluster, a running cluster or a seed file."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+from click.core import ParameterSource
+
+from blumfeld.cli.commands import up
+from blumfeld.cli.session import client_command, command_config_option, read_bootstrap_servers
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.launch.seed.seed_file import Seed
+
+_UP_OPTIONS: Final = [option for option in up.command.params if option.name != "seed_file"]
+
+
+@click.command("clone")
+@click.argument("source", metavar="[HOST:PORT[,…]]", required=False)
+@command_config_option
+@click.option("--topic", "-t", "topics", multiple=True, help="Copy only this topic; repeatable.")
+@click.option(
+    "--records",
+    type=click.IntRange(0),
+    default=0,
+    metavar="N",
+    help="Also copy the last N records of each partition.  [default: 0]",
+)
+@click.option("--to", metavar="HOST:PORT[,…]", help="Copy to this running cluster instead of starting a new one.")
+@click.option(
+    "--to-command-config",
+    type=click.Path(exists=True, dir_okay=False),
+    help="Client properties file with the TLS and SASL settings for the --to cluster.",
+)
+@click.option(
+    "--save", type=click.Path(dir_okay=False), help="Write a seed file for `up --seed` instead of starting a cluster."
+)
+@click.pass_context
+def command(
+    context: click.Context,
+    /,
+    source: str | None,
+    command_config: str | None,
+    topics: tuple[str, ...],
+    records: int,
+    to: str | None,
+    to_command_config: str | None,
+    save: str | None,
+    **for_up: Any,
+) -> None:
+    """Start a broker with the topics, configs and ACLs of another cluster. The source cluster is not modified.
+
+    Accepts the options of `blumfeld up`. ACLs are copied only if the target cluster has authentication enabled.
+
+    \b
+    Examples:
+      blumfeld clone kafka.test:9092 --records 100 --port 0
+      blumfeld clone kafka.test:9092 --to 127.0.0.1:9092
+      blumfeld clone kafka.test:9092 --save seed.json
+    """
+    try:
+        source = source or read_bootstrap_servers(command_config)
+    except ValueError as error:
+        raise click.ClickException(str(error)) from error
+    if source is None:
+        raise click.UsageError("Missing the source cluster: give HOST:PORT, or bootstrap.servers in --command-config.")
+    if to is not None or save is not None:
+        for option in _UP_OPTIONS:
+            if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE:
+                raise click.UsageError(
+                    f"{option.opts[0]} applies only to a new cluster and cannot be combined with --to or --save."
+                )
+    seeds: list[Seed] = []
+    client_command(_read)(bootstrap=source, command_config=command_config, topics=topics, records=records, seeds=seeds)
+    (seed,) = seeds
+    record_count = sum(len(topic.records) for topic in seed.topics)
+    hint = "" if records else " (use --records N to copy the last N of each partition)"
+    click.echo(f"{source}: topics {len(seed.topics)}, records {record_count}{hint}, ACLs {len(seed.acls)}", err=True)
+    if to is not None:
+        client_command(_write)(bootstrap=to, command_config=to_command_config, seed=seed)
+    if save is not None:
+        with _report_os_errors(save):
+            _save(seed, save)
+    if to is None and save is None:
+        if seed.acls and not (for_up["users"] or for_up["oauth"]):
+            click.echo(
+                "Warning: ACLs were not copied because the new cluster has no authentication. Add --user "
+                "NAME:PASSWORD to enable it.",
+                err=True,
+            )
+            seed.acls = []
+        with tempfile.TemporaryDirectory(prefix="blumfeld-") as temp_dir:
+            file = os.path.join(temp_dir, "seed.json")
+            _save(seed, file)
+            context.invoke(up.command, **for_up, seed_file=file)
+
+
+command.params += _UP_OPTIONS
+
+
+async def _read(cluster: ClusterClient, topics: tuple[str, ...], records: int, seeds: list[Seed]) -> None:
+    from blumfeld.launch.seed.export import export_seed
+
+    seed, acl_error = await export_seed(cluster, topics, records)
+    if acl_error is not None:
+        click.echo(f"Warning: ACLs were not copied: {acl_error}", err=True)
+    seeds.append(seed)
+
+
+async def _write(cluster: ClusterClient, seed: Seed) -> None:
+    from blumfeld.client.admin.acls import create_acls
+    from blumfeld.client.errors import RequestFailed
+    from blumfeld.launch.security.acl_options import parse_rules
+    from blumfeld.launch.seed.seed_file import apply_seed
+    from blumfeld.protocol.errors import ErrorCode
+
+    created = await apply_seed(cluster, seed)
+    for topic in seed.topics:
+        click.echo(f"{'Created' if topic.name in created else 'Already exists:'} {topic.name}")
+    if seed.acls:
+        try:
+            await create_acls(cluster, [rule for text in seed.acls for rule in parse_rules(text)])
+        except RequestFailed as error:
+            if error.code != ErrorCode.SECURITY_DISABLED:
+                raise
+            click.echo("Warning: ACLs were not copied because the target cluster has no authorizer.", err=True)
+
+
+def _save(seed: Seed, path: str) -> None:
+    from blumfeld.launch.seed.export import as_fields
+
+    with open(path, "w", encoding="utf-8") as file:
+        json.dump(as_fields(seed), file, indent=2, ensure_ascii=False)
+        file.write("\n")
+
+
+@contextmanager
+def _report_os_errors(path: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise click.ClickException(f"{path}: {error.strerror}") from error

@@ -1,0 +1,95 @@
+"""`blumfeld config`: list the broker properties, or show the effective configuration of `blumfeld up`."""
+
+from __future__ import annotations
+
+import os
+from difflib import get_close_matches
+
+import click
+
+from blumfeld.cli import broker_options
+from blumfeld.cli.broker_options import complete_properties
+from blumfeld.cli.session import json_option, show
+from blumfeld.cli.startup_errors import report_startup_errors
+
+
+@click.command("config")
+@click.argument("names", nargs=-1, shell_complete=complete_properties)
+@click.option("--list", "list_all", is_flag=True, help="List every property with its type, default and description.")
+@broker_options.start_options
+@json_option
+@click.option("--ready-file", hidden=True, expose_value=False, help="Accepted for compatibility with `up`; ignored.")
+@click.option(
+    "--restart", is_flag=True, hidden=True, expose_value=False, help="Accepted for compatibility with `up`; ignored."
+)
+def command(
+    names: tuple[str, ...],
+    list_all: bool,
+    brokers: int | None,
+    port: int | None,
+    data: str | None,
+    node: int | None,
+    metrics_port: str | None,
+    as_version: str | None,
+    profile: str | None,
+    config_file: str | None,
+    settings: tuple[str, ...],
+    unset: tuple[str, ...],
+    no_config: bool,
+    as_json: bool,
+) -> None:
+    """Show the configuration that `blumfeld up` would use with the same options, and the source of each value.
+
+    With NAMES, show only those properties, with their descriptions.
+
+    \b
+    Examples:
+      blumfeld config --profile test
+      blumfeld config num.partitions
+      blumfeld config --list
+    """
+    from blumfeld.config.document import describe_option
+    from blumfeld.config.options import BROKER_OPTIONS
+    from blumfeld.config.unsupported import config_warnings
+    from blumfeld.config.values import format_value
+    from blumfeld.launch.resolution import StartOptions, resolve
+
+    unknown = [name for name in names if name not in BROKER_OPTIONS]
+    if unknown:
+        close_matches = get_close_matches(unknown[0], BROKER_OPTIONS, n=1)
+        hint = (
+            f"did you mean {close_matches[0]}?"
+            if close_matches
+            else "use `blumfeld config --list` to list all properties"
+        )
+        raise click.ClickException(f"Unknown property {', '.join(unknown)}: {hint}")
+    if list_all:
+        show(
+            [
+                (option.name, option.type.name.lower(), format_value(option, option.default) or "", option.text)
+                for name, option in sorted(BROKER_OPTIONS.items())
+                if not names or name in names
+            ],
+            ("name", "type", "default", "meaning"),
+            headings={"meaning": "description"},
+            as_json=as_json,
+        )
+        return
+    settings = broker_options.with_options(settings, metrics_port, as_version)
+    config_file = broker_options.check_removals(config_file, settings, unset, no_config=no_config)
+    request = StartOptions(brokers, port, data, profile, config_file, settings, unset=unset)
+    with report_startup_errors():
+        config = resolve(request, os.environ, node_id=node, dry=True).config
+    for warning in (*config.warnings, *config_warnings(config)):
+        click.echo(f"Warning: {warning}", err=True)
+    if names and not as_json:
+        for name in names:
+            click.echo(describe_option(BROKER_OPTIONS[name]))
+            click.echo(f"  Effective value: {config.text(name) or 'none'} ({config.origin(name)})")
+        return
+    chosen = names or tuple(sorted(name for name in config if config.is_given(name)))
+    show(
+        [(name, config.text(name) or "", config.origin(name)) for name in chosen],
+        ("name", "value", "source"),
+        as_json=as_json,
+    )

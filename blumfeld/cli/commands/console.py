@@ -1,0 +1,220 @@
+"""`blumfeld console`: serve the web console for a cluster."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+import click
+from click.core import ParameterSource
+
+from blumfeld.cli.broker_options import Integer
+from blumfeld.cli.session import (
+    UNKNOWN_TOPIC_TIMEOUT_S,
+    bootstrap_option,
+    command_config_option,
+    read_bootstrap_servers,
+    read_client_security,
+)
+from blumfeld.client.cluster import ClusterClient, parse_servers
+from blumfeld.launch.console import HOST, PASSWORD, is_loopback, open_socket, url_of
+from blumfeld.launch.healthcheck import READY_FILE
+from blumfeld.launch.text_files import read_text_file
+from blumfeld.node.errors import StartError
+from blumfeld.node.ready_file import Ready
+
+if TYPE_CHECKING:
+    from blumfeld.security.client_security import ClientSecurity
+
+REQUEST_TIMEOUT_MS = 10_000
+CONNECT_TIMEOUT_MS = 3_000
+
+
+@click.command("console")
+@click.argument("servers", metavar="[HOST:PORT[,…]]", required=False)
+@bootstrap_option
+@command_config_option
+@click.option(
+    "--port",
+    type=Integer(0, 65535),
+    help="Port of the web console; 0 picks a free port.  [default: 9080, or a free port]",
+)
+@click.option(
+    "--host", default=HOST, show_default=True, help="Address to listen on. A non-loopback address requires a password."
+)
+@click.option("--password", envvar=PASSWORD, show_envvar=True, help="Console password.")
+@click.option(
+    "--password-file",
+    type=click.Path(exists=True, dir_okay=False),
+    help="Read the console password from the first line of FILE.",
+)
+@click.option(
+    "--no-password",
+    is_flag=True,
+    help="Run without a password, which gives every local user the console's access to the cluster.",
+)
+@click.option(
+    "--schemas",
+    type=click.Path(exists=True, file_okay=False),
+    help=(
+        "Directory of schemas for decoding records, such as orders-value.avsc and orders-key.proto.  [default: "
+        "keep schemas in memory]"
+    ),
+)
+@click.option("--read-only", is_flag=True, help="Disable all actions that change the cluster.")
+@click.option(
+    "--ready-file",
+    "ready_files",
+    multiple=True,
+    envvar=READY_FILE,
+    type=click.Path(dir_okay=False),
+    help="Read the broker addresses and control ports from this `up --ready-file` instead of HOST:PORT; repeatable.",
+)
+@click.option(
+    "--socket",
+    "descriptor",
+    type=int,
+    hidden=True,
+    help="File descriptor of a listening socket inherited from the parent process.",
+)
+@click.option("--stop-with-stdin", is_flag=True, hidden=True)
+@click.pass_context
+def command(
+    context: click.Context,
+    servers: str | None,
+    bootstrap: str,
+    command_config: str | None,
+    port: int | None,
+    host: str,
+    password: str | None,
+    password_file: str | None,
+    no_password: bool,
+    schemas: str | None,
+    read_only: bool,
+    ready_files: tuple[str, ...],
+    descriptor: int | None,
+    stop_with_stdin: bool,
+) -> None:
+    """Serve a web console for a cluster's topics, groups, brokers and configs. Press Ctrl-C to stop.
+
+    \b
+    Examples:
+      blumfeld console
+      blumfeld console localhost:9092 --port 9080 --read-only
+    """
+    try:
+        has_explicit_servers = (
+            servers
+            or context.get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE
+            or read_bootstrap_servers(command_config)
+        )
+        if password_file is not None:
+            password = _read_password(password_file)
+        nodes = [] if has_explicit_servers else _read_ready_files(ready_files)
+        if command_config is None:
+            command_config = next((node.clients["java"] for node in nodes if "java" in node.clients), None)
+        bootstrap_servers = ",".join(node.bootstrap_servers for node in nodes if node.brokers) or servers or bootstrap
+        access = read_client_security(command_config)
+        _check_password_required(
+            host, password or "", has_credentials=access.login is not None, no_password=no_password
+        )
+        parse_servers(bootstrap_servers, access)
+        server_socket = open_socket(host, port) if descriptor is None else socket.socket(fileno=descriptor)
+        click.echo(f"blumfeld console  {url_of(server_socket)}\n  cluster  {bootstrap_servers}")
+        files = [] if has_explicit_servers else ready_files
+        _run(bootstrap_servers, access, server_socket, password or "", schemas, read_only, files, stop_with_stdin)
+    except (ValueError, StartError) as error:
+        raise click.ClickException(str(error)) from error
+
+
+def _read_password(file: str) -> str:
+    """Return the password in the first line of `file`. Raises StartError if the line is empty."""
+    password = read_text_file(file).partition("\n")[0]
+    if not password:
+        raise StartError(f"The first line of the password file {file} is empty.")
+    return password
+
+
+def _check_password_required(host: str, password: str, *, has_credentials: bool, no_password: bool) -> None:
+    """Raise StartError if a password is required but missing. Console users act with the console's credentials."""
+    if password:
+        return
+    hint = f"set ${PASSWORD} or use --password-file"
+    if not is_loopback(host):
+        raise StartError(f"The console needs a password because {host} is reachable from other machines: {hint}.")
+    if has_credentials and not no_password:
+        raise StartError(
+            "The console needs a password because every local user could otherwise use its cluster "
+            f"credentials: {hint}. To accept that risk, use --no-password."
+        )
+
+
+def _read_ready_files(files: Sequence[str]) -> list[Ready]:
+    """Read the ready files and skip those of nodes that are not running. Raises ValueError."""
+    found = []
+    for file in files:
+        try:
+            found.append(Ready.read(file))
+        except (OSError, ValueError, KeyError, TypeError) as error:
+            raise ValueError(f"Cannot read the ready file {file}: {error}") from error
+    return [ready for ready in found if ready is not None]
+
+
+def _control_ports(files: Sequence[str]) -> Mapping[int, str]:
+    """Return the current control port URL of each node, read from the ready files."""
+    return {int(node): url for ready in _read_ready_files(files) for node, url in ready.control.items()}
+
+
+def _run(
+    servers: str,
+    access: ClientSecurity,
+    server_socket: socket.socket,
+    password: str,
+    schemas: str | None,
+    read_only: bool,
+    ready_files: Sequence[str],
+    stop_with_stdin: bool,
+) -> None:
+    """Serve the console until a shutdown is requested."""
+    import asyncio
+    import logging
+
+    from blumfeld.console.auth import Authenticator
+    from blumfeld.console.console import Console
+    from blumfeld.console.control import Controls
+    from blumfeld.console.schemas import Schemas
+    from blumfeld.console.server import serve
+    from blumfeld.env.environment import Env
+    from blumfeld.launch.shutdown_signals import install_shutdown_handlers
+
+    logging.basicConfig(
+        format="console | %(asctime)s.%(msecs)03d %(levelname)s %(message)s", datefmt="%Y-%m-%d %H:%M:%S"
+    )
+    env = Env.real()
+
+    def connect() -> ClusterClient:
+        return ClusterClient(
+            env,
+            servers,
+            client_id="blumfeld-console",
+            unknown_topic_s=UNKNOWN_TOPIC_TIMEOUT_S,
+            request_timeout_ms=REQUEST_TIMEOUT_MS,
+            connect_timeout_ms=CONNECT_TIMEOUT_MS,
+            access=access,
+        )
+
+    async def main() -> None:
+        stopping = asyncio.Event()
+        install_shutdown_handlers(stopping, stop_with_stdin)
+        authenticator = Authenticator(env, password, server_socket.getsockname()[1])
+        controls = Controls(partial(_control_ports, ready_files), ready_files)
+        console = Console(connect, authenticator, is_read_only=read_only, controls=controls, schemas=Schemas(schemas))
+        await serve(console, server_socket, stopping)
+
+    try:
+        from uvloop import run
+    except ImportError:
+        from asyncio import run
+    run(main())

@@ -1,0 +1,65 @@
+"""`blumfeld doctor HOST:PORT`: check connectivity and replication, and show how to fix each problem."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+
+import click
+
+from blumfeld.cli.session import bootstrap_option, command_config_option, json_option, read_client_security
+
+
+@click.command("doctor")
+@click.argument("servers", metavar="[HOST:PORT[,…]]", required=False)
+@bootstrap_option
+@command_config_option
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=click.FloatRange(0.1, 60),
+    default=3.0,
+    show_default=True,
+    help="Timeout of each check, in seconds.",
+)
+@json_option
+def command(servers: str | None, bootstrap: str, command_config: str | None, timeout_s: float, as_json: bool) -> None:
+    """Check that clients can connect to a cluster and that its partitions are replicated.
+
+    Resolves the host name, connects to the port, detects TLS and SASL, and tries every advertised listener. Then
+    reports dead brokers, offline and under-replicated partitions, and internal topics with one replica. Each problem is
+    shown with its fix. The exit code is 1 if there is a problem.
+
+    \b
+    Example:
+      blumfeld doctor localhost:9092
+    """
+    from blumfeld.cli.diagnosis import Diagnosis, Finding
+    from blumfeld.client.cluster import parse_servers
+    from blumfeld.env.environment import Env
+    from blumfeld.security.client_security import PLAINTEXT_SECURITY
+
+    findings: list[Finding] = []
+
+    def report(finding: Finding) -> None:
+        findings.append(finding)
+        if not as_json:
+            click.echo(f"{'PROBLEM' if finding.cure else 'ok':8}{finding.address}  {finding.found}")
+            if finding.cure:
+                click.echo(f"{'':8}-> {finding.cure}")
+
+    try:
+        addresses = parse_servers(re.sub(r"\b(?:SASL_)?(?:SSL|PLAINTEXT)://", "", servers or bootstrap))
+        access = read_client_security(command_config)
+    except ValueError as error:
+        raise click.ClickException(str(error)) from error
+    asyncio.run(
+        Diagnosis(Env.real(), None if access is PLAINTEXT_SECURITY else access, timeout_s, report, command_config).run(
+            addresses
+        )
+    )
+    if as_json:
+        click.echo(json.dumps([{**finding._asdict(), "ok": not finding.cure} for finding in findings], indent=2))
+    if any(finding.cure for finding in findings):
+        raise click.exceptions.Exit(1)

@@ -1,0 +1,120 @@
+"""`blumfeld elect-leaders`: preferred and unclean leader elections."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import click
+
+from blumfeld.cli.broker_options import Integer
+from blumfeld.cli.commands.completion import complete_topics as complete_topics
+from blumfeld.cli.session import EMPTY_CELL, client_command, json_option, show
+from blumfeld.client.admin.elections import ElectionResult, elect_leaders
+from blumfeld.client.admin.topology import (
+    PartitionState,
+    TopicPartition,
+    by_topic,
+    describe_partitions,
+    partition_states,
+)
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.errors import RequestFailed
+from blumfeld.protocol.errors import ErrorCode
+
+
+@click.command("elect-leaders")
+@click.option(
+    "-t",
+    "--topic",
+    "topics",
+    multiple=True,
+    shell_complete=complete_topics,
+    help="Elect leaders for this topic; repeatable.",
+)
+@click.option("-p", "--partition", type=Integer(min=0), help="Select only this partition of the --topic.")
+@click.option("--all", "all_topics", is_flag=True, help="Select all topics, including internal topics.")
+@click.option(
+    "--unclean/--preferred",
+    default=False,
+    help=(
+        "The election type. --unclean makes an out-of-sync or empty replica the leader of an offline "
+        "partition, which can lose records.  [default: preferred]"
+    ),
+)
+@json_option
+@client_command
+async def command(
+    cluster: ClusterClient,
+    topics: tuple[str, ...],
+    partition: int | None,
+    all_topics: bool,
+    unclean: bool,
+    as_json: bool,
+) -> None:
+    """Make the preferred replica the leader of each partition, or bring offline partitions back with --unclean.
+
+    The preferred replica is the first in the replica list, and is only elected while it is in sync. An unclean election
+    leaves partitions that have a leader unchanged. The exit code is 1 if an election fails.
+
+    \b
+    Examples:
+      blumfeld elect-leaders --all
+      blumfeld elect-leaders --unclean --topic orders --partition 0
+    """
+    if all_topics == bool(topics):
+        raise click.UsageError("Select partitions with either --topic TOPIC [--partition N] or --all")
+    if partition is not None and not topics:
+        raise click.UsageError("--partition requires --topic")
+    before = await describe_partitions(cluster, topics or None, partition)
+    # Let the controller decide which elections are needed, because a broker's metadata can be stale.
+    results = await elect_leaders(cluster, list(before), unclean=unclean)
+    results = {key: result for key, result in sorted(results.items()) if result.code != ErrorCode.ELECTION_NOT_NEEDED}
+    elected = [key for key, result in results.items() if not result.has_failed]
+    after = before | await _wait_for_leaders(cluster, elected, unclean=unclean)
+    rows = [
+        (*key, before[key].leader, after[key].leader, result.code.name if result.has_failed else None)
+        for key, result in results.items()
+    ]
+    if rows or as_json:
+        rows = rows if as_json else [(*row[:-1], row[-1] or EMPTY_CELL) for row in rows]
+        show(rows, ("topic", "partition", "old leader", "leader", "error"), as_json=as_json)
+    else:
+        click.echo(f"No election is needed: every selected partition has {'a' if unclean else 'its preferred'} leader.")
+    failed = [key for key, result in results.items() if result.has_failed]
+    if failed:
+        cause = _explain(failed[0], before[failed[0]], results[failed[0]])
+        raise click.ClickException(f"{len(failed)} election(s) failed. {cause}")
+
+
+async def _wait_for_leaders(
+    cluster: ClusterClient, elected: list[TopicPartition], *, unclean: bool
+) -> dict[TopicPartition, PartitionState]:
+    """Wait until the metadata shows the new leaders or the timeout expires, and return the partition states."""
+    states: dict[TopicPartition, PartitionState] = {}
+
+    async def attempt() -> None:
+        states.update(partition_states(await cluster.metadata(by_topic(elected))))
+        for state in (states[key] for key in elected if key in states):
+            if state.is_offline or not (unclean or state.leader == state.replicas[0]):
+                raise RequestFailed(ErrorCode.LEADER_NOT_AVAILABLE, "waiting for the new leaders")
+
+    with suppress(RequestFailed):
+        await cluster.retry(attempt)
+    return states
+
+
+def _explain(partition: TopicPartition, state: PartitionState, result: ElectionResult) -> str:
+    preferred = state.replicas[0]
+    if result.code == ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE:
+        fix = (
+            "`blumfeld doctor` shows how to bring the partition back"
+            if state.is_offline
+            else "Retry when it is in sync"
+        )
+        return f"The preferred replica of {partition}, on broker {preferred}, is down or out of sync. {fix}."
+    if result.code == ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE:
+        return (
+            f"No replica of {partition} is on a running broker. Start broker {' or '.join(map(str, state.replicas))},"
+            f" or give up its records with `blumfeld decommission {preferred} --unclean --execute`."
+        )
+    return f"{partition}: {result.code.name}: {result.message}"

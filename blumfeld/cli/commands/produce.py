@@ -1,0 +1,329 @@
+"""`blumfeld produce`: produce arguments or lines of standard input as records."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import os
+import stat
+import sys
+from collections.abc import AsyncIterator, Callable, Sequence
+from difflib import get_close_matches
+
+import click
+
+from blumfeld.cli.commands.completion import complete_topics
+from blumfeld.cli.input_lines import BYTES as AS_BYTES
+from blumfeld.cli.input_lines import InputLines, InvalidLine, Line, is_legacy_text
+from blumfeld.cli.line_sender import LineSender, NumberedMessage, Stopped
+from blumfeld.cli.progress import BYTES, ProgressBar
+from blumfeld.cli.session import client_command, parse_escapes, parse_pair
+from blumfeld.client import record_json
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.errors import ClientError
+from blumfeld.client.producing import Message, Producer
+from blumfeld.env.clock import SystemClock
+from blumfeld.protocol.compression import Codec
+from blumfeld.rpc.node_client import LinkError
+
+RECORDS_PER_BATCH = 500
+READ_BYTES = 64 << 10
+"""The read size. Together with `RECORDS_PER_BATCH`, it keeps batches well below a broker's size limit."""
+
+
+def parse_encoding(name: str) -> str:
+    """Validate an `--encoding` value and return the codec's canonical name, or `bytes`."""
+    if name.lower() == AS_BYTES:
+        return AS_BYTES
+    try:
+        if isinstance("".encode(name), bytes):
+            return codecs.lookup(name).name
+    except (LookupError, ValueError):
+        pass
+    raise click.BadParameter(
+        f"{name!r} is not a known text encoding. Use a name such as utf-8, utf-16, cp1252 or gbk, or bytes."
+    )
+
+
+@click.command("produce")
+@click.argument("topic", shell_complete=complete_topics)
+@click.argument("values", nargs=-1)
+@click.option("-k", "--key", help="Use this key for every record.")
+@click.option(
+    "--key-separator",
+    type=parse_escapes,
+    metavar="TEXT",
+    help="Split each line into key and value at this separator, such as ':' or '\\t'.",
+)
+@click.option(
+    "-H",
+    "--header",
+    "headers",
+    multiple=True,
+    type=parse_pair,
+    metavar="NAME=VALUE",
+    help="Add this header to every record; repeatable.",
+)
+@click.option(
+    "-p",
+    "--partition",
+    type=int,
+    help="Produce to this partition.  [default: by key hash, or rotating if there is no key]",
+)
+@click.option(
+    "--json", "from_json", is_flag=True, help="Read each line as a JSON object in the format of `consume --json`."
+)
+@click.option("--raw", is_flag=True, help="Send all of standard input unchanged as one record.")
+@click.option(
+    "--delimiter",
+    type=parse_escapes,
+    metavar="TEXT",
+    help="Separator between records, such as '\\0'.  [default: newline]",
+)
+@click.option(
+    "--encoding",
+    type=parse_encoding,
+    metavar="NAME",
+    help=(
+        "Encoding of standard input, which is converted to UTF-8; `bytes` disables conversion.  [default: from "
+        "the byte order mark, or no conversion]"
+    ),
+)
+@click.option(
+    "--on-error",
+    type=click.Choice(["stop", "skip"]),
+    default="stop",
+    show_default=True,
+    help=(
+        "Stop or continue after a line that cannot be sent. Either way, the line is reported and the exit code is 1."
+    ),
+)
+@click.option(
+    "--codec",
+    type=click.Choice([c.name.lower() for c in Codec]),
+    default="none",
+    show_default=True,
+    help="Compression codec.",
+)
+@click.option(
+    "--acks",
+    type=click.Choice(["all", "1", "0"]),
+    default="all",
+    show_default=True,
+    help="Acknowledgements that the leader must receive before it responds.",
+)
+@click.option("-q", "--quiet", is_flag=True, help="Do not print the progress bar, hints or the summary.")
+@client_command
+async def command(
+    cluster: ClusterClient,
+    topic: str,
+    values: tuple[str, ...],
+    key: str | None,
+    key_separator: bytes | None,
+    headers: tuple[tuple[str, str], ...],
+    partition: int | None,
+    from_json: bool,
+    raw: bool,
+    delimiter: bytes | None,
+    encoding: str | None,
+    on_error: str,
+    codec: str,
+    acks: str,
+    quiet: bool,
+) -> None:
+    """Produce VALUES, or each line of standard input, to TOPIC.
+
+    A missing topic is created if the cluster allows automatic topic creation.
+
+    \b
+    Examples:
+      blumfeld produce orders first second
+      blumfeld produce orders --key customer-1 '{"amount": 10}'
+    """
+    if from_json and (key is not None or key_separator or headers or raw):
+        raise click.UsageError(
+            "--json cannot be combined with --key, --key-separator, --header or --raw, because each line "
+            "has its own key and headers."
+        )
+    if values and (raw or delimiter is not None or encoding is not None):
+        raise click.UsageError(
+            "--raw, --delimiter and --encoding apply to standard input and cannot be combined with VALUES."
+        )
+    if raw and (delimiter is not None or encoding is not None):
+        raise click.UsageError("--raw sends the input unchanged and cannot be combined with --delimiter or --encoding.")
+    if from_json:
+        to_message = _from_json(partition, len((await cluster.topic(topic, create=True, leading=())).partitions), quiet)
+    else:
+        to_message = _from_line(key, key_separator, headers, partition, has_warned=quiet or encoding is not None)
+    input_kind = "value" if values else "line"
+    failures = 0
+
+    def on_failure(number: int, reason: str) -> None:
+        nonlocal failures
+        failures += 1
+        click.echo(f"Error: {input_kind} {number} was not sent: {reason}", err=True)
+        if on_error == "stop":
+            raise Stopped(number)
+
+    sender = LineSender(
+        Producer(cluster),
+        topic,
+        acks=-1 if acks == "all" else int(acks),
+        codec=Codec[codec.upper()],
+        now_ms=SystemClock().time_ms,
+        on_failure=on_failure,
+    )
+    lines = InputLines(AS_BYTES, b"") if raw else InputLines(encoding, delimiter)
+    if not values and sys.stdin.isatty() and not quiet:
+        click.echo(
+            "All input is sent as one record. Press Ctrl-D to finish."
+            if raw
+            else "Each line is sent as a record. Press Ctrl-D to finish.",
+            err=True,
+        )
+    if sys.stderr.isatty() and not quiet:
+        await _warn_of_similar_topic(cluster, topic)
+    try:
+        await _send_all(_argument_lines(values) if values else _read_lines(lines, quiet=quiet), to_message, sender)
+    except Stopped as stopped:
+        later = sender.count_sent_after(stopped.args[0])
+        click.echo(
+            f"Stopped at the first error{f'; {later} later record(s) had already been sent' if later else ''}", err=True
+        )
+    except (ClientError, LinkError):
+        if sender.sent:
+            click.echo(f"The first {input_kind} that was not sent is {min(sender.unsent)}", err=True)
+        raise
+    finally:
+        if not quiet and (sender.sent or not (failures or sys.exc_info()[0])):
+            records = f"{sender.sent} record{'' if sender.sent == 1 else 's'}"
+            source = f" (converted from {lines.encoding})" if lines.encoding not in (None, AS_BYTES, encoding) else ""
+            click.echo(f"Produced {records} to {topic}{source}", err=True)
+    if failures:
+        raise click.exceptions.Exit(1)
+
+
+async def _warn_of_similar_topic(cluster: ClusterClient, topic: str) -> None:
+    """Warn if `topic` does not exist but a similar name does, because a misspelled topic would be auto-created."""
+    known = {found.name or "" for found in (await cluster.retry(cluster.metadata)).topics}
+    close_matches = get_close_matches(topic, known, n=1, cutoff=0.8)
+    if close_matches and topic not in known:
+        click.echo(f"Topic {topic} does not exist yet. Did you mean {close_matches[0]}?", err=True)
+
+
+LineConverter = Callable[[bytes], Message | None]
+
+
+def _from_line(
+    key: str | None,
+    separator: bytes | None,
+    headers: Sequence[tuple[str, str]],
+    partition: int | None,
+    *,
+    has_warned: bool,
+) -> LineConverter:
+    """Return a function that converts a line into a message, splitting off the key if there is a separator."""
+    pairs = tuple((name, os.fsencode(value)) for name, value in headers)
+    default_key = None if key is None else os.fsencode(key)
+
+    def message(line: bytes) -> Message:
+        nonlocal has_warned
+        if not has_warned and is_legacy_text(line):
+            click.echo(
+                "Warning: the input is not valid UTF-8 and is sent unchanged. Use --encoding NAME to convert it.",
+                err=True,
+            )
+            has_warned = True
+        if separator and separator in line:
+            line_key, _, value = line.partition(separator)
+            return Message(value, line_key, pairs, None, partition)
+        return Message(line, default_key, pairs, None, partition)
+
+    return message
+
+
+def _from_json(partition: int | None, partitions: int, quiet: bool) -> LineConverter:
+    """Return a function that converts a JSON line into a message, or into None if the line is blank.
+
+    A record keeps the partition given in its line, so that a copied topic has the same layout. If the topic has no such
+    partition, the record is partitioned by key.
+    """
+    has_warned = quiet
+
+    def message(line: bytes) -> Message | None:
+        nonlocal has_warned
+        plain = line.removeprefix(codecs.BOM_UTF8)  # concatenated files can have a BOM on any line
+        if not plain.strip():
+            return None
+        found = record_json.from_line(plain)
+        if partition is not None:
+            found.partition = partition
+        elif found.partition is not None and found.partition >= partitions:
+            if not has_warned:
+                click.echo(
+                    f"Partition {found.partition} does not exist. Records for missing partitions are "
+                    "partitioned by key.",
+                    err=True,
+                )
+                has_warned = True
+            found.partition = None
+        return found
+
+    return message
+
+
+async def _send_all(source: AsyncIterator[Sequence[Line]], to_message: LineConverter, sender: LineSender) -> None:
+    """Send the lines in order, and report each line that cannot be converted to a message as a failure."""
+    number = 0
+    async for lines in source:
+        batch: list[NumberedMessage] = []
+        for line in lines:
+            number += 1
+            try:
+                if isinstance(line, InvalidLine):
+                    raise record_json.InvalidRecordJson(line.reason)
+                message = to_message(line)
+            except record_json.InvalidRecordJson as error:
+                await sender.send(batch)
+                batch = []
+                sender.on_failure(number, str(error))
+                continue
+            if message is not None:
+                batch.append(NumberedMessage(number, message))
+            if len(batch) == RECORDS_PER_BATCH:
+                await sender.send(batch)
+                batch = []
+        await sender.send(batch)
+
+
+async def _argument_lines(values: Sequence[str]) -> AsyncIterator[Sequence[Line]]:
+    yield [os.fsencode(value) for value in values]
+
+
+async def _read_lines(lines: InputLines, *, quiet: bool) -> AsyncIterator[Sequence[Line]]:
+    """Yield lines of standard input as soon as they are complete, without waiting for more input."""
+    descriptor = sys.stdin.fileno()
+    status = os.fstat(descriptor)
+    total = status.st_size if stat.S_ISREG(status.st_mode) else None
+    with ProgressBar("producing", total, BYTES, enabled=not quiet and not os.isatty(descriptor)) as bar:
+        while data := await _read(descriptor):
+            if complete := lines.feed(data):
+                yield complete
+            bar.advance(len(data))
+        if complete := lines.end():
+            yield complete
+
+
+async def _read(descriptor: int) -> bytes:
+    """Read at least one byte, or return empty bytes at end of file. The wait can be cancelled."""
+    loop = asyncio.get_running_loop()
+    ready = asyncio.Event()
+    try:
+        loop.add_reader(descriptor, ready.set)
+    except (PermissionError, NotImplementedError):  # a regular file, which never blocks, or Windows
+        return os.read(descriptor, READ_BYTES)
+    try:
+        await ready.wait()
+    finally:
+        loop.remove_reader(descriptor)
+    return os.read(descriptor, READ_BYTES)

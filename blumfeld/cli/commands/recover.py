@@ -1,0 +1,204 @@
+"""`blumfeld recover`: offline repairs of stopped nodes. The logic is in `launch/recovery/`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial, reduce
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import click
+
+from blumfeld.cli import broker_options
+from blumfeld.cli.commands.format import check_cluster_id
+from blumfeld.cli.startup_errors import report_startup_errors
+
+if TYPE_CHECKING:
+    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.launch.recovery.repair import Repair
+    from blumfeld.node.plan import Plan
+
+_COMMON = (
+    click.option("--data", type=click.Path(exists=True, file_okay=False), help="The data directory, as given to `up`."),
+    broker_options.config_file,
+    broker_options.settings,
+    click.option(
+        "--execute/--dry-run", default=False, help="Apply the changes, or only print them.  [default: dry-run]"
+    ),
+)
+
+
+def _common_options(command: Callable[..., None]) -> Callable[..., None]:
+    return reduce(lambda decorated, option: option(decorated), reversed(_COMMON), command)
+
+
+class _Target(NamedTuple):
+    nodes: list[StoppedNode]
+    plan: Plan
+    home: str | None
+
+
+@contextmanager
+def _locked(execute: bool, data: str | None, config_file: str | None, settings: tuple[str, ...]) -> Iterator[_Target]:
+    """Find and lock the nodes that `up` would start with the same options."""
+    import logging
+
+    from blumfeld.env.environment import Env
+    from blumfeld.launch.recovery.nodes import stopped_nodes
+    from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
+    from blumfeld.node.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
+    from blumfeld.storage.errors import StorageError
+
+    context, loading = click.get_current_context(), logging.getLogger("blumfeld.storage.loading")
+    context.call_on_close(partial(loading.setLevel, loading.level))
+    loading.setLevel(logging.ERROR)  # opening the logs would list the strays again
+    request = StartOptions(data=data, config_file=config_file, settings=settings)
+    with report_startup_errors():
+        resolved = resolve(request, os.environ, dry=True)
+        plan, configs = resolved.plan, {resolved.node_id: resolved.config}
+        home = resolved.home if resolved.home is not None and is_cluster_directory(resolved.home) else None
+        if not resolved.config.keeps_data:
+            raise click.UsageError("Name the stopped node with --data, --config or the KAFKA_* variables, as for `up`")
+        if home is not None:
+            plan = Plan.load(os.path.join(home, PLAN_FILE))
+            configs = {node.id: resolve_planned(plan, node.id, request, os.environ).config for node in plan.nodes}
+        try:
+            with stopped_nodes(Env.real(), configs, is_dry_run=not execute) as nodes:
+                is_private = any(not os.stat(path).st_mode & 0o077 for node in nodes for path in node.log_dirs)
+                if is_private or resolved.config.has_secrets or has_security_files(home):
+                    context.call_on_close(partial(os.umask, os.umask(0o077)))  # the metadata holds credentials
+                yield _Target(nodes, plan, home)
+        except StorageError as error:
+            raise click.ClickException(str(error)) from error
+
+
+def _finish(repair: Repair, execute: bool) -> None:
+    """Print a repair plan, and apply it if `execute` is true."""
+    for line in repair.findings:
+        click.echo(line)
+    if not repair.steps:
+        click.echo("Nothing to change.")
+        return
+    click.echo("Changes:")
+    for line in repair.changes:
+        click.echo(f"  {line}")
+    if not execute:
+        click.echo("Dry run: nothing was changed. Add --execute to apply these changes.")
+        return
+    repair.apply()
+    for line in (*(f"Metadata backup: {path}" for path in repair.backups), "Done.", *repair.next_steps):
+        click.echo(line)
+
+
+@click.group("recover")
+def command() -> None:
+    """Repair stopped nodes: rebuild a quorum, restore stray logs, or make a copied cluster independent.
+
+    Select the nodes as for `up`: with --data, --config, --set or KAFKA_* variables. Every subcommand is a dry run
+    unless --execute is given, and backs up the metadata before it changes anything.
+
+    \b
+    Example:
+      blumfeld recover quorum --data ./data
+    """
+
+
+@command.command("quorum")
+@_common_options
+@click.option(
+    "--node", type=int, help="The node in --data to rebuild from.  [default: the one with the newest metadata]"
+)
+@click.option(
+    "--metadata",
+    type=click.Path(exists=True, file_okay=False),
+    help="Rebuild from this metadata backup, and restore the stray logs of its topics.",
+)
+def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) -> None:
+    """Make a surviving node the only voter after the majority is lost, or repair damaged metadata.
+
+    All controllers must be stopped. Metadata changes that only the lost voters had are lost.
+
+    \b
+    Example:
+      blumfeld recover quorum --data ./data --execute
+    """
+    import asyncio
+
+    from blumfeld.launch.recovery.former_quorum import require_quorum_down
+    from blumfeld.launch.recovery.rebuild import plan_rebuild
+
+    with _locked(execute, **where) as target:
+        asyncio.run(require_quorum_down(target.nodes))
+        _finish(plan_rebuild(target.nodes, node, metadata and os.path.abspath(metadata)), execute)
+
+
+@command.command("rejoin")
+@_common_options
+@click.option("--node", type=int, help="ID of the node in --data that should rejoin.")
+@click.option("--cluster-id", callback=check_cluster_id, help="Join the copied cluster that has this cluster ID.")
+def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
+    """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept.
+
+    \b
+    Example:
+      blumfeld recover rejoin --config server.properties
+    """
+    from blumfeld.launch.recovery.rebuild import plan_rejoin
+
+    with _locked(execute, **where) as target:
+        nodes = [stopped_node for stopped_node in target.nodes if node in (None, stopped_node.id)]
+        if len(nodes) != 1:
+            raise click.UsageError(
+                f"Choose one of the nodes {[stopped_node.id for stopped_node in target.nodes]} with --node"
+            )
+        if cluster_id is not None and target.home is not None:
+            raise click.UsageError(
+                "--cluster-id applies only to a node configured by properties. For --data, use `recover copy`."
+            )
+        _finish(plan_rejoin(nodes, cluster_id), execute)
+
+
+@command.command("strays")
+@_common_options
+@click.option("-t", "--topic", "topics", multiple=True, help="Restore only the stray logs of this topic; repeatable.")
+@click.option("--as", "new_name", metavar="NAME", help="Restore the --topic under this name.")
+def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where: Any) -> None:
+    """Restore partition logs that were renamed to *-stray, and recreate their topics if needed.
+
+    An existing log that has records is never replaced.
+
+    \b
+    Example:
+      blumfeld recover strays --data ./data --topic orders
+    """
+    from blumfeld.launch.recovery.strays import plan_restore
+
+    if new_name is not None and len(topics) != 1:
+        raise click.UsageError("--as requires exactly one --topic")
+    with _locked(execute, **where) as target:
+        _finish(plan_restore(target.nodes, topics, new_name), execute)
+
+
+@command.command("copy")
+@_common_options
+@click.option(
+    "--port", type=broker_options.Integer(0, 65535), help="The first broker's new port.  [default: any free port]"
+)
+@click.option("--cluster-id", callback=check_cluster_id, help="The new cluster id.  [default: a new UUID in base64]")
+def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
+    """Give a copied data directory its own cluster ID, quorum and ports, so that it can run alongside the original.
+
+    \b
+    Example:
+      blumfeld recover copy --data ./data --execute
+    """
+    from blumfeld.launch.recovery.cluster_copy import plan_copy, require_inside
+
+    with _locked(execute, **where) as target:
+        if port is not None and target.home is None:
+            raise click.UsageError("--port is for a --data directory with cluster.json; set this node's `listeners`")
+        if directory := target.home or where["data"]:
+            require_inside(directory, target.nodes)
+        repair = plan_copy(target.nodes, target.plan, target.home, os.environ, port=port or 0, cluster_id=cluster_id)
+        _finish(repair, execute)

@@ -1,0 +1,67 @@
+"""`blumfeld token`: print a bearer token for a cluster started with `up --oauth`."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import click
+
+from blumfeld.cli.session import bootstrap_option
+
+_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400}
+
+
+def _parse_seconds(context: click.Context, parameter: click.Parameter, text: str) -> float:
+    found = re.fullmatch(r"(\d{1,9}(?:\.\d+)?)(ms|s|m|h|d)", text.strip())
+    if found is None:
+        raise click.BadParameter(f"{text!r} is not a duration such as 5s, 10m or 1h")
+    return float(found[1]) * _UNITS[found[2]]
+
+
+@click.command("token")
+@click.argument("name")
+@click.option(
+    "--expires",
+    default="1h",
+    callback=_parse_seconds,
+    show_default=True,
+    help="Lifetime of the token, such as 5s, 10m or 1h.",
+)
+@click.option("--scope", "scopes", multiple=True, help="Add this scope to the token; repeatable.")
+@click.option(
+    "--data",
+    type=click.Path(exists=True, file_okay=False),
+    help="Data directory of the cluster. Required if the cluster is not running.",
+)
+@bootstrap_option
+def command(name: str, expires: float, scopes: tuple[str, ...], data: str | None, bootstrap: str) -> None:
+    """Print an OAuth bearer token for the user NAME, valid for a local cluster started with `blumfeld up --oauth`.
+
+    \b
+    Example:
+      blumfeld token alice --expires 10m
+    """
+    from blumfeld.launch.security.token_issuer import KEY_FILE, sign
+    from blumfeld.node.cluster_security import ClusterSecurity, security_directory_for_port
+
+    port = bootstrap.partition(",")[0].rpartition(":")[2]
+    try:
+        directory = (
+            ClusterSecurity.for_data(data).directory
+            if data
+            else security_directory_for_port(int(port))
+            if port.isdecimal()
+            else None
+        )
+        key = None if directory is None else Path(directory, KEY_FILE).read_text()
+    except FileNotFoundError:
+        key = None
+    except OSError as error:
+        raise click.ClickException(f"{error.filename}: {error.strerror}") from error
+    if key is None:
+        location = data or bootstrap
+        raise click.ClickException(
+            f"No cluster with a token issuer was found at {location}. Start one with `blumfeld up --oauth`."
+        )
+    click.echo(sign(key, name, lifetime_s=expires, scopes=scopes))

@@ -1,0 +1,212 @@
+"""`blumfeld topics`: list, create, alter and delete topics."""
+
+from __future__ import annotations
+
+import json
+
+import click
+
+from blumfeld.cli.broker_options import Integer
+from blumfeld.cli.commands.completion import complete_topics as topics_like
+from blumfeld.cli.config_changes import (
+    apply_changes,
+    change_options,
+    parse_changes,
+    print_changes,
+    warn_of_unknown_names,
+)
+from blumfeld.cli.option_forwarding import ForwardingGroup
+from blumfeld.cli.session import (
+    bootstrap_option,
+    client_command,
+    command_config_option,
+    explain_client_error,
+    json_option,
+    parse_pair,
+    show,
+)
+from blumfeld.client.admin.configs import ConfigResourceType, Configs
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.errors import RequestFailed
+
+internal_option = click.option("--internal", is_flag=True, help="Include internal topics.")
+
+
+@click.group(
+    "topics",
+    cls=ForwardingGroup,
+    otherwise="use `blumfeld describe TOPIC` to show one topic",
+    invoke_without_command=True,
+)
+@json_option
+@internal_option
+@bootstrap_option
+@command_config_option
+@click.pass_context
+def command(context: click.Context, as_json: bool, internal: bool, bootstrap: str, command_config: str | None) -> None:
+    """List, create, alter and delete topics. Without a subcommand, list the topics.
+
+    Options can be given before or after the subcommand. The one after it takes precedence.
+
+    \b
+    Examples:
+      blumfeld topics
+      blumfeld topics create orders --partitions 3
+    """
+    if context.invoked_subcommand is None:
+        context.invoke(
+            list_topics, as_json=as_json, internal=internal, bootstrap=bootstrap, command_config=command_config
+        )
+
+
+@command.command("list")
+@json_option
+@internal_option
+@client_command
+async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> None:
+    """List topics with their partition count and replication factor.
+
+    \b
+    Example:
+      blumfeld topics list --internal
+    """
+    found = await cluster.metadata()
+    show(
+        [
+            (
+                topic.name,
+                len(topic.partitions),
+                max((len(p.replica_nodes) for p in topic.partitions), default=0),
+            )
+            for topic in sorted(found.topics, key=lambda topic: topic.name or "")
+            if internal or not topic.is_internal
+        ],
+        ("topic", "partitions", "replicas"),
+        as_json=as_json,
+        headings={"replicas": "replication factor"},
+        empty_message="No topics found. Create one with `blumfeld topics create NAME`, or by producing to it.",
+    )
+
+
+@command.command("create")
+@click.argument("name")
+@click.option("-p", "--partitions", default=-1, help="Number of partitions.  [default: the cluster's num.partitions]")
+@click.option(
+    "-r",
+    "--replication-factor",
+    default=-1,
+    help="Number of replicas of each partition.  [default: the cluster's default.replication.factor]",
+)
+@click.option(
+    "-c",
+    "--config",
+    "configs",
+    multiple=True,
+    type=parse_pair,
+    metavar="NAME=VALUE",
+    help="Set a topic config; repeatable.",
+)
+@json_option
+@client_command
+async def create(
+    cluster: ClusterClient,
+    name: str,
+    partitions: int,
+    replication_factor: int,
+    configs: tuple[tuple[str, str], ...],
+    as_json: bool,
+) -> None:
+    """Create a topic and wait until its partition leaders are ready.
+
+    \b
+    Example:
+      blumfeld topics create orders --partitions 3 --config retention.ms=86400000
+    """
+    await cluster.create_topic(name, partitions, replication_factor, dict(configs))
+    if as_json:
+        created = (await cluster.topic(name)).partitions
+        show([(name, len(created), len(created[0].replica_nodes))], ("topic", "partitions", "replicas"), as_json=True)
+    else:
+        click.echo(f"Created topic {name}")
+
+
+@command.command("alter")
+@click.argument("name", shell_complete=topics_like)
+@click.option(
+    "-p", "--partitions", type=Integer(min=1, max=2**31 - 1), help="Add partitions until the topic has this many."
+)
+@change_options
+@click.option("-r", "--replication-factor", type=int, hidden=True)
+@json_option
+@client_command
+async def alter(
+    cluster: ClusterClient,
+    name: str,
+    partitions: int | None,
+    configs: tuple[tuple[str, str], ...],
+    deleted: tuple[str, ...],
+    replication_factor: int | None,
+    as_json: bool,
+) -> None:
+    """Change the configs of a topic, or add partitions.
+
+    Adding partitions changes which partition a key is written to. `blumfeld reassign` changes the replication factor.
+
+    \b
+    Example:
+      blumfeld topics alter orders --partitions 6 --config retention.ms=3600000
+    """
+    if replication_factor is not None:
+        command = f"blumfeld reassign --topic {name} --replication-factor {replication_factor} --execute"
+        raise click.UsageError(f"Changing the replication factor copies data. Use `{command}`")
+    changes = parse_changes(configs, deleted)
+    if not changes and partitions is None:
+        raise click.UsageError("Nothing to change: give --config, --delete-config or --partitions")
+    count = len((await cluster.topic(name, leading=())).partitions)
+    if partitions is not None and partitions < count:
+        raise click.ClickException(f"Topic {name} has {count} partitions, and partitions cannot be removed.")
+    values = {}
+    if changes:
+        values = await apply_changes(cluster, ConfigResourceType.TOPIC, name, changes)
+        warn_of_unknown_names(
+            deleted,
+            [setting.name for setting in await Configs(cluster).describe(ConfigResourceType.TOPIC, name)],
+            ConfigResourceType.TOPIC,
+        )
+        if not as_json:
+            print_changes(name, changes, values)
+    if partitions is not None and partitions > count:
+        await cluster.add_partitions(name, partitions)
+    if as_json:
+        click.echo(json.dumps({"topic": name, "partitions": partitions or count, "configs": values}, indent=2))
+    elif partitions is not None:
+        click.echo(f"{name}: {partitions} partitions")
+
+
+@command.command("delete")
+@click.argument("name", nargs=-1, required=True, metavar="NAME…", shell_complete=topics_like)
+@json_option
+@client_command
+async def delete(cluster: ClusterClient, name: tuple[str, ...], as_json: bool) -> None:
+    """Delete topics and their records. If one deletion fails, the other topics are still deleted.
+
+    \b
+    Example:
+      blumfeld topics delete orders
+    """
+    deleted = []
+    failed = False
+    for topic in dict.fromkeys(name):
+        try:
+            await cluster.delete_topic(topic)
+        except RequestFailed as error:
+            failed = True
+            click.echo(f"Error: {await explain_client_error(cluster, error)}", err=True)
+            continue
+        deleted.append(topic)
+        if not as_json:
+            click.echo(f"Deleted topic {topic}")
+    if as_json:
+        show([(topic,) for topic in deleted], ("topic",), as_json=True)
+    if failed:
+        raise click.exceptions.Exit(1)

@@ -1,0 +1,114 @@
+"""`blumfeld transactions`: list, describe and abort transactions."""
+
+from __future__ import annotations
+
+import json
+import sys
+from difflib import get_close_matches
+
+import click
+
+from blumfeld.cli.commands.completion import complete_transactions as transactions_like
+from blumfeld.cli.session import EMPTY_CELL, client_command, json_option, show
+from blumfeld.client.admin.transactions import BlockedPartition, Transaction, Transactions
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.env.environment import Env
+
+UNITS = (("h", 3_600_000), ("min", 60_000), ("s", 1_000))
+
+
+@click.command("transactions")
+@click.argument("transaction", required=False, shell_complete=transactions_like)
+@click.option(
+    "--abort", is_flag=True, help="Abort TRANSACTION. If its producer is still running, it must be restarted."
+)
+@json_option
+@client_command
+async def command(cluster: ClusterClient, transaction: str | None, abort: bool, as_json: bool) -> None:
+    """List transactions, or show the partitions of TRANSACTION and the groups that it blocks.
+
+    TRANSACTION is a transactional ID. A hanging transaction, which no coordinator knows about, is identified by its
+    producer ID.
+
+    \b
+    Examples:
+      blumfeld transactions
+      blumfeld transactions payments-1 --abort
+    """
+    transactions, now_ms = Transactions(cluster), Env.real().clock.time_ms()
+    if transaction is None:
+        if abort:
+            raise click.UsageError("--abort requires a TRANSACTION.")
+        _list([*await transactions.list_all(), *await transactions.hanging()], now_ms, as_json=as_json)
+        return
+    found = await transactions.find(transaction)
+    if found is None:
+        close_matches = get_close_matches(transaction, [known.name for known in await transactions.list_all()], n=3)
+        hint = (
+            f"Did you mean {' or '.join(close_matches)}?"
+            if close_matches
+            else "Use `blumfeld transactions` to list the transactions."
+        )
+        raise click.ClickException(f"Transaction {transaction} does not exist.\n{hint}")
+    if not abort:
+        _describe(found, await transactions.blocked_partitions(found), now_ms, as_json=as_json)
+        return
+    if found.is_open:
+        await transactions.abort(found)
+    if as_json:
+        show([(found.name, found.is_open)], ("transaction", "aborted"), as_json=True)
+    else:
+        click.echo(
+            f"Aborted transaction {found.name}"
+            if found.is_open
+            else f"Nothing to abort: {found.name} has no open transaction"
+        )
+
+
+def _list(found: list[Transaction], now_ms: int, *, as_json: bool) -> None:
+    show(
+        [
+            (t.name, t.state, t.producer_id, t.open_ms(now_ms) if as_json else _duration(t.open_ms(now_ms)))
+            for t in found
+        ],
+        ("transaction", "state", "producer", "open ms" if as_json else "open for"),
+        headings={"transaction": "transactional ID", "producer": "producer ID"},
+        as_json=as_json,
+        empty_message="No transactions found.",
+    )
+
+
+def _describe(found: Transaction, held: list[BlockedPartition], now_ms: int, *, as_json: bool) -> None:
+    if as_json:
+        described = {
+            "transaction": found.name,
+            "state": found.state,
+            "producer": found.producer_id,
+            "epoch": found.producer_epoch,
+            "open_ms": found.open_ms(now_ms),
+            "timeout_ms": found.timeout_ms if found.timeout_ms >= 0 else None,
+            "partitions": [
+                {"topic": h.topic, "partition": h.partition, "first_offset": h.first_offset, "waiting": [*h.groups]}
+                for h in held
+            ],
+        }
+        click.echo(json.dumps(described, indent=2))
+        return
+    if sys.stdout.isatty():
+        since = f" for {_duration(found.open_ms(now_ms))}" if found.is_open else ""
+        limit = f"; times out after {_duration(found.timeout_ms)}" if since and found.timeout_ms >= 0 else ""
+        click.echo(f"{found.name}  {found.state}{since}{limit}\n")
+    show(
+        [(h.topic, h.partition, h.first_offset, ", ".join(h.groups) or EMPTY_CELL) for h in held],
+        ("topic", "partition", "first offset", "waiting groups"),
+        as_json=False,
+        empty_message="The transaction is not open on any partition.",
+    )
+
+
+def _duration(ms: int | None) -> str:
+    """Format a duration in the largest unit that gives a value of at least 2, so 90000 ms is `90 s`."""
+    if ms is None:
+        return EMPTY_CELL
+    unit, size = next((unit for unit in UNITS if ms >= 2 * unit[1]), UNITS[-1])
+    return f"{ms // size} {unit}"

@@ -1,0 +1,381 @@
+"""`blumfeld up`: run one broker in this process, or a cluster with one process per broker."""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from blumfeld.cli import broker_options
+from blumfeld.cli.startup_errors import report_startup_errors
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine, Mapping
+
+    from blumfeld.launch.console import ConsoleProcess
+    from blumfeld.launch.resolution import Resolved, StartOptions
+    from blumfeld.launch.seed.seed_file import Seed
+    from blumfeld.node.cluster_security import ClusterSecurity
+
+PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
+ONE_YEAR_S = 365 * 86_400.0
+
+
+def _remove_stale_ready_file(context: click.Context, parameter: click.Parameter, path: str | None) -> str | None:
+    """Remove a stale ready file first, so that it cannot signal readiness if this start fails."""
+    if path is not None and not context.resilient_parsing:
+        from blumfeld.node.ready_file import Ready
+
+        try:
+            Ready.remove_stale(path)
+        except OSError as error:
+            raise click.BadParameter(f"{path}: {error.strerror}") from error
+    return path
+
+
+class _UpCommand(click.Command):
+    """A command that rejects positional arguments with a hint for users of `kafka-server-start.sh FILE`."""
+
+    allow_extra_args = True
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        extra_arguments = super().parse_args(ctx, args)
+        if extra_arguments and not ctx.resilient_parsing:
+            ctx.fail(f"Unexpected argument: {' '.join(extra_arguments)}. To use a properties file, give --config FILE.")
+        return extra_arguments
+
+
+@click.command("up", cls=_UpCommand)
+@broker_options.start_options
+@click.option(
+    "--ready-file",
+    type=click.Path(dir_okay=False),
+    is_eager=True,
+    callback=_remove_stale_ready_file,
+    help="Write connection details to FILE once the broker is ready, and remove it on shutdown.",
+)
+@click.option(
+    "--user",
+    "users",
+    multiple=True,
+    metavar="NAME[:PASSWORD]",
+    help="Enable SASL authentication and create this user; repeatable. @FILE reads one user per line.",
+)
+@click.option(
+    "--sasl",
+    type=click.Choice(["scram-sha-512", "scram-sha-256", "plain"], case_sensitive=False),
+    help="SASL mechanism for --user.  [default: scram-sha-512]",
+)
+@click.option("--tls", is_flag=True, help="Enable TLS with a generated certificate authority and certificate.")
+@click.option(
+    "--oauth",
+    is_flag=True,
+    help="Require OAuth bearer tokens, from the built-in token issuer or from `blumfeld token`.",
+)
+@click.option(
+    "--acl",
+    "acls",
+    multiple=True,
+    metavar="RULE",
+    help=(
+        "Add an ACL in the syntax of `acls add`, such as 'alice --producer --topic orders'; repeatable. "
+        "Without ACLs, every operation is allowed."
+    ),
+)
+@click.option(
+    "--seed",
+    "seed_file",
+    type=click.Path(exists=True, dir_okay=False),
+    help="Initialize a new cluster with the topics, records, users and ACLs in this YAML, JSON or TOML file.",
+)
+@click.option(
+    "--console",
+    "console_at",
+    is_flag=False,
+    flag_value="",
+    metavar="[[HOST:]PORT]",
+    help="Also serve the web console, by default on port 9080 or a free port.",
+)
+@click.option("--restart", is_flag=True, help="Restart a broker of a multi-broker cluster if it exits unexpectedly.")
+@click.option("--grow", is_flag=True, help="Add brokers to the stopped cluster in --data until it has --brokers.")
+@click.option("--default-profile", type=broker_options.profile_type, hidden=True)
+@click.option("--plan", "plan_file", type=click.Path(exists=True, dir_okay=False), hidden=True)
+@click.option("--stop-with-stdin", is_flag=True, hidden=True)
+@click.option(
+    "--own-foreground",
+    is_flag=True,
+    hidden=True,
+    help="Take over the terminal so that Ctrl-C does not reach the parent process.",
+)
+def command(
+    brokers: int | None,
+    port: int | None,
+    data: str | None,
+    node: int | None,
+    metrics_port: str | None,
+    as_version: str | None,
+    profile: str | None,
+    config_file: str | None,
+    settings: tuple[str, ...],
+    unset: tuple[str, ...],
+    no_config: bool,
+    ready_file: str | None,
+    users: tuple[str, ...],
+    sasl: str | None,
+    tls: bool,
+    oauth: bool,
+    acls: tuple[str, ...],
+    seed_file: str | None,
+    console_at: str | None,
+    restart: bool,
+    grow: bool,
+    default_profile: str | None,
+    plan_file: str | None,
+    stop_with_stdin: bool,
+    own_foreground: bool,
+) -> None:
+    """Start a broker or a cluster, by default on 127.0.0.1:9092. Press Ctrl-C to stop.
+
+    \b
+    Examples:
+      blumfeld up
+      blumfeld up --brokers 3 --data ./cluster --console
+      blumfeld up --port 0 --user alice:secret
+    """
+    from blumfeld.launch import interpreter
+
+    interpreter.prepare()
+    from blumfeld.launch.kept_settings import restored_on_failure
+    from blumfeld.launch.main import serve
+    from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned
+    from blumfeld.node.errors import StartError
+    from blumfeld.node.plan import Plan, has_security_files, is_cluster_directory
+
+    if own_foreground:
+        from blumfeld.cli import terminal
+
+        click.get_current_context().with_resource(terminal.own_foreground())
+    seed = None
+    if seed_file is not None:
+        if node is not None:
+            raise click.UsageError("--seed applies to a whole cluster and cannot be combined with --node.")
+        from blumfeld.launch.seed.seed_file import read_seed
+
+        with report_startup_errors():
+            seed = read_seed(seed_file)
+        acls = (*acls, *seed.acls)
+    if sasl is not None and not users and not (seed and seed.users):
+        raise click.UsageError("--sasl requires at least one --user.")
+    if plan_file is None and node is not None and (data is None or not is_cluster_directory(data)):
+        raise click.UsageError("--node requires --data with the directory of an existing cluster.")
+    settings = broker_options.with_options(settings, metrics_port, as_version)
+    if grow and (brokers is None or data is None or node is not None or not is_cluster_directory(data)):
+        raise click.UsageError("--grow needs --brokers and the --data of an existing cluster, without --node")
+    config_file = broker_options.check_removals(config_file, settings, unset, no_config=no_config)
+    request = StartOptions(
+        brokers, port, data, profile, config_file, settings, unset=unset, grow=grow, default_profile=default_profile
+    )
+    with report_startup_errors(), ExitStack() as undo:
+        is_secured = has_security_files(data)
+        needs_security = bool(users or oauth or tls or (seed and seed.users)) or (
+            plan_file is None and node is None and is_secured
+        )
+        if needs_security or is_secured:
+            os.umask(0o077)  # the brokers store credentials, so their files must be private
+        security = _set_up_security(request, users, sasl, seed, acls, oauth=oauth, tls=tls) if needs_security else None
+        if acls and not (security and security.mechanisms):
+            raise click.UsageError("ACLs require authentication. Add --user alice:secret or --oauth.")
+        request = request._replace(guard=security)
+        if plan_file is not None:
+            plan = Plan.load(plan_file)
+            resolved = resolve_planned(plan, plan.nodes[0].id if node is None else node, request, os.environ)
+        else:
+            resolved = resolve(request, os.environ, node_id=node)
+        if resolved.config.has_secrets:
+            os.umask(0o077)  # dynamic configs may add secrets to the metadata log
+        if plan_file is None:
+            if node is None and resolved.home is not None:
+                undo.enter_context(restored_on_failure(resolved.plan, resolved.home, StartError, click.ClickException))
+                resolved.plan.save_in(resolved.home)
+            if security is not None:
+                _save_security(security, resolved)
+        for warning in resolved.kept.warnings if resolved.kept else ():
+            click.echo(f"Warning: {warning}", err=True)
+        load_seed = None if seed is None else _seed_loader(seed, security)
+        console = None if console_at is None else _console(console_at, security)
+        if len(resolved.plan.nodes) == 1 or node is not None:
+            sys.exit(
+                serve(
+                    resolved.plan,
+                    resolved.node_id,
+                    resolved.config,
+                    ready_file=ready_file,
+                    stop_with_stdin=stop_with_stdin,
+                    clients={} if security is None else security.client_files,
+                    load_seed=load_seed,
+                    console=console,
+                    kept=resolved.kept,
+                )
+            )
+        if resolved.kept is not None:
+            resolved.kept.save()
+        _run_cluster(
+            resolved, ready_file, restart, {} if security is None else security.client_files, load_seed, console
+        )
+
+
+def _seed_loader(seed: Seed, security: ClusterSecurity | None) -> Callable[[str], Coroutine[Any, Any, None]]:
+    """Return a coroutine function that loads the seed into the cluster at a given address."""
+    from blumfeld.launch.seed.seed_file import apply_seed_at, superuser_properties
+
+    properties = superuser_properties(security)
+    return lambda address: apply_seed_at(address, seed, properties)
+
+
+def _console(address: str, security: ClusterSecurity | None) -> ConsoleProcess:
+    """Create the web console, which has full access to the cluster and stops when this command ends."""
+    from blumfeld.launch.console import ConsoleProcess
+    from blumfeld.launch.seed.seed_file import superuser_properties
+
+    has_authentication = security is not None and bool(security.mechanisms)
+    console = click.get_current_context().with_resource(ConsoleProcess(address, has_authentication=has_authentication))
+    console.properties = superuser_properties(security, lifetime_s=ONE_YEAR_S)
+    return console
+
+
+def _set_up_security(
+    request: StartOptions,
+    users: tuple[str, ...],
+    sasl: str | None,
+    seed: Seed | None,
+    acls: tuple[str, ...],
+    *,
+    oauth: bool,
+    tls: bool,
+) -> ClusterSecurity:
+    """Set up authentication, TLS and ACLs for the cluster. Temporary files are removed when this command ends."""
+    from blumfeld.launch.security.security_setup import set_up_security
+    from blumfeld.launch.security.users import read_users
+    from blumfeld.node.cluster_security import ClusterSecurity
+
+    def advertised() -> list[str]:
+        from blumfeld.config.sources import load
+        from blumfeld.launch.kept_settings import of_data
+
+        settings = of_data(data).updated_with(request.changes).values
+        return load(environment=os.environ, settings=settings).list("advertised.listeners")
+
+    data = request.data
+    context = click.get_current_context()
+    security = context.with_resource(ClusterSecurity.for_data(data))
+    issuer = set_up_security(
+        security,
+        data,
+        users=read_users(users, _password),
+        mechanism=None if sasl is None else sasl.upper(),
+        oauth=oauth,
+        tls=tls,
+        advertised=advertised,
+        acls=acls,
+        seed=seed,
+    )
+    os.environ.pop(PASSWORD, None)  # do not pass the password on to broker processes
+    if issuer is not None:
+        context.with_resource(issuer)
+    return security
+
+
+def _password(name: str) -> str:
+    """Return the password of a user given without one, from the environment or from a prompt."""
+    password = os.environ.get(PASSWORD)
+    if password:
+        return password
+    missing = click.UsageError(f"--user {name} needs a password. Use --user {name}:PASSWORD, or set ${PASSWORD}.")
+    if click.get_current_context().params["stop_with_stdin"]:
+        raise missing
+    try:
+        return str(click.prompt(f"Password for {name}", hide_input=True, err=True))
+    except click.Abort:
+        if sys.stdin.isatty():
+            raise
+        raise missing from None
+
+
+def _save_security(security: ClusterSecurity, resolved: Resolved) -> None:
+    """Save the security files once the data directory has been validated, and register them for the broker ports."""
+    from blumfeld.config.listeners import parse_listeners
+    from blumfeld.node.cluster_security import PortRegistration
+
+    security.save()
+    nodes = resolved.plan.nodes
+    ports = [node.port for node in nodes] if len(nodes) > 1 else [parse_listeners(resolved.config).broker[0].port]
+    click.get_current_context().with_resource(PortRegistration(security.directory, ports))
+
+
+def _run_cluster(
+    resolved: Resolved,
+    ready_file: str | None,
+    restart: bool,
+    clients: Mapping[str, str],
+    load_seed: Callable[[str], Coroutine[Any, Any, None]] | None,
+    console: ConsoleProcess | None,
+) -> None:
+    import contextlib
+    import shlex
+    import shutil
+    import tempfile
+    from dataclasses import replace
+
+    from blumfeld.cli.progress import ProgressBar
+    from blumfeld.launch import interpreter
+    from blumfeld.launch.process import StartFailed
+    from blumfeld.launch.supervisor import Supervisor
+    from blumfeld.node.plan import PLAN_FILE
+
+    interpreter.resume()
+    plan, data = resolved.plan, resolved.home
+    temp_dir = tempfile.mkdtemp(prefix="blumfeld-")
+    try:
+        if data is None:
+            plan.save(os.path.join(temp_dir, PLAN_FILE))
+        restart_command = None if data is None or restart else f"blumfeld up --data {shlex.quote(data)}"
+        plan_file = os.path.join(data or temp_dir, PLAN_FILE)
+        supervisor = Supervisor(plan, plan_file, temp_dir, restart=restart, restart_command=restart_command)
+        try:
+            with ProgressBar("starting", len(plan.nodes), "brokers") as bar:
+                ready = supervisor.start(bar.advance)
+        except StartFailed as error:
+            raise click.ClickException(str(error)) from error
+        if ready is None:
+            sys.exit(0)
+        ready = replace(ready, clients=clients, console="" if console is None else console.url)
+        try:
+            if load_seed is not None:
+                import asyncio
+
+                asyncio.run(load_seed(ready.bootstrap_servers))
+            if console is not None:
+                console.start(ready, supervisor.ready_files)
+            if ready_file is not None:
+                ready.write(ready_file)
+            location = "in memory (lost on exit)" if data is None else data
+            with contextlib.suppress(OSError):  # a closed stdout must not stop the cluster
+                click.echo(
+                    f"blumfeld  {len(ready.brokers)} brokers ready\n"
+                    f"  bootstrap  {ready.bootstrap_servers}\n  data  {location}"
+                    + "".join(f"\n{line}" for line in (resolved.kept.describe() if resolved.kept else ()))
+                    + (f"\n  console  {ready.console}" if ready.console else "")
+                    + (f"\n  Prometheus metrics  {', '.join(ready.metrics.values())}" if ready.metrics else "")
+                    + (f"\n  client config files  {os.path.dirname(clients['java'])}" if clients else "")
+                )
+            supervisor.watch()
+        finally:
+            if ready_file is not None:
+                ready.remove_if_unchanged(ready_file)
+            code = supervisor.stop()
+        sys.exit(code)
+    finally:
+        shutil.rmtree(temp_dir, ignore_errors=True)

@@ -1,0 +1,92 @@
+"""Options and control port discovery for the commands that control a running cluster.
+
+@click.command("fault")
+@control_command
+def command(nodes: Controls, …) -> None:
+    nodes[1].ask("faults")
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import click
+
+from blumfeld.launch.healthcheck import READY_FILE
+from blumfeld.node.ready_file import DATA_READY_FILE, Ready
+from blumfeld.testing.control_client import Control, ControlRefused
+
+Controls: TypeAlias = dict[int, Control]
+"""The control port clients of a cluster, by node ID."""
+
+
+def control_command(function: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that locate a cluster's control ports, and pass their clients as the first argument."""
+
+    @click.option("--control", metavar="HOST:PORT", help="Address of the control port of one node.")
+    @click.option(
+        "--data",
+        type=click.Path(exists=True, file_okay=False),
+        help="Find the control ports in this data directory of `up --data`.",
+    )
+    @click.option(
+        "--ready-file",
+        "ready_files",
+        multiple=True,
+        type=click.Path(dir_okay=False),
+        help=f"Find the control ports in this `up --ready-file`; repeatable.  [default: ${READY_FILE}]",
+    )
+    @click.option("--broker", type=int, metavar="ID", help="Apply to this broker only.  [default: all brokers]")
+    @functools.wraps(function)
+    def wrapper(
+        control: str | None, data: str | None, ready_files: tuple[str, ...], broker: int | None, **others: Any
+    ) -> None:
+        nodes = _find_control_ports(control, data, ready_files or tuple(filter(None, (os.environ.get(READY_FILE),))))
+        if broker is not None and broker not in nodes:
+            raise click.ClickException(
+                f"Broker {broker} does not exist. The broker IDs are {', '.join(map(str, nodes))}."
+            )
+        try:
+            function(nodes if broker is None else {broker: nodes[broker]}, **others)
+        except ControlRefused as error:
+            raise click.ClickException(str(error)) from error
+
+    return wrapper
+
+
+def _find_control_ports(control: str | None, data: str | None, ready_files: tuple[str, ...]) -> Controls:
+    """Return clients for the control ports given by --control, --data or --ready-file."""
+    if control is not None:
+        node = Control(control if "://" in control else f"http://{control}", control)
+        try:
+            return {int(node.ask("node")["id"]): node}
+        except ControlRefused as error:
+            raise click.ClickException(str(error)) from error
+    files = [Path(file) for file in ready_files] if data is None else []
+    if data is not None:
+        files = [
+            file
+            for file in (Path(data, DATA_READY_FILE), *sorted(Path(data).glob(f"*/{DATA_READY_FILE}")))
+            if file.exists()
+        ]
+    urls: dict[str, str] = {}
+    for file in files:
+        try:
+            ready = Ready.read(os.fspath(file))
+        except (OSError, ValueError, KeyError, TypeError) as error:
+            raise click.ClickException(f"Cannot read the ready file {file}: {error}") from error
+        urls |= {} if ready is None else ready.control
+    if not urls:
+        location = data or ", ".join(ready_files)
+        raise click.ClickException(
+            (f"No control port found in {location}" if location else "No cluster specified")
+            + (
+                ". Start the cluster with `blumfeld up --set blumfeld.control.port=0` or `--profile test`, and "
+                "select it with --data, --ready-file or --control."
+            )
+        )
+    return {int(node_id): Control(url, f"node {node_id}") for node_id, url in urls.items()}

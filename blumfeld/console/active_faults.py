@@ -1,0 +1,144 @@
+"""Track the active faults and clock changes on all nodes, so that every page can show and undo them.
+
+The list is refreshed when a page is rendered, with one request shared by all browsers. A page waits for it for at most
+`REFRESH_WAIT_S` seconds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from blumfeld.console.texts import duration
+
+if TYPE_CHECKING:
+    from blumfeld.console.control import Controls
+    from blumfeld.console.response_cache import ResponseCache
+
+REFRESH_WAIT_S: Final = 0.3
+CLOCK_TOLERANCE_MS: Final = 1000
+"""The largest offset of a node's clock from real time that is not reported as a fault."""
+FAULT, CLUSTER_FAULT, CLOCK = "fault", "trouble", "clock"
+_UNDO: Final = {FAULT: "faults/remove", CLUSTER_FAULT: "troubles/end", CLOCK: "clock/resume"}
+
+
+class ActiveFault(NamedTuple):
+    """One active request fault, cluster fault or clock change on a node.
+
+    `command` holds the CLI arguments that recreate the fault. It is empty if the CLI has no such command.
+    """
+
+    node: int
+    kind: str
+    id: str
+    text: str
+    command: tuple[str, ...] = ()
+
+
+class ActiveFaults:
+    """The active faults of one cluster, as of the last refresh."""
+
+    def __init__(self, controls: Controls, cache: ResponseCache) -> None:
+        self._controls = controls
+        self._cache = cache
+        self.known: Sequence[ActiveFault] = ()
+        self.clocks: Mapping[int, Mapping[str, Any]] = {}
+        """The state of each node's clock, by node ID."""
+
+    async def refresh(self) -> None:
+        """Refresh the faults unless a recent result is cached. Slow responses appear on the next page load."""
+        if self._controls:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(REFRESH_WAIT_S):
+                    await self._cache.get("disturbances", self._load)
+
+    async def _load(self) -> None:
+        faults, cluster_faults, clocks = await asyncio.gather(
+            *(self._controls.ask_each(endpoint) for endpoint in ("faults", "troubles", "clock"))
+        )
+        self.clocks = clocks.answers
+        self.known = [
+            *(_from_request_fault(node, fault) for node, found in faults.answers.items() for fault in found),
+            *(_from_cluster_fault(node, fault) for node, found in cluster_faults.answers.items() for fault in found),
+            *(fault for node, clock in clocks.answers.items() for fault in _from_clock(node, clock)),
+        ]
+
+    async def undo(self, only: str = "") -> int:
+        """Remove all faults, or only the fault whose ID is `only`, and return the number removed."""
+        self._cache.invalidate()
+        await self._load()
+        found = [fault for fault in self.known if not only or fault.id == only]
+        for fault in found:
+            await self._controls.ask(fault.node, _UNDO[fault.kind], **({} if fault.kind == CLOCK else {"id": fault.id}))
+        return len(found)
+
+
+def _from_request_fault(node: int, fault: Mapping[str, Any]) -> ActiveFault:
+    options = {name: value for name, value in fault.items() if name not in ("id", "done", "api")}
+    command = ["fault", "add", *filter(None, (fault.get("api"),))]
+    for name, value in options.items():
+        command += [f"--{name.replace('_', '-')}", *(() if value is True else (f"{value}",))]
+    return ActiveFault(
+        node, FAULT, fault["id"], f"{_describe_requests(fault)} {_describe_effect(fault)}", tuple(command)
+    )
+
+
+def _describe_requests(fault: Mapping[str, Any]) -> str:
+    text = f"{fault['api'].replace(',', ', ')} requests" if "api" in fault else "all requests"
+    if "client_id" in fault:
+        text += f" from {fault['client_id']}"
+    if "topic" in fault:
+        text += f" for {fault['topic']}" + (f"-{fault['partition']}" if "partition" in fault else "")
+    return text
+
+
+def _describe_effect(fault: Mapping[str, Any]) -> str:
+    effects = []
+    if "error" in fault:
+        effects.append(f"fail with {fault['error']}" + (" after being applied" if "applied" in fault else ""))
+    if "delay" in fault:
+        effects.append(f"are delayed by {fault['delay']:g} s")
+    if "drop" in fault:
+        effects.append("are dropped" if fault["drop"] == "request" else "are applied, but their responses are dropped")
+    if "close" in fault:
+        effects.append("close the connection" + ("" if fault["close"] == "request" else " after being applied"))
+    if "throttle" in fault:
+        effects.append(f"are throttled for {fault['throttle']:g} s")
+    text = " and ".join(effects)
+    if "times" in fault:
+        text += f", limit {fault['times']}"
+    if "probability" in fault:
+        text += f", with {fault['probability'] * 100:g}% probability"
+    return f"{text}; {fault['done']} affected so far"
+
+
+def _from_cluster_fault(node: int, fault: Mapping[str, Any]) -> ActiveFault:
+    match fault:
+        case {"trouble": "cut", "to": to}:
+            text = f"the link to {_describe_peer(to)} is cut"
+        case {"trouble": "delay", "to": to, "seconds": seconds}:
+            text = f"requests to {_describe_peer(to)} are delayed by {seconds:g} s"
+        case {"trouble": "isr", "topic": topic, "partition": partition, "isr": isr}:
+            text = f"the ISR of {topic}-{partition} is restricted to {', '.join(map(str, isr))}"
+        case _:
+            text = ", ".join(str(value) for name, value in fault.items() if name != "id")
+    return ActiveFault(node, CLUSTER_FAULT, fault["id"], text)
+
+
+def _describe_peer(to: int | None) -> str:
+    return "all other nodes" if to is None else f"node {to}"
+
+
+def _from_clock(node: int, clock: Mapping[str, Any]) -> list[ActiveFault]:
+    ahead_ms = clock["ahead_ms"]
+    ahead = (
+        f"{duration(abs(ahead_ms) / 1000)} {'ahead' if ahead_ms > 0 else 'behind'}"
+        if abs(ahead_ms) > CLOCK_TOLERANCE_MS
+        else ""
+    )
+    if not (clock["frozen"] or ahead):
+        return []
+    text = " and ".join(filter(None, ("is frozen" if clock["frozen"] else "", f"is {ahead}" if ahead else "")))
+    return [ActiveFault(node, CLOCK, f"clock-{node}", f"the clock {text}")]

@@ -1,0 +1,130 @@
+"""Request middleware that applies injected faults and feeds the request log.
+
+The middleware is installed only while a fault or the request log is active.
+
+Invariant: a request that a fault affects is handled in order with the other requests of its connection, even if it is a
+produce request, so that responses keep their order.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, cast
+
+from blumfeld.broker.api.fetch import FetchOperation
+from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.metadata.response_cache import maybe_await
+from blumfeld.broker.middleware.chain import Layer, Middleware
+from blumfeld.broker.middleware.quotas import throttle_response
+from blumfeld.control.error_injection import affected_partitions, inject_error
+from blumfeld.control.fault import REPLY, REQUEST
+from blumfeld.control.node import BadRequest
+from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.keys import ApiKey
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Broker, Context
+    from blumfeld.broker.dispatch import AnyResponse, Handler
+    from blumfeld.control.fault import Fault
+    from blumfeld.control.node import Node
+    from blumfeld.control.request_log import RequestLog
+
+
+class FaultInjector(Middleware):
+    """The request faults and the request log of one broker."""
+
+    def __init__(self, node: Node) -> None:
+        if node.set_middleware is None:
+            raise BadRequest(f"node {node.member.node_id} is a controller-only node and has no clients")
+        self._set_middleware = node.set_middleware
+        self._purgatory = cast("Broker", node.member).purgatory
+        self._faults: dict[str, Fault] = {}
+        self._log: RequestLog | None = None
+        node.on_stop.append(self.clear)
+
+    @property
+    def faults(self) -> list[Fault]:
+        """The active request faults, oldest first."""
+        return list(self._faults.values())
+
+    def add(self, fault: Fault) -> None:
+        """Activate a fault. It applies only to requests for which no earlier fault fires."""
+        self._faults[fault.id] = fault
+        self._update_middleware()
+        if not fault.apis or ApiKey.FETCH in fault.apis:
+            self._purgatory.expire_matching(is_fetch)  # complete the waiting fetches, which would miss the fault
+
+    def remove(self, fault_id: str) -> Fault | None:
+        """Remove a fault. Requests that it held continue, or their connections close if the response was dropped."""
+        fault = self._faults.pop(fault_id, None)
+        if fault is not None:
+            fault.removed.set()
+            self._update_middleware()
+        return fault
+
+    def clear(self) -> None:
+        """Remove all request faults."""
+        for fault in self.faults:
+            self.remove(fault.id)
+
+    def log(self, factory: type[RequestLog]) -> RequestLog:
+        """Return the request log, starting it on the first call."""
+        if self._log is None:
+            self._log = factory()
+            self._update_middleware()
+        return self._log
+
+    def _update_middleware(self) -> None:
+        self._set_middleware(Layer.FAULTS, self if self._faults or self._log is not None else None)
+
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        faults = [fault for fault in self.faults if not fault.apis or key in fault.apis]
+        log = self._log
+        if not faults and log is None:
+            return handler
+
+        def handle(broker: Broker, context: Context, request: Any) -> Any:
+            if key is ApiKey.API_VERSIONS and context.header.correlation_id == -1:
+                return handler(broker, context, request)  # an unsupported ApiVersions version
+            entry = (
+                None
+                if log is None
+                else log.begin(key, context, request, affected_partitions(broker, request), broker.env.clock)
+            )
+            for fault in faults:
+                if fault.should_fire(key, context.client_id, lambda: affected_partitions(broker, request)):
+                    response: Any = OrderedResponse(_apply_fault(fault, handler, broker, context, request))
+                    break
+            else:
+                response = handler(broker, context, request)
+            return (
+                response if log is None or entry is None else log.record_response(entry, response, context.api_version)
+            )
+
+        return handle
+
+
+def is_fetch(attempt: Any) -> bool:
+    """Return whether a purgatory callback belongs to a delayed fetch."""
+    return isinstance(getattr(attempt, "__self__", None), FetchOperation)
+
+
+async def _apply_fault(
+    fault: Fault, handler: Handler, broker: Broker, context: Context, request: Any
+) -> AnyResponse | None:
+    """Apply a fault to a request and return the response, if there is one."""
+    if fault.delay_s:
+        await asyncio.sleep(fault.delay_s)
+    if fault.drop == REQUEST:
+        await fault.removed.wait()  # the request arrives late, as after a network partition
+    if fault.close == REQUEST:
+        raise ProtocolError("injected fault: the connection was closed before the request was handled")
+    if fault.error is None:
+        response: AnyResponse | None = await maybe_await(handler(broker, context, request))
+    else:
+        response = await inject_error(fault, handler, broker, context, request)
+    if fault.drop == REPLY:
+        await fault.removed.wait()
+    if REPLY in (fault.drop, fault.close):
+        raise ProtocolError("injected fault: the request was handled and its response was dropped")
+    return throttle_response(context, response, round(fault.throttle_s * 1000)) if fault.throttle_s else response

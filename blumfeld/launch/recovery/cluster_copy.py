@@ -1,0 +1,154 @@
+"""`recover copy`: turn a copied data directory into an independent cluster that can run alongside the original.
+
+Invariant: only files inside the copy change, and the copy keeps no address at which it would contact the original.
+"""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.metadata.configs import ConfigResourceType
+from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
+from blumfeld.config.addresses import metrics_address
+from blumfeld.config.listeners import parse_listeners
+from blumfeld.config.sources import PLAN
+from blumfeld.launch import kept_settings
+from blumfeld.launch.recovery.rebuild import compensate_for_lost_metadata, require_controller, survey
+from blumfeld.launch.recovery.repair import Repair
+from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
+from blumfeld.launch.resolution import StartOptions, resolve
+from blumfeld.node.errors import StartError
+from blumfeld.node.plan import LOOPBACK, PLAN_FILE
+from blumfeld.node.ports import free_port
+from blumfeld.protocol.primitives import uuid_to_text
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from blumfeld.config.listeners import Endpoint
+    from blumfeld.config.sources import Config
+    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.node.plan import Plan
+
+_LISTENERS = ("listeners", "advertised.listeners")
+_QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
+_METRICS = "blumfeld.metrics.port"
+_ADDRESSES = (*_LISTENERS, *_QUORUM, _METRICS)
+_MAX_PORT = 65_535
+
+
+def plan_copy(
+    nodes: Sequence[StoppedNode],
+    plan: Plan,
+    home: str | None,
+    environment: Mapping[str, str],
+    *,
+    port: int = 0,
+    cluster_id: str | None = None,
+) -> Repair:
+    """Plan the separation of a copy from its original. Raises StartError.
+
+    Args:
+        home: The directory of `plan`, or None for a node whose ports are set by its properties.
+        port: The first broker's new port; 0 picks free ports.
+    """
+    repair = Repair()
+    found = survey(repair, nodes)
+    survivor, draft = found.survivor, found.draft
+    require_controller(survivor)
+    if cluster_id == survivor.cluster_id:
+        raise StartError(f"{cluster_id} is the original's cluster id. Choose another one, or leave out --cluster-id")
+    cluster_id = cluster_id or uuid_to_text(survivor.env.entropy.uuid())
+    add_backups(repair, found.nodes, "before-copy", [] if home is None else [os.path.join(home, PLAN_FILE)])
+    repair.changes.append(f"Change the cluster id from {survivor.cluster_id} to {cluster_id}")
+    repair.steps += [partial(node.set_cluster_id, cluster_id) for node in found.nodes]
+    voters = [node.as_voter(NO_VOTERS) for node in found.nodes]
+    if home is None:
+        repair.next_steps.append(
+            f"Start the node on other ports than the original. If CLUSTER_ID is set, change it to {cluster_id}."
+            f" Add copies of other nodes with `blumfeld recover rejoin --cluster-id {cluster_id}`."
+        )
+    else:
+        plan = _with_new_ports(replace(plan, cluster_id=cluster_id), nodes[0].config, port)
+        voters = [
+            voter._replace(endpoints=(voter.endpoints[0]._replace(port=plan.node(voter.id).controller_port),))
+            for voter in voters
+        ]
+        repair.changes.append(f"Use the port(s) {', '.join(str(node.port) for node in plan.nodes)}")
+        repair.steps.append(partial(_save, plan, home, environment))
+        repair.next_steps.append(f"Start the copy with `blumfeld up --data {home}`.")
+    if not found.is_intact:
+        compensate_for_lost_metadata(repair, draft, found.nodes)
+    for resource, configs in draft.configs.items():
+        for name in _LISTENERS if resource.type == ConfigResourceType.BROKER else ():
+            configs.pop(name, None)
+    lost = draft.base.cluster.brokers
+    add_rewrite(repair, draft, found.nodes, voters=VoterSet(voters), position=found.position, lost=lost)
+    return repair
+
+
+def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
+    """Raise StartError if a node uses a directory outside the copy in `home`."""
+    root = os.path.realpath(home) + os.sep
+    for node in nodes:
+        for path in (*node.log_dirs, node.metadata_directory):
+            if not (os.path.realpath(path) + os.sep).startswith(root):
+                raise StartError(
+                    f"node {node.id} uses {os.path.realpath(path)}, which is outside {home} and may belong to the"
+                    " original. Copy it into the node's directory and remove the setting or link that names it"
+                )
+
+
+def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
+    """Return the plan with new ports. Configured listeners, read from the first node's `config`, are shifted too."""
+    taken = {used_port for node in plan.nodes for used_port in (node.port, node.controller_port)}
+    configured = [name for name in _LISTENERS if config.is_given(name) and config.origin(name) != PLAN]
+
+    def take() -> int:
+        taken.add(found := free_port(LOOPBACK, taken))
+        return found
+
+    wanted = range(port, port + len(plan.nodes)) if port else range(0)
+    if not taken.isdisjoint(wanted):
+        raise StartError(f"--port {port} overlaps the ports of the original. Choose another one, or leave it out")
+    taken.update(wanted)
+    first = port or take()
+    is_consecutive = bool(port or configured)
+    ports = [first + i if is_consecutive or not i else take() for i in range(len(plan.nodes))]
+    nodes = [replace(n, port=p, controller_port=take(), addresses={}) for n, p in zip(plan.nodes, ports, strict=True)]
+    if ports[-1] > _MAX_PORT:
+        raise StartError(f"--port {port} leaves no room for {len(nodes)} brokers. Choose a lower one")
+    listeners = parse_listeners(config)
+    shift = first - (listeners.broker[0].port if listeners.broker else 0)
+
+    def moved(ends: Sequence[Endpoint]) -> str:
+        texts = []
+        for end in ends:
+            is_controller = any(end.name == other.name for other in listeners.controller)
+            new = nodes[0].controller_port if is_controller else end.port and end.port + shift
+            if not 0 <= new <= _MAX_PORT:
+                raise StartError(f"the listener {end} cannot move by {shift}. Choose a --port closer to the original's")
+            texts.append(str(end._replace(port=new)))
+        return ",".join(texts)
+
+    settings = {name: "" for name in _QUORUM if config.is_given(name)}
+    if "listeners" in configured:
+        settings["listeners"] = moved([*listeners.broker, *(listeners.controller[:1] if len(nodes) == 1 else ())])
+    if "advertised.listeners" in configured:
+        settings["advertised.listeners"] = moved(list(listeners.advertised.values()))
+    if (metrics := metrics_address(config)) is not None:
+        settings[_METRICS] = f"{f'[{metrics[0]}]' if ':' in metrics[0] else metrics[0]}:0"
+    kept = kept_settings.without_names(_ADDRESSES, (*plan.settings, *plan.address_settings))
+    values = (*kept, *(f"{name}={value}" for name, value in settings.items()))
+    return replace(plan, nodes=tuple(nodes), settings=values, address_settings=())
+
+
+def _save(plan: Plan, home: str, environment: Mapping[str, str]) -> None:
+    overrides = kept_settings.remaining_overrides(plan, kept_settings.Settings(unset=_ADDRESSES))
+    kept_settings.SavedSettings(kept_settings.NO_SETTINGS, overrides).save()
+    path = os.path.join(home, PLAN_FILE)
+    plan.save(path)
+    resolve(StartOptions(data=home), environment, dry=True).plan.save(path)  # derives each node's addresses

@@ -1,0 +1,141 @@
+"""The open listeners of a broker, which follow the dynamic config `listeners`.
+
+Dynamic configs are in the metadata, so a broker first binds its static listeners and applies the dynamic ones when it
+has caught up. It handles no request before that, so a removed listener never serves again after a restart.
+
+Invariant: one change is applied at a time, and a change that fails leaves the broker running.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+from blumfeld.config.sources import Source
+from blumfeld.config.values import ConfigError
+from blumfeld.node.errors import StartError
+
+if TYPE_CHECKING:
+    from blumfeld.broker.network.listener import Listener
+    from blumfeld.config.listeners import Endpoint
+    from blumfeld.config.sources import Config
+
+_log = logging.getLogger("blumfeld")
+
+
+class BrokerListeners:
+    """The listeners for clients and other brokers.
+
+    Args:
+        static: The broker's configuration without dynamic configs.
+        configured: The listeners of that configuration.
+        open_listener: Binds a listener that holds its requests. Raises StartError and ConfigError.
+        on_changed: Called after a dynamic change has opened or closed listeners.
+    """
+
+    def __init__(
+        self,
+        static: Config,
+        configured: tuple[Endpoint, ...],
+        open_listener: Callable[[Endpoint, Config], Awaitable[Listener]],
+        on_changed: Callable[[], None],
+    ) -> None:
+        self._static = static
+        self._configured = configured
+        self._open_listener = open_listener
+        self._on_changed = on_changed
+        self._open: dict[Endpoint, Listener] = {}
+        self.serving: list[Listener] = []
+        """The open listeners in the configured order. The list is updated in place."""
+        self._config = static
+        self._desired = configured
+        self._follows = False
+        self._is_serving = False
+        self._task: asyncio.Task[None] | None = None
+
+    @property
+    def bound(self) -> list[Endpoint]:
+        """The open listeners with the ports that they are bound to."""
+        return [endpoint._replace(port=listener.port) for endpoint, listener in self._open.items()]
+
+    async def start(self) -> None:
+        """Bind the static listeners. Raises StartError and ConfigError."""
+        for endpoint in self._configured:
+            await self._add(endpoint, self._static)
+
+    async def follow(self) -> None:
+        """Apply the dynamic listeners now, and from now on whenever they change."""
+        self._follows = True
+        self._schedule()
+        if self._task is not None:
+            await self._task
+
+    def serve(self) -> None:
+        """Start handling requests on all listeners."""
+        self._is_serving = True
+        for listener in self.serving:
+            listener.serve()
+
+    def configure(self, config: Config) -> None:
+        """Update the listeners for a new broker configuration, including dynamic configs."""
+        previous, self._config = self._config, config
+        names = ("listeners", "listener.security.protocol.map")
+        if all(config[name] == previous[name] for name in names):
+            return
+        self._desired = self._configured
+        if any(setting.source is not Source.STATIC_BROKER for name in names for setting in config.settings(name)):
+            from blumfeld.broker.dynamic_config.listener_changes import dynamic_listeners
+
+            try:
+                self._desired = dynamic_listeners(self._static, config).broker
+            except ConfigError as error:
+                _log.warning("Using the static listeners. Correct or delete this dynamic config: %s", error)
+        self._schedule()
+
+    async def stop(self) -> None:
+        """Close all listeners."""
+        self._follows = False
+        if self._task is not None:
+            await asyncio.wait([self._task])
+        for listener in reversed(self.serving):
+            await listener.stop()
+
+    def _schedule(self) -> None:
+        is_idle = self._task is None or self._task.done()
+        if self._follows and is_idle and self._desired != tuple(self._open):
+            self._task = asyncio.get_running_loop().create_task(self._apply_changes())
+
+    async def _apply_changes(self) -> None:
+        applied = None
+        while self._follows and applied != self._desired:
+            applied = self._desired
+            await self._apply(applied)
+            self._on_changed()
+
+    async def _apply(self, desired: tuple[Endpoint, ...]) -> None:
+        closed = {endpoint.name: endpoint for endpoint in self._open if endpoint not in desired}
+        for endpoint in closed.values():
+            await self._open[endpoint].stop()
+            self.serving.remove(self._open.pop(endpoint))
+        for endpoint in desired:
+            if endpoint not in self._open and not await self._try_add(endpoint) and endpoint.name in closed:
+                await self._try_add(closed[endpoint.name])  # the previous address is better than none
+        order = [endpoint.name for endpoint in desired]
+        self._open = dict(sorted(self._open.items(), key=lambda item: order.index(item[0].name)))
+        self.serving[:] = self._open.values()
+
+    async def _try_add(self, endpoint: Endpoint) -> bool:
+        try:
+            await self._add(endpoint, self._config)
+        except (StartError, ConfigError) as error:
+            _log.error("Cannot open the listener %s of the dynamic config `listeners`: %s", endpoint, error)
+            return False
+        return True
+
+    async def _add(self, endpoint: Endpoint, config: Config) -> None:
+        listener = self._open[endpoint] = await self._open_listener(endpoint, config)
+        self.serving.append(listener)
+        if self._is_serving:
+            listener.serve()

@@ -1,0 +1,212 @@
+"""The security configuration of a local cluster: broker properties and matching client configuration files.
+
+The files are in a directory that only its owner can read: `guard/` in the data directory, or a temporary directory. The
+users, TLS, OAuth and ACL modules each add their settings to a `ClusterSecurity` before the node properties are resolved. It is
+then saved, and every process that starts a node of the plan reads it.
+
+The client listener of a secured cluster is named CLIENTS. Nodes connect to each other on a loopback listener named
+INTERNAL and authenticate with a shared secret.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from secrets import token_urlsafe
+from typing import Final
+
+from blumfeld.node.private_files import write_privately
+from blumfeld.security.sasl.jaas import format_login_module
+from blumfeld.security.sasl.plain import MODULE_CLASS
+
+NODE_FILE: Final = "nodes.json"
+NODES: Final = "nodes"
+"""The user name with which nodes authenticate to each other."""
+NODES_SECRET: Final = "nodes-secret"  # noqa: S105  a file name, not a secret
+SECURED_LISTENERS: Final = frozenset({"CLIENTS", "INTERNAL"})
+"""The broker listener names of a secured cluster."""
+JAVA, LIBRDKAFKA, PYTHON = "java.properties", "librdkafka.properties", "kafka_python.py"
+_PROTOCOLS: Final = {
+    (False, False): "PLAINTEXT",
+    (False, True): "SSL",
+    (True, False): "SASL_PLAINTEXT",
+    (True, True): "SASL_SSL",
+}
+_LOOPBACK: Final = "127.0.0.1"
+
+
+@dataclass(slots=True)
+class ClusterSecurity:
+    """The accumulated security settings of a cluster.
+
+    Attributes:
+        mechanisms: The enabled SASL mechanisms. The client configuration files use the first one.
+        nodes: Broker properties for all nodes.
+        files: The contents of additional files, by file name.
+        java: Settings for Java clients.
+        librdkafka: Settings for librdkafka clients.
+        python_code: Python source that the expressions in `python` depend on.
+    """
+
+    directory: str
+    is_temporary: bool = False
+    mechanisms: list[str] = field(default_factory=list)
+    is_encrypted: bool = False
+    nodes: dict[str, str] = field(default_factory=dict)
+    files: dict[str, str] = field(default_factory=dict)
+    java: dict[str, str] = field(default_factory=dict)
+    librdkafka: dict[str, str] = field(default_factory=dict)
+    python: dict[str, str] = field(default_factory=dict)
+    """Settings for kafka-python. The values are Python expressions."""
+    python_code: str = ""
+
+    def __post_init__(self) -> None:
+        self.files[NODES_SECRET] = (self.read_saved(NODES_SECRET) or token_urlsafe(24)).strip()
+
+    @classmethod
+    def for_data(cls, data: str | None) -> ClusterSecurity:
+        """Create the settings for the cluster in `data`, or in a temporary directory if `data` is None."""
+        if data is None:
+            return cls(tempfile.mkdtemp(prefix="blumfeld-"), is_temporary=True)
+        return cls(os.path.join(os.path.abspath(data), "guard"))
+
+    def __enter__(self) -> ClusterSecurity:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self.is_temporary:
+            shutil.rmtree(self.directory, ignore_errors=True)
+
+    def path(self, name: str) -> str:
+        """Return the path of a file in the security directory."""
+        return os.path.join(self.directory, name)
+
+    def read_saved(self, name: str) -> str | None:
+        """Return the content of a file saved by an earlier start, or None if it does not exist."""
+        try:
+            return Path(self.path(name)).read_text()
+        except FileNotFoundError:
+            return None
+
+    @property
+    def protocol(self) -> str:
+        """The security protocol of the client listener."""
+        return _PROTOCOLS[bool(self.mechanisms), self.is_encrypted]
+
+    @property
+    def node_properties(self) -> dict[str, str]:
+        """The security properties for every node."""
+        protocols = f"CLIENTS:{self.protocol},INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
+        mechanisms = {"sasl.enabled.mechanisms": ",".join(self.mechanisms)} if self.mechanisms else {}
+        return {
+            "listener.security.protocol.map": protocols,
+            **mechanisms,
+            **self._inter_node_properties(),
+            **self.nodes,
+        }
+
+    def _inter_node_properties(self) -> dict[str, str]:
+        """Return the SASL/PLAIN properties with which nodes authenticate to each other using the shared secret."""
+        secret = self.files[NODES_SECRET]
+        module = format_login_module(
+            MODULE_CLASS, [("username", NODES), ("password", secret), (f"user_{NODES}", secret)]
+        )
+        own = {"sasl.enabled.mechanisms": "PLAIN", "plain.sasl.jaas.config": module}
+        return {
+            "sasl.mechanism.inter.broker.protocol": "PLAIN",
+            "sasl.mechanism.controller.protocol": "PLAIN",
+            **{
+                f"listener.name.{listener}.{name}": text
+                for listener in ("internal", "controller")
+                for name, text in own.items()
+            },
+        }
+
+    @property
+    def client_files(self) -> dict[str, str]:
+        """The paths of the client configuration files, by client type."""
+        names = {"java": JAVA, "librdkafka": LIBRDKAFKA, "python": PYTHON}
+        return {kind: self.path(name) for kind, name in names.items()}
+
+    def save(self) -> None:
+        """Write the node properties and the client configuration files. Raises OSError."""
+        os.makedirs(self.directory, mode=0o700, exist_ok=True)
+        os.chmod(self.directory, 0o700)
+        write_privately(self.path(NODE_FILE), json.dumps(self.node_properties, indent=2))
+        for name, text in self.files.items():
+            write_privately(self.path(name), text)
+        common = {"security.protocol": self.protocol}
+        if self.mechanisms:
+            common["sasl.mechanism"] = self.mechanisms[0]
+        write_privately(self.path(JAVA), _lines({**common, **self.java}))
+        write_privately(self.path(LIBRDKAFKA), _lines({**common, **self.librdkafka}))
+        python = {name.replace(".", "_"): repr(value) for name, value in common.items()} | self.python
+        settings = "".join(f"    {name!r}: {expression},\n" for name, expression in python.items())
+        header = (
+            '"""Security settings for kafka-python: KafkaConsumer("topic", bootstrap_servers="…", **SETTINGS)."""\n'
+        )
+        write_privately(self.path(PYTHON), f"{header}{self.python_code}\nSETTINGS = {{\n{settings}}}\n")
+
+
+def _lines(properties: Mapping[str, str]) -> str:
+    return "".join(f"{name}={value}\n" for name, value in properties.items())
+
+
+def read_node_properties(directory: str) -> dict[str, str]:
+    """Return the node properties saved in a security directory. Raises OSError."""
+    found: dict[str, str] = json.loads(Path(directory, NODE_FILE).read_text())
+    return found
+
+
+def secured_listeners(host: str, port: int, controller: str, *, alone: bool) -> dict[str, str]:
+    """Return the listener properties of a secured node. `controller` is `,NAME://host:port` or empty."""
+    internal = "" if alone else f",INTERNAL://{_LOOPBACK}:0"
+    return {
+        "listeners": f"CLIENTS://{host}:{port}{internal}{controller}",
+        "inter.broker.listener.name": "CLIENTS" if alone else "INTERNAL",
+    }
+
+
+# Lookup of a running cluster's security directory by broker port.
+
+
+def _runtime_directory() -> Path:
+    """Return the current user's private runtime directory, creating it if needed. Raises OSError."""
+    base = os.environ.get("XDG_RUNTIME_DIR")
+    user = getattr(os, "getuid", lambda: 0)()
+    path = Path(base if base and os.path.isdir(base) else tempfile.gettempdir(), f"blumfeld-{user}")
+    path.mkdir(mode=0o700, exist_ok=True)
+    found = path.lstat()
+    if path.is_symlink() or (os.name == "posix" and (found.st_uid != user or found.st_mode & 0o077)):
+        raise PermissionError(13, "The directory is owned by or accessible to another user", str(path))
+    return path
+
+
+class PortRegistration:
+    """A context manager that publishes a running cluster's security directory by port, for `blumfeld token`."""
+
+    def __init__(self, directory: str, ports: list[int]) -> None:
+        self._directory = directory
+        self._paths = [_runtime_directory() / str(port) for port in ports]
+
+    def __enter__(self) -> PortRegistration:
+        for path in self._paths:
+            path.write_text(self._directory)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for path in self._paths:
+            path.unlink(missing_ok=True)
+
+
+def security_directory_for_port(port: int) -> str | None:
+    """Return the security directory of the local cluster that has a broker on `port`, or None. Raises OSError."""
+    try:
+        return (_runtime_directory() / str(port)).read_text()
+    except FileNotFoundError:
+        return None

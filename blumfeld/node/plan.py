@@ -1,0 +1,347 @@
+"""The plan of a local cluster: its nodes with their ports, IDs and directories.
+
+The plan is saved in `DIR/cluster.json`, so that the same directory always starts with the same cluster ID, directory
+IDs and ports. With first port P, broker i (1 to N) listens on port P+i-1, or on a free port if P is 0, and stores its
+files in `DIR/i`. Every node is both a broker and a controller.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any
+
+from blumfeld.config.listeners import parse_listeners
+from blumfeld.config.values import ConfigError
+from blumfeld.env.disk import DiskBusy, RealDisk, make_durable_directories
+from blumfeld.env.entropy import SystemEntropy
+from blumfeld.node.ports import free_port, is_free
+from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
+from blumfeld.storage.directories.checkpoint import LOCK, META_PROPERTIES, decode_properties
+
+if TYPE_CHECKING:
+    from blumfeld.config.sources import Config
+
+PLAN_FILE = "cluster.json"
+FORMATTED_MARKER_SUFFIX = ".begun"
+"""The suffix of a marker file, such as `DIR/3.begun`, that records that a node's directory was once formatted.
+
+If that directory is lost, the node's earlier votes are lost too, so it must not return as the same voter.
+"""
+LOOPBACK = "127.0.0.1"
+HIGHEST_PORT = 65_535
+
+
+CLUSTER_ID_RULE = "printable ASCII characters without spaces or backslashes"
+
+
+def is_cluster_id(text: str) -> bool:
+    """Return whether `text` can be stored unescaped in `meta.properties`. Kafka also accepts IDs that are not UUIDs."""
+    return text.isascii() and text.isprintable() and not set(text) & {" ", "\\"}
+
+
+class PlanError(ValueError):
+    """The requested cluster is inconsistent or conflicts with the data directory. The message states the fix."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodePlan:
+    """The ID, addresses and directory of one planned node."""
+
+    id: int
+    host: str
+    port: int
+    controller_port: int
+    directory_id: bytes
+    directory: str | None
+    """The node's log directory, or None if its data is in memory."""
+    addresses: Mapping[str, str] = field(default_factory=dict)
+    """The node's listener properties, if listeners were configured. Otherwise `host` and `port` apply."""
+    joins: bool = False
+    """Whether the node was added to an existing cluster: it joins the quorum instead of being an initial voter."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The nodes and shared settings of a cluster."""
+
+    cluster_id: str
+    profile: str
+    settings: tuple[str, ...]
+    """The `--set` settings for all nodes, as `name=value` strings."""
+    nodes: tuple[NodePlan, ...]
+    config_file: str | None = None
+    """The path of the properties file for all nodes."""
+    guard: str | None = None
+    """The directory of the cluster's security files (see `Guard`), or None if the cluster is not secured."""
+    is_temporary: bool = False
+    """Whether the data is temporary and is therefore not fsynced. It survives a killed process but not a power failure.
+    """
+    address_settings: tuple[str, ...] = ()
+    """The `--set` settings from which the nodes' `addresses` were derived, kept for the next start."""
+    allows_control: bool = True
+    """False if the latest start did not request a control port, so that a saved profile or file cannot open one."""
+
+    @classmethod
+    def create(
+        cls,
+        *,
+        brokers: int | None = None,
+        port: int = 0,
+        data: str | None = None,
+        host: str = LOOPBACK,
+        profile: str = "dev",
+        settings: tuple[str, ...] = (),
+        cluster_id: str | None = None,
+        node_id: int = 1,
+        grow: bool = False,
+        pick: Callable[[str, set[int]], int] = free_port,
+    ) -> Plan:
+        """Create a plan, or load the one saved in `data` and apply the given profile and settings.
+
+        `node_id` is the ID of the first node. `grow` adds nodes to a saved plan until it has `brokers` nodes. `pick`
+        returns a free port.
+
+        Raises PlanError if `data` holds a cluster of another size or ID, and OSError if no port is free.
+        """
+        if data is not None and os.path.exists(os.path.join(data, PLAN_FILE)):
+            saved = cls.load(os.path.join(data, PLAN_FILE))
+            is_larger = brokers is not None and brokers > len(saved.nodes)
+            if brokers is not None and brokers != len(saved.nodes) and not (grow and is_larger):
+                hint = "add --grow to add brokers, " if is_larger else ""
+                raise PlanError(
+                    f"{data} holds a cluster of {len(saved.nodes)} broker(s), not {brokers}: omit --brokers, "
+                    f"{hint}or choose another --data"
+                )
+            if cluster_id not in (None, saved.cluster_id):
+                raise PlanError(f"{data} holds the cluster {saved.cluster_id}, not {cluster_id}: choose another --data")
+            nodes = tuple(
+                replace(n, port=port + i if port else n.port, addresses={}) for i, n in enumerate(saved.nodes)
+            )
+            while len(nodes) < (brokers or 0):
+                nodes += (_added_node(nodes, data, pick),)
+            return replace(
+                saved, profile=profile, settings=settings, nodes=nodes, address_settings=(), allows_control=True
+            )
+        entropy = SystemEntropy()
+        count = brokers or 1
+        taken: set[int] = {port + i for i in range(count)} if port else set()
+
+        def take(host: str) -> int:
+            taken.add(found := pick(host, taken))
+            return found
+
+        planned = []
+        for number in range(count):
+            own_id = str(node_id + number)
+            directory = None if data is None else os.path.join(os.path.abspath(data), own_id)
+            client_port = port + number if port else take(host)
+            planned.append(NodePlan(int(own_id), host, client_port, take(LOOPBACK), entropy.uuid(), directory))
+        return cls(cluster_id or uuid_to_text(entropy.uuid()), profile, settings, tuple(planned))
+
+    @classmethod
+    def load(cls, path: str) -> Plan:
+        """Read a plan file. Raises PlanError if it is invalid, and OSError if it cannot be read."""
+        try:
+            with open(path, encoding="utf-8") as file:
+                return cls._read(json.load(file), os.path.dirname(os.path.abspath(path)))
+        except (ValueError, KeyError, TypeError) as error:
+            raise PlanError(
+                f"{path} is not a valid cluster plan ({type(error).__name__}: {error}). Restore it from a "
+                "backup, or choose another --data"
+            ) from error
+
+    @classmethod
+    def _read(cls, found: dict[str, Any], home: str) -> Plan:
+        nodes = tuple(
+            NodePlan(
+                id=int(node["id"]),
+                host=str(node["host"]),
+                port=int(node["port"]),
+                controller_port=int(node["controller_port"]),
+                directory_id=uuid_from_text(node["directory_id"]),
+                directory=os.path.join(home, str(node["id"])) if found["durable"] else None,
+                addresses={str(name): str(value) for name, value in node.get("addresses", {}).items()},
+                joins=bool(node.get("joins")),
+            )
+            for node in found["nodes"]
+        )
+        if not nodes:
+            raise ValueError("the plan has no nodes")
+        config_file = found.get("config_file")
+        return cls(
+            str(found["cluster_id"]),
+            str(found["profile"]),
+            tuple(map(str, found["settings"])),
+            nodes,
+            None if config_file is None else str(config_file),
+            os.path.join(home, found["guard"]) if found.get("guard") else None,
+            bool(found.get("temporary")),
+            tuple(map(str, found.get("address_settings", ()))),
+            bool(found.get("control", True)),
+        )
+
+    @classmethod
+    def configured(cls, config: Config, cluster_id: str | None, profile: str, new_id: str | None = None) -> Plan:
+        """Create the plan of a single node whose ID, listeners, directories and quorum come from its properties.
+
+        `new_id` is the cluster ID to use if neither `cluster_id` nor the log directory provides one. Raises ConfigError
+        if the listeners are inconsistent or the cluster ID is invalid.
+        """
+        for given in (cluster_id, new_id):
+            if given is not None and not is_cluster_id(given):
+                raise ConfigError("cluster ID", given, "CLUSTER_ID", CLUSTER_ID_RULE)
+        entropy = SystemEntropy()
+        listeners = parse_listeners(config)
+        client = listeners.broker[0] if listeners.broker else None
+        directory = config.log_dirs[0] if config.keeps_data else None
+        node = NodePlan(
+            id=config.node_id if config.node_id is not None else 1,
+            host=client.host if client else LOOPBACK,
+            port=client.port if client else 0,
+            controller_port=listeners.controller[0].port if listeners.controller else 0,
+            directory_id=entropy.uuid(),
+            directory=directory,
+        )
+        stored_id = None if directory is None else stored_cluster_id(directory)
+        return cls(cluster_id or stored_id or new_id or uuid_to_text(entropy.uuid()), profile, (), (node,))
+
+    def save(self, path: str) -> None:
+        """Write the plan file atomically. It is durable on return, unless the plan is temporary."""
+        text = {
+            "cluster_id": self.cluster_id,
+            "profile": self.profile,
+            "settings": list(self.settings),
+            **({"config_file": self.config_file} if self.config_file else {}),
+            **({"guard": self._relative_security_path(path)} if self.guard else {}),
+            **({"temporary": True} if self.is_temporary else {}),
+            **({"address_settings": list(self.address_settings)} if self.address_settings else {}),
+            **({} if self.allows_control else {"control": False}),
+            "durable": all(node.directory is not None for node in self.nodes),
+            "nodes": [
+                {
+                    "id": node.id,
+                    "host": node.host,
+                    "port": node.port,
+                    "controller_port": node.controller_port,
+                    "directory_id": uuid_to_text(node.directory_id),
+                    **({"addresses": dict(node.addresses)} if node.addresses else {}),
+                    **({"joins": True} if node.joins else {}),
+                }
+                for node in self.nodes
+            ],
+        }
+        from blumfeld.node.private_files import write_privately
+
+        disk, path = self.disk, os.path.abspath(path)
+        make_durable_directories(disk, os.path.dirname(path))
+        write_privately(path, json.dumps(text, indent=2), sync=not self.is_temporary)  # settings may contain passwords
+        if not any(node.directory is not None and is_log_directory(node.directory) for node in self.nodes):
+            for node in self.nodes:  # no node has data, so the cluster starts afresh
+                with suppress(FileNotFoundError):
+                    os.remove(os.path.join(os.path.dirname(path), f"{node.id}{FORMATTED_MARKER_SUFFIX}"))
+        disk.sync_directory(os.path.dirname(path))
+
+    @property
+    def disk(self) -> RealDisk:
+        """The disk for the cluster's files. It skips fsync if the plan is temporary."""
+        if not self.is_temporary:
+            return RealDisk()
+        from blumfeld.env.no_sync_disk import NoSyncDisk
+
+        return NoSyncDisk()
+
+    def _relative_security_path(self, path: str) -> str:
+        """Return the security directory, as a relative path if it is inside the data directory, which can be moved."""
+        assert self.guard is not None
+        home = os.path.dirname(os.path.abspath(path))
+        return os.path.relpath(self.guard, home) if self.guard.startswith(home + os.sep) else self.guard
+
+    def save_in(self, data: str) -> None:
+        """Save the plan in `data`. Raises PlanError if one of its nodes is running, and OSError."""
+        for node in self.nodes:
+            lock = None if node.directory is None else os.path.join(node.directory, LOCK)
+            if lock is None or not os.path.exists(lock):
+                continue
+            try:
+                RealDisk().lock(lock).release()
+            except DiskBusy:
+                raise PlanError(
+                    f"Broker {node.id} of {data} is already running ({lock} is locked). Stop it first, or "
+                    "choose another --data"
+                ) from None
+        self.save(os.path.join(data, PLAN_FILE))
+
+    def node(self, node_id: int) -> NodePlan:
+        """Return the node with the ID `node_id`. Raises PlanError if there is none."""
+        for node in self.nodes:
+            if node.id == node_id:
+                return node
+        raise PlanError(f"Broker {node_id} does not exist: this cluster has brokers 1 to {len(self.nodes)}")
+
+    def properties(self, node_id: int) -> dict[str, str | list[str]]:
+        """Return the default broker properties that the plan provides for one node."""
+        node = self.node(node_id)
+        factor = str(min(3, len(self.nodes)))
+        host = f"[{node.host}]" if ":" in node.host else node.host
+        # A quorum of one needs no controller listener, because no other node connects to it.
+        controller = f",CONTROLLER://{LOOPBACK}:{node.controller_port}" if len(self.nodes) > 1 else ""
+        properties: dict[str, str | list[str]] = {
+            "node.id": str(node.id),
+            "process.roles": "broker,controller",
+            "listeners": f"PLAINTEXT://{host}:{node.port}" + controller,
+            "offsets.topic.replication.factor": factor,
+            "transaction.state.log.replication.factor": factor,
+            "default.replication.factor": factor,
+        }
+        if self.guard is not None:
+            from blumfeld.node.cluster_security import secured_listeners
+
+            properties |= secured_listeners(host, node.port, controller, alone=len(self.nodes) == 1)
+        if controller:
+            properties["controller.listener.names"] = "CONTROLLER"
+        if node.directory is not None:
+            properties["log.dirs"] = [node.directory]
+        return properties
+
+
+def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set[int]], int]) -> NodePlan:
+    """Plan one more node for an existing cluster, on the next port if that is free."""
+    taken = {port for node in nodes for port in (node.port, node.controller_port)}
+    node_id, host, port = max(node.id for node in nodes) + 1, nodes[0].host, nodes[0].port + len(nodes)
+    if port in taken or port > HIGHEST_PORT or not is_free(host, port):
+        port = pick(host, taken)
+    directory = os.path.join(os.path.abspath(data), str(node_id))
+    return NodePlan(node_id, host, port, pick(LOOPBACK, {*taken, port}), SystemEntropy().uuid(), directory, joins=True)
+
+
+def stored_cluster_id(directory: str) -> str | None:
+    """Return the cluster ID in a log directory's `meta.properties`, or None if the directory is not formatted."""
+    try:
+        with open(os.path.join(directory, META_PROPERTIES), "rb") as file:
+            return decode_properties(file.read()).get("cluster.id")
+    except FileNotFoundError:
+        return None
+
+
+def is_cluster_directory(data: str) -> bool:
+    """Return whether `data` is a cluster directory, which has a plan file and a subdirectory for each node."""
+    return os.path.exists(os.path.join(data, PLAN_FILE))
+
+
+def is_log_directory(path: str) -> bool:
+    """Return whether `path` is a formatted log directory."""
+    return os.path.exists(os.path.join(path, META_PROPERTIES))
+
+
+def has_security_files(data: str | None) -> bool:
+    """Return whether the cluster in `data` was started with authentication or TLS, which then stays enabled."""
+    return data is not None and os.path.exists(os.path.join(data, "guard", "nodes.json"))
+
+
+def holds_data(path: str) -> bool:
+    """Return whether `path` is a cluster directory or a formatted log directory."""
+    return is_cluster_directory(path) or is_log_directory(path)

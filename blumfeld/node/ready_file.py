@@ -1,0 +1,126 @@
+"""The ready file: a JSON file that signals that clients can produce and join groups.
+
+The file is written atomically and removed on shutdown. It has these keys:
+
+- `bootstrap_servers`, `cluster_id`, `pid` (of the started command) and `ready_ms`.
+- `brokers` and `controllers` (controller-only nodes): lists of objects with `id`, `pid`, `host` and `port`, and `"tls":
+  true` if the node's first listener uses TLS.
+- `clients`, for a secured cluster: the paths of client configuration files, such as `{"java": path}`.
+- `control` and `metrics`, if enabled: each node's URL, by node ID. With `control`, only the owner can read the file.
+- `console`, with `up --console`: the URL of the web console.
+
+Only a killed process leaves the file behind. The file is stale if no process has that `pid`, or if that process started
+after `ready_ms`. The next start removes it first.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from typing import Any
+
+DATA_READY_FILE = "ready.json"
+"""The name of the ready file that a node with a control port writes in its log directory, for `--data` lookups."""
+BANNER_MARKER = "  ready in "
+"""A substring of the startup banner, which a node prints before it writes the ready file."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReadyBroker:
+    """The entry of one running node in the ready file."""
+
+    id: int
+    pid: int
+    host: str
+    port: int
+    tls: bool = False
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the node's JSON object for the ready file."""
+        return {name: value for name, value in asdict(self).items() if name != "tls" or value}
+
+    @property
+    def address(self) -> str:
+        """The node's address as `host:port`."""
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True, slots=True)
+class Ready:
+    """The content of a ready file."""
+
+    cluster_id: str
+    brokers: tuple[ReadyBroker, ...]
+    pid: int = field(default_factory=os.getpid)
+    ready_ms: int = field(default_factory=lambda: time.time_ns() // 1_000_000)
+    controllers: tuple[ReadyBroker, ...] = ()
+    clients: Mapping[str, str] = field(default_factory=dict)
+    """The paths of the client configuration files by client type. Empty if the cluster is not secured."""
+    control: Mapping[str, str] = field(default_factory=dict)
+    """The control port URLs, by node ID."""
+    console: str = ""
+    """The URL of the web console, or an empty string."""
+    metrics: Mapping[str, str] = field(default_factory=dict)
+    """The URLs of the Prometheus endpoints, by node ID."""
+
+    @property
+    def bootstrap_servers(self) -> str:
+        return ",".join(broker.address for broker in self.brokers)
+
+    def write(self, path: str) -> None:
+        """Write the ready file to `path` atomically."""
+        content = {
+            "bootstrap_servers": self.bootstrap_servers,
+            "cluster_id": self.cluster_id,
+            "brokers": [broker.as_dict() for broker in self.brokers],
+            "controllers": [controller.as_dict() for controller in self.controllers],
+            "pid": self.pid,
+            "ready_ms": self.ready_ms,
+            **({"clients": dict(self.clients)} if self.clients else {}),
+            **({"control": dict(self.control)} if self.control else {}),
+            **({"console": self.console} if self.console else {}),
+            **({"metrics": dict(self.metrics)} if self.metrics else {}),
+        }
+        text = json.dumps(content)
+        if self.control:  # control URLs may contain a secret
+            from blumfeld.node.private_files import write_privately
+
+            write_privately(path, text)
+            return
+        partial = f"{path}.part"
+        try:
+            with open(partial, "w", encoding="utf-8") as file:
+                file.write(f"{text}\n")
+        except OSError as error:  # a failed write does not name its file
+            raise OSError(error.errno, error.strerror, error.filename or path) from error
+        os.replace(partial, path)
+
+    def remove_if_unchanged(self, path: str) -> None:
+        """Remove the ready file at `path`, unless another process has overwritten it."""
+        with suppress(OSError, ValueError, KeyError, TypeError):
+            if Ready.read(path) == self:
+                os.remove(path)
+
+    @staticmethod
+    def remove_stale(path: str) -> None:
+        """Remove a ready file that an earlier run left at `path`."""
+        with suppress(FileNotFoundError):
+            os.remove(path)
+
+    @classmethod
+    def read(cls, path: str) -> Ready | None:
+        """Read the ready file at `path`, or return None if it does not exist."""
+        try:
+            with open(path, encoding="utf-8") as file:
+                found: dict[str, Any] = json.load(file)
+        except FileNotFoundError:
+            return None
+        brokers = tuple(ReadyBroker(**broker) for broker in found["brokers"])
+        controllers = tuple(ReadyBroker(**controller) for controller in found.get("controllers", ()))
+        pid, ready_ms, clients = found.get("pid", 0), found.get("ready_ms", 0), found.get("clients", {})
+        ports = found.get("control", {}), found.get("console", ""), found.get("metrics", {})
+        return cls(found["cluster_id"], brokers, pid, ready_ms, controllers, clients, *ports)

@@ -1,0 +1,83 @@
+"""Describe a cluster's recent records, groups and client requests for the report of a failed test."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.client.consumer.consumer import EARLIEST
+from blumfeld.client.errors import ClientError
+from blumfeld.testing.assertions import format_record
+from blumfeld.testing.control_client import ControlError
+
+if TYPE_CHECKING:
+    from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.kafka import Kafka
+
+TIME_LIMIT_S: Final = 3.0
+"""The time limit for collecting the report, because the cluster itself may be the cause of the failure."""
+MAX_TOPICS: Final = 10
+MAX_RECORDS: Final = 5
+MAX_GROUPS: Final = 10
+MAX_REQUESTS: Final = 20
+
+
+def describe(kafka: Kafka, cluster: Cluster | None) -> str:
+    """Describe the cluster's state within a few seconds. `cluster` is None for an external cluster."""
+    lines = [kafka.bootstrap_servers]
+    for broker in cluster.brokers.values() if cluster else ():
+        if not broker.is_running:
+            lines += [f"broker {broker.id} is not running; its last log lines:", broker.process.tail(5)]
+    deadline = time.monotonic() + TIME_LIMIT_S
+    with kafka.with_timeout(timeout_s=TIME_LIMIT_S / 4) as client:
+        try:
+            names = client.topics()
+            topics = names if cluster else kafka.created_topics()  # an external cluster may have unrelated topics
+            for part in (_records(client, topics), _groups(client)):
+                for line in part:
+                    lines.append(line)
+                    if time.monotonic() > deadline:
+                        raise TimeoutError("report truncated at its time limit")
+        except (ClientError, TimeoutError) as error:
+            lines.append(f"… {error}")
+    if cluster is not None and cluster._logs_requests:
+        lines += _requests(cluster)
+    return "\n".join(lines)
+
+
+def _records(kafka: Kafka, topics: list[str]) -> Iterator[str]:
+    for topic in topics[:MAX_TOPICS]:
+        ends = kafka.offsets(topic)
+        yield f"{topic}: end offsets {ends}"
+        for partition, end in ends.items():
+            if end:
+                start = max(end - MAX_RECORDS, kafka.offsets(topic, EARLIEST)[partition])
+                yield from (
+                    f"  {format_record(record)}" for record in kafka.consume(topic, partition=partition, offset=start)
+                )
+    if len(topics) > MAX_TOPICS:
+        yield f"and {len(topics) - MAX_TOPICS} more topics"
+
+
+def _groups(kafka: Kafka) -> Iterator[str]:
+    found = sorted(kafka.groups(), key=lambda group: -group.members)
+    for group in found[:MAX_GROUPS]:
+        yield f"group {group.group_id}: {group.state}, {group.members} member(s), lag {group.lag}"
+    if len(found) > MAX_GROUPS:
+        yield f"and {len(found) - MAX_GROUPS} more groups"
+
+
+def _requests(cluster: Cluster) -> Iterable[str]:
+    try:
+        found = cluster.requests()
+    except (ControlError, RuntimeError) as error:
+        return [f"requests: {error}"]
+    if not found:
+        return ["no client requests, apart from the test kit's own"]
+    lines = []
+    for request in found[-MAX_REQUESTS:]:
+        summary = f"{request.api} {request.topics or ''}".rstrip()
+        outcome = ", ".join(request.errors) or ("no response yet" if request.took_ms is None else "ok")
+        lines.append(f"  {request.at:%H:%M:%S.%f} {request.client_id} → {request.broker}: {summary}: {outcome}")
+    return [f"the last {len(lines)} of {len(found)} requests:", *lines]

@@ -1,0 +1,90 @@
+"""Tests `blumfeld doctor` against reachable brokers and common connection problems."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from click.testing import CliRunner
+
+from blumfeld.cli.diagnosis import Diagnosis, Finding
+from blumfeld.cli.main import cli
+from blumfeld.env.environment import Env
+from blumfeld.env.net import RealNetwork
+from blumfeld.node.ports import free_port
+from blumfeld.testing import Cluster
+from tests.cli.test_connection_errors import fake_server
+from tests.launch.fake_names import KnownNames
+
+HOST = "127.0.0.1"
+
+
+def run_doctor(*words: str, healthy: bool = False) -> dict[str, dict[str, Any]]:
+    """Run `blumfeld doctor` and return the last finding of each check."""
+    done = CliRunner().invoke(cli, ["doctor", *words, "--json"])
+    assert done.exit_code == (0 if healthy else 1), done.output
+    return {finding["check"]: finding for finding in json.loads(done.stdout)}
+
+
+def test_reachable_broker_passes_all_checks(kafka_broker: Cluster) -> None:
+    port = kafka_broker.broker.port
+    found = run_doctor(f"PLAINTEXT://localhost:{port}", healthy=True)
+    assert list(found) == ["name", "port", "protocol", "versions", "cluster", "broker"]
+    assert all(finding["ok"] for finding in found.values())
+    assert "feature level of Apache Kafka 4.3" in found["versions"]["found"]
+    text = CliRunner().invoke(cli, ["doctor", f"{HOST}:{port}"]).output
+    assert f"ok      {HOST}:{port}  broker 1 is reachable" in text
+    assert "blumfeld-doctor" not in "".join(kafka_broker.logs)
+
+
+def test_required_security_settings_are_reported(tmp_path: Path) -> None:
+    with Cluster(user="alice:secret", tls=True) as cluster:
+        server = cluster.bootstrap_servers
+        found = run_doctor(server)
+        assert "clients authenticate with SCRAM-SHA-512" in found["protocol"]["found"]
+        assert "security.protocol=SASL_SSL, sasl.mechanism=SCRAM-SHA-512" in found["protocol"]["cure"]
+        assert "blumfeld-doctor" not in "".join(cluster.logs)
+        settings = tmp_path / "client.properties"
+        lines = [f"{name}={value}\n" for name, value in cluster.clients.java.items()]
+        settings.write_text("".join(lines))
+        found = run_doctor(server, "--command-config", str(settings), healthy=True)
+        assert {"login", "broker"} <= found.keys()
+        settings.write_text("".join(lines).replace("secret", "forgotten"))
+        found = run_doctor(server, "--command-config", str(settings))
+        assert "rejects the client" in found["login"]["found"]
+        assert "security.protocol is correct" in found["login"]["cure"]
+        settings.write_text("security.protocol=PLAINTEXT\n")
+        found = run_doctor(server, "--command-config", str(settings))
+        assert "set security.protocol=SASL_SSL" in found["login"]["cure"]
+
+
+def test_unreachable_advertised_address_is_reported() -> None:
+    port = free_port(HOST)
+    lost = free_port(HOST, {port})
+    listeners = {
+        "listeners": f"PLAINTEXT://{HOST}:{port}",
+        "advertised.listeners": f"PLAINTEXT://localhost:{lost}",
+    }
+    with Cluster(config=listeners):
+        found = run_doctor(f"{HOST}:{port}")["broker"]
+        assert "connection refused" in found["found"]
+        assert "advertised.listeners of broker 1" in found["cure"]
+
+        network = RealNetwork()
+        network.names = KnownNames({"kafka": HOST})  # a resolver that does not know "localhost"
+        findings: list[Finding] = []
+        diagnosis = Diagnosis(replace(Env.real(), network=network), None, 3.0, findings.append)
+        asyncio.run(diagnosis.run([("kafka", port), ("unknown", port)]))
+        assert [finding.check for finding in findings if finding.cure] == ["broker", "name"]
+        assert "the name localhost does not resolve" in findings[-2].found
+
+
+def test_closed_port_and_non_kafka_server_are_reported() -> None:
+    assert "connection refused" in run_doctor(f"{HOST}:{free_port(HOST)}")["port"]["found"]
+    with fake_server(lambda connection: connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")) as server:
+        found = run_doctor(server)["protocol"]
+        assert "not a Kafka broker" in found["found"]
+    assert "expected host:port" in CliRunner().invoke(cli, ["doctor", "here:and:there"]).output

@@ -1,0 +1,82 @@
+"""Tests that `blumfeld quorum` retries voter changes while the quorum is not ready."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from blumfeld.cli.commands import quorum
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.errors import RequestFailed
+from blumfeld.env.environment import Env
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest, AddRaftVoterResponse
+from blumfeld.protocol.messages.describe_quorum import DescribeQuorumResponse
+from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterResponse
+
+RETRIABLE_ERRORS = [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_LEADER_OR_FOLLOWER]
+
+
+class FakeQuorum(ClusterClient):
+    """A fake cluster that responds to voter changes with the given error codes, in order."""
+
+    def __init__(self, voters: list[int], error_codes: list[ErrorCode]) -> None:
+        super().__init__(Env.in_memory(), "127.0.0.1:9092", timeout_s=30)
+        partition_of = DescribeQuorumResponse.Topic.Partition
+        states = [
+            partition_of.ReplicaState(replica_id=n, replica_directory_id=bytes(16), log_end_offset=1)
+            for n in (*voters, 9)
+        ]
+        partition = partition_of(
+            partition_index=0,
+            error_code=0,
+            leader_id=1,
+            leader_epoch=1,
+            high_watermark=1,
+            current_voters=states[:-1],
+            observers=states[-1:],
+        )
+        topic = DescribeQuorumResponse.Topic(topic_name="__cluster_metadata", partitions=[partition])
+        self.found = DescribeQuorumResponse(error_code=0, topics=[topic], nodes=[])
+        self.error_codes = error_codes
+
+    async def any_broker(self, request: Any) -> Any:
+        response = AddRaftVoterResponse if isinstance(request, AddRaftVoterRequest) else RemoveRaftVoterResponse
+        return response(error_code=self.error_codes.pop(0), error_message=None)
+
+    async def change(self, node: int, *, joins: bool) -> None:
+        if joins:
+            await quorum._add(self, self.found, node, "127.0.0.1", 9093)
+        else:
+            await quorum._remove(self, self.found, node)
+
+
+@pytest.mark.parametrize(
+    ("voters", "node", "joins", "last"),
+    [
+        ([1, 2], 9, True, ErrorCode.NONE),
+        ([1, 2], 9, True, ErrorCode.DUPLICATE_VOTER),  # an earlier attempt succeeded, but its response was lost
+        ([1, 2], 1, False, ErrorCode.NONE),
+        ([1, 2], 1, False, ErrorCode.VOTER_NOT_FOUND),
+    ],
+)
+async def test_voter_change_is_retried_until_it_succeeds(
+    voters: list[int], node: int, joins: bool, last: ErrorCode
+) -> None:
+    cluster = FakeQuorum(voters, [*RETRIABLE_ERRORS, last])
+    await cluster.change(node, joins=joins)
+    assert cluster.error_codes == []
+
+
+@pytest.mark.parametrize(
+    ("voters", "node", "joins", "refusal"),
+    [
+        ([1, 9], 9, True, ErrorCode.DUPLICATE_VOTER),  # the existing voter has a different directory ID
+        ([1], 1, False, ErrorCode.VOTER_NOT_FOUND),
+        ([1, 2], 1, False, ErrorCode.UNSUPPORTED_VERSION),
+    ],
+)
+async def test_non_retriable_error_is_raised(voters: list[int], node: int, joins: bool, refusal: ErrorCode) -> None:
+    with pytest.raises(RequestFailed, match=refusal.name):
+        await FakeQuorum(voters, [refusal]).change(node, joins=joins)
