@@ -264,8 +264,9 @@ class Diagnosis:
         address = _format_address(broker.host, broker.port)
         name = f"broker {broker.node_id}"
         cure = (
-            f"set advertised.listeners of {name} to an address that clients can reach ({bootstrap_address} is reachable "
-            "from here); clients inside and outside a container network need separate listeners"
+            f"set advertised.listeners of {name} to an address that clients can reach ({bootstrap_address} "
+            "is reachable from here); clients inside and outside a container network need separate "
+            "listeners"
         )
         resolved = await self._resolve(broker.host)
         if isinstance(resolved, str):

@@ -1,8 +1,8 @@
 """Splitting of standard input into lines, including text saved by Windows tools and spreadsheets.
 
 Input that starts with a byte order mark (BOM) is converted to UTF-8. Without a BOM, the bytes are unchanged. Ambiguous
-input raises `AmbiguousInputError`, whose message names the options that resolve it. This module does no I/O and buffers at most one
-line.
+input raises `AmbiguousInputError`, whose message names the options that resolve it. This module does no I/O and buffers
+at most one line.
 """
 
 from __future__ import annotations
@@ -148,8 +148,8 @@ def is_legacy_text(line: bytes) -> bool:
 def detect_encoding(start: bytes, *, at_eof: bool, check_missing_bom: bool = True) -> str | None:
     """Detect the encoding from the first bytes of the input.
 
-    Returns `BYTES` if no conversion is needed, or None if more input is needed. Raises `AmbiguousInputError` if the input could be
-    either UTF-16 text or binary data.
+    Returns `BYTES` if no conversion is needed, or None if more input is needed. Raises `AmbiguousInputError` if the
+    input could be either UTF-16 text or binary data.
     """
     if start.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
         return "utf-32"
@@ -161,7 +161,7 @@ def detect_encoding(start: bytes, *, at_eof: bool, check_missing_bom: bool = Tru
 
 
 def _reject_utf16_without_bom(start: bytes) -> None:
-    """Raise `AmbiguousInputError` if the input looks like UTF-16 without a BOM: characters alternating with zero bytes."""
+    """Raise `AmbiguousInputError` if every other byte is zero, as in UTF-16 without a byte-order mark."""
     for encoding, letters, zeros in (("utf-16-le", start[::2], start[1::2]), ("utf-16-be", start[1::2], start[::2])):
         if len(start) >= 4 and not any(zeros) and all(byte >= 0x20 or chr(byte) in _TEXT_CONTROLS for byte in letters):
             raise AmbiguousInputError(

@@ -15,7 +15,8 @@ from click.core import ParameterSource
 class ForwardingGroup(click.Group):
     """A command group that forwards its own options to its subcommands.
 
-    `unknown_command_hint` is the hint shown for an unknown subcommand, which the user may have meant as a resource name.
+    `unknown_command_hint` is the hint shown for an unknown subcommand, which the user may have meant as a resource
+    name.
     """
 
     def __init__(self, *args: Any, unknown_command_hint: str = "", **attributes: Any) -> None:

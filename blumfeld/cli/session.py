@@ -175,8 +175,8 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
 async def _until_sigterm(session: Awaitable[None]) -> None:
     """Run `session` and cancel it on SIGTERM as on Ctrl-C, so that a consumer leaves its group.
 
-    A command that is blocked on unread output cannot be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`. Further SIGTERMs
-    are ignored, because `timeout` sends the signal twice.
+    A command that is blocked on unread output cannot be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`.
+    Further SIGTERMs are ignored, because `timeout` sends the signal twice.
     """
     if sys.platform == "win32" or current_thread() is not main_thread():
         await session

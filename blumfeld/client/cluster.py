@@ -154,7 +154,7 @@ class ClusterClient:
         await yield_to_loop()
 
     async def retry(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Call `attempt` until it succeeds and return its result. Raise the last error if it is fatal or time runs out."""
+        """Call `attempt` until it succeeds. Raise the last error if it is fatal or the timeout expires."""
         started = self._env.clock.monotonic()
         backoff = Backoff(RETRY_S, MAX_RETRY_S)
         while True:
@@ -166,7 +166,7 @@ class ClusterClient:
             await asyncio.sleep(backoff.delay_s)
 
     def patience_s(self, error: ClientError | LinkError) -> float:
-        """Return how long to retry after `error`, in seconds from the first attempt; 0 means that the error is fatal."""
+        """Return how long to retry after `error`, in seconds from the first attempt, or 0 for a fatal error."""
         if isinstance(error, _AUTHENTICATION_ERRORS) or isinstance(error.__cause__, _AUTHENTICATION_ERRORS):
             return 0.0
         if not isinstance(error, RequestFailed):

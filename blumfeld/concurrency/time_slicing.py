@@ -1,7 +1,7 @@
 """Time slicing: long work on the event loop stops regularly so that other connections are served.
 
-A coroutine yields with `yield_to_loop`, after a number of items (`yield_every`) or after a time (`TimeSlice`). Other code
-passes a generator to `TimeSlicer`. The sizes of all slices are in `budgets.py`.
+A coroutine yields with `yield_to_loop`, after a number of items (`yield_every`) or after a time (`TimeSlice`). Other
+code passes a generator to `TimeSlicer`. The sizes of all slices are in `budgets.py`.
 
 Invariants:
 - Work that takes less than one slice is complete when `TimeSlicer.do` returns, unless earlier work is still queued.

@@ -24,13 +24,14 @@ def check_data_directory(data: str) -> None:
         ):
             node = os.path.basename(path)
             raise PlanError(
-                f"{data} holds one broker of the cluster in {parent_directory}. Use --data {parent_directory} to start all "
-                f"brokers, and add --node {node} to start only this one"
+                f"{data} holds one broker of the cluster in {parent_directory}. Use --data "
+                f"{parent_directory} to start all brokers, and add --node {node} to start only this one"
             )
     elif is_log_directory(parent_directory):
         home = os.path.dirname(parent_directory)
         raise PlanError(
-            f"{data} is inside a broker's log directory. Use --data {home if is_cluster_directory(home) else parent_directory}"
+            f"{data} is inside a broker's log directory. Use --data "
+            f"{home if is_cluster_directory(home) else parent_directory}"
         )
     elif _is_partition(path):
         raise PlanError(f"{data} is the log of one partition, not a broker's data directory. Choose another --data")

@@ -63,7 +63,9 @@ def addresses(ready_file: str | None) -> list[tuple[str, int, bool]]:
 
 
 def check_nodes(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEOUT_S) -> str:
-    """Check that all nodes respond within a total of `timeout_s`, and return their addresses. Raises `HealthCheckError`."""
+    """Check that all nodes respond within a total of `timeout_s`, and return their addresses. Raises
+    `HealthCheckError`.
+    """
     deadline = time.monotonic() + timeout_s
     checked = []
     for host, port, has_tls in nodes:

@@ -1,8 +1,8 @@
 """The security configuration of a local cluster: broker properties and matching client configuration files.
 
 The files are in a directory that only its owner can read: `guard/` in the data directory, or a temporary directory. The
-users, TLS, OAuth and ACL modules each add their settings to a `ClusterSecurity` before the node properties are resolved. It is
-then saved, and every process that starts a node of the plan reads it.
+users, TLS, OAuth and ACL modules each add their settings to a `ClusterSecurity` before the node properties are
+resolved. It is then saved, and every process that starts a node of the plan reads it.
 
 The client listener of a secured cluster is named CLIENTS. Nodes connect to each other on a loopback listener named
 INTERNAL and authenticate with a shared secret.

@@ -176,7 +176,8 @@ def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
     formatted = [path for path in directories if disk.exists(join(path, META_PROPERTIES))]
     if formatted:
         raise StartError(
-            f"{formatted[0]} is already formatted. Nothing was changed. Use --ignore-formatted to skip formatted directories"
+            f"{formatted[0]} is already formatted. Nothing was changed. Use --ignore-formatted to skip "
+            "formatted directories"
         )
 
 

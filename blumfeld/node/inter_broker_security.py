@@ -78,7 +78,9 @@ def _check_is_enabled(config: Config, listener: str) -> None:
 
 
 class NodeAccess:
-    """The reloadable security settings for connecting to one listener of other nodes. Implements `ClientSecurityProvider`."""
+    """The reloadable security settings for connecting to one listener of other nodes. Implements
+    `ClientSecurityProvider`.
+    """
 
     def __init__(self, config: Config, listener: str, protocol: str, mechanism_property: str, env: Env) -> None:
         self._config = config

@@ -253,7 +253,8 @@ class Node:
         except ControllerUnavailable as error:
             reason = self._describe_wait() or str(error)
             raise StartError(
-                f"The broker did not register within initial.broker.registration.timeout.ms. It was waiting for {reason}"
+                "The broker did not register within initial.broker.registration.timeout.ms. It was waiting "
+                f"for {reason}"
             ) from error
         if self._config.is_given("blumfeld.create.topics"):
             from blumfeld.node.initial_topics import create_initial_topics

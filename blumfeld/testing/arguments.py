@@ -61,7 +61,8 @@ def data(label: str, argument: object) -> bytes | None:
         case bytearray() | memoryview():
             return bytes(argument)
     raise TypeError(
-        f"{label}: expected str, bytes or None, got {_describe(argument)}; serialize it first, for example with json.dumps()"
+        f"{label}: expected str, bytes or None, got {_describe(argument)}; serialize it first, for example "
+        "with json.dumps()"
     )
 
 

@@ -329,7 +329,7 @@ class Connection(asyncio.BufferedProtocol):
             budget.release(size)
 
     def _release_request(self, size: int) -> None:
-        """Release a started request's memory. A large request that blocks the connection keeps it until it completes."""
+        """Release a started request's memory. A large, blocking request keeps its memory until it completes."""
         last = self._replies[-1] if size > LARGE_REQUEST_BYTES and self._replies else None
         if last is None or last.is_done or last.allows_pipelining:
             self._release(size)

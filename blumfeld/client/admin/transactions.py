@@ -336,7 +336,8 @@ class Transactions:
                 error = response.markers[0].topics[0].partitions[0].error_code
                 check(
                     error,
-                    f"aborting the transaction of producer {producer.producer_id} in {producer.topic}-{producer.partition}",
+                    f"aborting the transaction of producer {producer.producer_id} in "
+                    f"{producer.topic}-{producer.partition}",
                 )
 
         await self._cluster.retry(attempt)

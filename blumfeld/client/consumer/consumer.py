@@ -205,7 +205,7 @@ class Consumer:
         max_wait_ms: int = MAX_WAIT_MS,
         partition_max_bytes: int = PARTITION_MAX_BYTES,
     ) -> list[RawFetchResult]:
-        """Fetch like `fetch`, but without decoding. The first batch may exceed the limits; the last may be truncated."""
+        """Fetch batches without decoding them. The first may exceed the limits, and the last may be truncated."""
         by_topic: dict[str, list[FetchRequest.Topic.Partition]] = {}
         for (topic, partition), position in positions.items():
             by_topic.setdefault(topic, []).append(

@@ -387,7 +387,8 @@ class Scan(Generic[T]):
                     break  # A response without partitions means that a quota throttles this client.
             else:
                 raise ClientError(
-                    f"broker {leader} returned no data for {topic_partition[0]}-{topic_partition[1]}: the client is throttled by a quota"
+                    f"broker {leader} returned no data for {topic_partition[0]}-{topic_partition[1]}: the "
+                    "client is throttled by a quota"
                 )
             (result,) = results
             if result.code != ErrorCode.OFFSET_OUT_OF_RANGE:

@@ -202,9 +202,9 @@ class BrokerLifecycle:
         self._wake.set()
         addresses = ", ".join(f"{endpoint.host}:{endpoint.port}" for endpoint in registration.listeners.values())
         self._on_superseded(
-            f"Another process ({addresses}) has registered as broker {registration.id}, so this process is fenced and stops."
-            " Run only one process per node.id. Do not restart this one from its data directory: its logs lack the"
-            " records that the other process has acknowledged."
+            f"Another process ({addresses}) has registered as broker {registration.id}, so this process is "
+            "fenced and stops. Run only one process per node.id. Do not restart this one from its data "
+            "directory: its logs lack the records that the other process has acknowledged."
         )
         return True
 

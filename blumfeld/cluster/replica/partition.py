@@ -255,7 +255,8 @@ class Partition:
             return AppendResult(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
                 message=(
-                    f"The ISR has {len(self.isr.committed)} replicas, but min.insync.replicas={leader_state.min_in_sync}"
+                    f"The ISR has {len(self.isr.committed)} replicas, but "
+                    f"min.insync.replicas={leader_state.min_in_sync}"
                 ),
             )
         end = log.log_end_offset

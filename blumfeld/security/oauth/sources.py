@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 TokenSource = Callable[[], Awaitable[str]]
 """A function that returns a token for one authentication, or raises AuthenticationError."""
 
-STATIC_TOKEN: Final = "blumfeld.oauth.token"
+STATIC_TOKEN: Final = "blumfeld.oauth.token"  # noqa: S105  a property name
 URL: Final = "sasl.oauthbearer.token.endpoint.url"
 CLIENT_ID: Final = "sasl.oauthbearer.client.credentials.client.id"
 CLIENT_SECRET: Final = "sasl.oauthbearer.client.credentials.client.secret"  # noqa: S105  a property name, not a secret

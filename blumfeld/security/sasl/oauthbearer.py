@@ -150,8 +150,8 @@ class OAuthBearerServer:
             return Step(client_message.encode(), failure_reason=str(error))
         if authorization_id not in (None, found.name):
             client_message = (
-                f"Authentication failed: Client requested an authorization id ({authorization_id}) that is different from the"
-                f" token's principal name ({found.name})"
+                f"Authentication failed: Client requested an authorization id ({authorization_id}) that is "
+                f"different from the token's principal name ({found.name})"
             )
             raise AuthenticationError(f"user {found.name!r} requested a different authorization ID", client_message)
         return Step(b"", Principal("User", found.name), found.expires_at_ms)

@@ -298,7 +298,8 @@ class ScramClient:
             not MIN_ITERATIONS <= iterations <= MAX_ACCEPTED_ITERATIONS
         ):  # few iterations would make the password easy to crack
             raise AuthenticationError(
-                f"the server requested {iterations} iterations; the allowed range is {MIN_ITERATIONS} to {MAX_ACCEPTED_ITERATIONS}"
+                f"the server requested {iterations} iterations; the allowed range is {MIN_ITERATIONS} to "
+                f"{MAX_ACCEPTED_ITERATIONS}"
             )
         salt = _decoded(message["salt"])
         salted = self._salted.get((salt, iterations))

@@ -86,7 +86,10 @@ def server_failure(error: BaseException, host: str) -> str | None:
                 "or reissue it for this name (an empty ssl.endpoint.identification.algorithm disables this "
                 "check)"
             )
-        return f"the server's certificate is not trusted ({detail}); add its CA to the trust store (ssl.truststore.location)"
+        return (
+            f"the server's certificate is not trusted ({detail}); add its CA to the trust store "
+            "(ssl.truststore.location)"
+        )
     if not isinstance(error, ssl.SSLError):
         return None
     reason = error.reason or str(error)

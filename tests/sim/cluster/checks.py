@@ -11,8 +11,8 @@ Invariants:
 - After healing, every partition has a leader and a full ISR, and its replicas are identical.
 
 A partition is exempt from these guarantees after an election under unclean.leader.election.enable, or after too many
-replicas lose their page cache. With eligible leader replicas, `DurabilityGuarantee` defines that limit; otherwise it is half of the
-ISR.
+replicas lose their page cache. With eligible leader replicas, `DurabilityGuarantee` defines that limit; otherwise it is
+half of the ISR.
 """
 
 from __future__ import annotations

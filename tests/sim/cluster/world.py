@@ -123,7 +123,9 @@ class World:
         to: SimBroker | None = None,
         retry_until_delivered: bool = False,
     ) -> None:
-        """Deliver a message, subject to loss, delay and duplication. With `retry_until_delivered`, resend it until it arrives."""
+        """Deliver a message, subject to loss, delay and duplication. With `retry_until_delivered`, resend it until it
+        arrives.
+        """
         random = self.random
         if self.cuts.get((source, target), 0.0) > self.now or (not self.is_healing and random.random() < self._loss):
             self.counts["message lost"] += 1

@@ -208,7 +208,8 @@ class _Member(Client):
             self.world.history.is_at(topic_partition, record.offset, record.value, self.name)
             if record.offset < self._begins[topic_partition]:
                 raise Violation(
-                    f"{self.name} consumed offset {record.offset}, below the committed offset {self._begins[topic_partition]}"
+                    f"{self.name} consumed offset {record.offset}, below the committed offset "
+                    f"{self._begins[topic_partition]}"
                 )
 
 

@@ -95,8 +95,8 @@ class History:
         done = self._done.get((topic_partition, offset))
         if done is not None and deliveries > done:
             raise Violation(
-                f"{label} received {_name(topic_partition)}@{offset} in delivery {deliveries}, after it was accepted in "
-                f"delivery {done}"
+                f"{label} received {_name(topic_partition)}@{offset} in delivery {deliveries}, after it was "
+                f"accepted in delivery {done}"
             )
 
     def is_done(self, topic_partition: Partition, offset: int, deliveries: int) -> None:
@@ -124,7 +124,8 @@ class History:
         for topic_partition, offset in since.items():
             if found.get(topic_partition, 0) < offset:
                 raise Violation(
-                    f"{group} had committed {offset} of {_name(topic_partition)}, and now has {found.get(topic_partition)}"
+                    f"{group} had committed {offset} of {_name(topic_partition)}, and now has "
+                    f"{found.get(topic_partition)}"
                 )
 
     def committed_by(self, group: str) -> dict[Partition, int]:
@@ -146,7 +147,8 @@ class History:
             sent = Sent.read(log[offset])
             if sent.number <= last.get(sent.producer, -1):
                 raise Violation(
-                    f"{log[offset]!r} at {_name(topic_partition)}@{offset} is out of order after number {last[sent.producer]}"
+                    f"{log[offset]!r} at {_name(topic_partition)}@{offset} is out of order after number "
+                    f"{last[sent.producer]}"
                 )
             last[sent.producer] = sent.number
 

@@ -60,8 +60,8 @@ class Inspector(Probe):
         highest = self._limit(topic_partition, isolation and not self._is_ending(topic_partition))
         if result.offset > highest or (result.offset < lowest and not self.world.had_deposed_leader(topic_partition)):
             raise Violation(
-                f"broker {node_id} lists {result.offset} as the end of {topic_partition} at isolation level {isolation}, "
-                f"expected {lowest} to {highest}"
+                f"broker {node_id} lists {result.offset} as the end of {topic_partition} at isolation level "
+                f"{isolation}, expected {lowest} to {highest}"
             )
 
     async def _fetch(self, topic_partition: Partition, node_id: int, isolation: int) -> None:

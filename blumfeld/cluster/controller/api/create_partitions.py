@@ -65,7 +65,8 @@ def _add_partitions(
     if requested.count < current_count:
         return ApiError(
             ErrorCode.INVALID_PARTITIONS,
-            f"The topic {requested.name} currently has {current_count} partition(s); {requested.count} would not be an increase.",
+            f"The topic {requested.name} currently has {current_count} partition(s); {requested.count} "
+            "would not be an increase.",
         )
     if requested.count - current_count > limit:
         return ApiError(ErrorCode.POLICY_VIOLATION, "Excessively large number of partitions per request.")

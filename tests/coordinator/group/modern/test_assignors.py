@@ -142,7 +142,8 @@ def test_assignments_match_apache_kafka() -> None:
     assert len(outputs) == len(expected), done.stderr[-2000:]
     different = [(t, a, e) for t, a, e in zip(java_input, outputs, expected, strict=True) if a != e]
     assert not different, (
-        f"{len(different)} of {len(java_input)}; for {different[0][0]}\nKafka {different[0][1]}\nours  {different[0][2]}"
+        f"{len(different)} of {len(java_input)}; for {different[0][0]}\nKafka {different[0][1]}\nours  "
+        f"{different[0][2]}"
     )
 
 
