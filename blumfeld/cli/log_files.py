@@ -111,7 +111,8 @@ def read(path: str, *, records: bool = False) -> Iterator[Item]:
             head = _head(path)
             if not _begins_with_batch(head):
                 raise NotALogFileError(
-                    f"{path} "(_describe_non_log(head) or "is not a log segment: it does not start with a record batch")
+                    f"{path} "
+                    + (_describe_non_log(head) or "is not a log segment: it does not start with a record batch")
                     + _SEGMENT_HINT
                 )
             yield from _batches(path, records)

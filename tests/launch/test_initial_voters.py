@@ -28,7 +28,7 @@ DIRECTORY_IDS = {1: "bbbbbbbbbbbbbbbbbbbbbA", 2: "cccccccccccccccccccccA", 3: "d
 
 
 @pytest.mark.parametrize(
-    ("bound", "servers", "is_local_address"),
+    ("bound", "servers", "is_own"),
     [
         ("127.0.0.1", "127.0.0.1:9093,127.0.0.2:9093,127.0.0.3:9093", False),
         ("127.0.0.2", "127.0.0.1:9093,127.0.0.2:9093,127.0.0.3:9093", False),

@@ -52,7 +52,7 @@ async def test_node_with_remote_peers_advertises_its_canonical_name() -> None:
     )
 
 
-@pytest.mark.parametrize("canonical_host_name", [None, "localhost", "debian", "unheard-of", "kafka-2"])
+@pytest.mark.parametrize("own_name", [None, "localhost", "debian", "unheard-of", "kafka-2"])
 async def test_unusable_host_name_falls_back_to_the_address_facing_the_peers(own_name: str | None) -> None:
     assert await host(KnownNames(NETWORK, own_name=own_name, address="10.9.0.1"), EVERYWHERE, VOTERS) == "10.9.0.1"
 
@@ -73,7 +73,7 @@ def test_only_wildcard_listeners_get_the_host_name() -> None:
 
 
 @pytest.mark.parametrize(
-    ("servers", "is_local_address"),
+    ("servers", "is_own"),
     [
         ("kafka-1:9093", True),
         ("10.9.0.1:9093", True),
