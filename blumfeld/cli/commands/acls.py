@@ -21,7 +21,7 @@ HEADINGS = {"resource": "resource type", "name": "resource name", "pattern": "pa
 @click.group(
     "acls",
     cls=ForwardingGroup,
-    otherwise="use `blumfeld acls list NAME` to list the ACLs of a principal",
+    unknown_command_hint="use `blumfeld acls list NAME` to list the ACLs of a principal",
     invoke_without_command=True,
 )
 @json_option

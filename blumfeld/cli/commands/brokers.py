@@ -38,7 +38,7 @@ all_option = click.option(
 @click.group(
     "brokers",
     cls=ForwardingGroup,
-    otherwise="use `blumfeld brokers describe ID` to show one broker",
+    unknown_command_hint="use `blumfeld brokers describe ID` to show one broker",
     invoke_without_command=True,
 )
 @json_option

@@ -45,7 +45,10 @@ def _entity(user: str | None, client_id: str | None, ip: str | None) -> Entity:
 
 
 @click.group(
-    "quotas", cls=ForwardingGroup, otherwise="use `blumfeld quotas` to list the quotas", invoke_without_command=True
+    "quotas",
+    cls=ForwardingGroup,
+    unknown_command_hint="use `blumfeld quotas` to list the quotas",
+    invoke_without_command=True,
 )
 @json_option
 @bootstrap_option

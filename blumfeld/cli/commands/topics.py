@@ -35,7 +35,7 @@ internal_option = click.option("--internal", is_flag=True, help="Include interna
 @click.group(
     "topics",
     cls=ForwardingGroup,
-    otherwise="use `blumfeld describe TOPIC` to show one topic",
+    unknown_command_hint="use `blumfeld describe TOPIC` to show one topic",
     invoke_without_command=True,
 )
 @json_option

@@ -13,7 +13,10 @@ PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
 
 
 @click.group(
-    "users", cls=ForwardingGroup, otherwise="use `blumfeld users` to list the users", invoke_without_command=True
+    "users",
+    cls=ForwardingGroup,
+    unknown_command_hint="use `blumfeld users` to list the users",
+    invoke_without_command=True,
 )
 @json_option
 @bootstrap_option
