@@ -22,10 +22,12 @@ these sources, and a later source overrides an earlier one:
 1. the defaults below,
 2. the profile (`--profile`),
 3. the defaults of a container image (`BLUMFELD_DEFAULT_LISTENERS` and similar variables),
-4. a properties file (`--config server.properties`; in the image also a [mounted one](containers.md#configuration)),
+4. a properties file (`--config server.properties`; in the image also a
+   [mounted one](../guides/containers.md#configuration)),
 5. the environment: `KAFKA_` and the name in capitals, with `.` written `_`, `_` written `__` and `-` written `___`
    (`KAFKA_LOG_SEGMENT_BYTES`); `KAFKA_CFG_…` is equivalent; `KAFKA_CREATE_TOPICS` creates topics at startup,
-6. the `--set` settings that the data directory [keeps](commands.md#what-a-data-directory-keeps) from earlier starts,
+6. the `--set` settings that the data directory [keeps](../guides/command-line.md#what-a-data-directory-keeps)
+   from earlier starts,
 7. the command line (`--port`, `--data`, `--brokers`, and `--set log.segment.bytes=1048576`, which overrides them),
 8. dynamic configs of the cluster, then of the broker, set by AlterConfigs.
 
@@ -37,11 +39,11 @@ each further broker uses the next higher ports, and `log.dirs` contains one dire
 An unknown property is accepted with a warning. A value that is invalid, or that conflicts with another property,
 fails startup, as it does in Apache Kafka. The error names the property, the value, its source and the allowed
 values. A properties file uses the syntax of `java.util.Properties` and may be in UTF-8, UTF-16 or Latin-1. Values
-may come from [config providers](security.md#secrets-from-variables-and-files), such as `${env:PASSWORD}`.
+may come from [config providers](../guides/security.md#secrets-from-variables-and-files), such as `${env:PASSWORD}`.
 
 A property marked † is validated, so that an existing file works, but it has no effect. The log has a warning for each
 missing feature that you configured, and one line for all tuning settings. A setting that would restrict access and
-cannot be enforced [stops the start](security.md#settings-that-stop-the-start).
+cannot be enforced [stops the start](../guides/security.md#settings-that-stop-the-start).
 
 `KAFKA_*` values may use the continued lines and escapes of a properties file, as in Apache Kafka's image: a trailing
 backslash, `\\n` in PEM, `\\\\w` for `\\w` in a mapping rule. Backslashes stay as they are in passwords, in paths, in a
@@ -55,7 +57,8 @@ _PROFILES = """## Profiles
 
 `blumfeld up` uses `dev`, the test fixture uses `test`, and the container image uses `durable`. `none` keeps Kafka's
 defaults. The replication factors below apply to three or more brokers. With fewer, they
-[follow the number of brokers](coordinator.md#replication-of-internal-topics); `blumfeld config` shows the minimum.
+[follow the number of brokers](../internals/coordinator.md#replication-of-internal-topics).
+`blumfeld config` shows the minimum.
 
 """
 _CHANGE = {Dynamic.READ_ONLY: "–", Dynamic.PER_BROKER: "broker", Dynamic.CLUSTER_WIDE: "cluster"}
