@@ -30,6 +30,7 @@ constraints:  ## pin the newest versions of all development dependencies in cons
 
 docs: venv  ## regenerate the reference pages that are derived from the code
 	$(BIN)/python -m blumfeld.config.document > docs/reference/configuration.md
+	$(BIN)/python docs/generate.py
 
 run: venv  ## start one broker on 127.0.0.1:9092 (ARGS="--port 0")
 	$(BIN)/blumfeld up --own-foreground $(ARGS)
