@@ -1,0 +1,76 @@
+"""The tutorial, the README's quick start and the projects in examples/ work as printed."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.own_network import in_network_namespace, has_network_namespaces
+from tests.testing.examples import Step, run_shell_examples, shell_steps
+
+ROOT = Path(__file__).parents[2]
+PROJECTS = sorted(path.parent for path in ROOT.glob("examples/*/README.md"))
+PAGES = [ROOT / "README.md", ROOT / "docs" / "tutorial.md", *(project / "README.md" for project in PROJECTS)]
+
+REPEATABLE = ("blumfeld brokers", "blumfeld consume", "blumfeld describe", "blumfeld groups", "grep")
+"""Commands whose output depends on background processes. A reader would repeat them until they show the result."""
+
+
+def output_pattern(step: Step) -> str:
+    """Return a POSIX pattern for a step's output, ignoring column widths, topic IDs and replica placement."""
+    lines = []
+    for line in step.output.splitlines():
+        words = [re.sub(r"([][\\.^$*+?(){}|])", r"\\\1", word) for word in line.split()]
+        if step.command.startswith("blumfeld describe"):
+            if words[0].isdigit():
+                words[1:] = [re.sub(r"\d", "[0-9]", word) for word in words[1:]]
+            elif words[1:2] == ["id"]:
+                words[2] = "[-_[:alnum:]]+"
+        lines.append("[[:blank:]]*" + "[[:blank:]]+".join(words))
+    return "^" + "\n".join(lines) + "$"
+
+
+def checked(step: Step) -> Iterator[Step]:
+    """Yield steps that run a command and check its exit status and what it prints on stdout and stderr."""
+    if not step.output:
+        yield step
+        if step.command.startswith("blumfeld up") and "--node" not in step.command:
+            yield Step("until blumfeld brokers; do sleep 0.1; done\n", "")
+        return
+    status = 1 if re.search(r"^(Error|Crashed)", step.output, re.MULTILINE) else 0
+    check = (
+        f"status=0; pattern={shlex.quote(output_pattern(step))}\n"
+        f"output=$(set +x; {{ {step.command}}} 2>&1) || status=$?\n"
+        f"[[ $status = {status} && $output =~ $pattern ]]"
+    )
+    if step.command.startswith(REPEATABLE):
+        yield Step(f"SECONDS=0; until {check}; do [ $SECONDS -lt 60 ] || exit 1; sleep 0.2; done\n", "")
+    else:
+        yield Step(f"{check} || exit 1\n", "")
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not has_network_namespaces(), reason="the examples use port 9092, so they need a network namespace")
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_shell_examples_run_as_printed(page: Path, tmp_path: Path) -> None:
+    if page.parent in PROJECTS:
+        shutil.copytree(page.parent, tmp_path, dirs_exist_ok=True)
+    steps = list(shell_steps(page.read_text(encoding="utf-8")))
+    assert any(step.output for step in steps)
+    run_shell_examples([part for step in steps for part in checked(step)], tmp_path, in_network_namespace("bash"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("project", PROJECTS, ids=lambda project: project.name)
+def test_example_project_passes_its_tests(project: Path, tmp_path: Path) -> None:
+    shutil.copytree(project, tmp_path, dirs_exist_ok=True)
+    command = [sys.executable, "-m", "pytest", "-q"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=200)
+    assert done.returncode == 0, done.stdout + done.stderr
