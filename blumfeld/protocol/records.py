@@ -1,7 +1,7 @@
 """Decodes and builds the individual records of a batch (KIP-98), including control records.
 
-Coordinators, the metadata log, compaction and tools use this module. The produce and fetch paths must not import it,
-because they keep records as bytes.
+Coordinators, the metadata log, compaction and tools use this module. The produce and fetch paths keep records as bytes,
+and import it only when they must decode a batch, for example to check the keys for a compacted topic.
 
 Invariant: for any input, reading a batch terminates, uses memory bounded by `max_bytes`, and raises only CorruptBatch.
 """

@@ -7,7 +7,8 @@ block and may run in another thread while the manager is otherwise unused.
 Invariants:
 - A partition has one current log, in one directory. `futures` holds the logs that will replace current ones.
 - After a disk error a directory is offline until restart. Its logs are no longer returned; other directories continue.
-- A log with damaged flushed data is neither opened nor recreated; `create` raises the error.
+- A log with damaged flushed data is neither opened nor recreated. `create` raises the error until the caller accepts
+  the loss or removes the log.
 - Retention and compaction skip a log found at startup until `create` has given it its topic's configuration.
 """
 

@@ -11,7 +11,8 @@ Invariants:
 - A session that is marked unreachable does not block the registration of a new incarnation.
 - A broker counts as connected only while the connection that carried its last heartbeat to this controller is open. A
   session created at failover shows only that the broker was unfenced at that time.
-- A process that has served as a broker is superseded once a later process has served under the same ID.
+- A process that has served as a broker is superseded once a later process has served under the same ID. This history is
+  lost when the controller resigns.
 """
 
 from __future__ import annotations

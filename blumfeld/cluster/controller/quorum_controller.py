@@ -12,7 +12,7 @@ Invariants:
 - Losing leadership discards all speculative state. Pending requests get NOT_CONTROLLER, and the next term starts from
   committed metadata.
 - A decider that raises changes no metadata. Records that cannot be replayed stop the node.
-- A request whose records do not fit in one batch is rejected; it must not make the controller resign.
+- An atomic decision whose records do not fit in one batch is rejected; it must not make the controller resign.
 """
 
 from __future__ import annotations

@@ -17,10 +17,12 @@ Invariants:
   its logs lack the records that its successor acknowledged. A rejected heartbeat does not distinguish a successor from
   an unregistration, so a broker that has caught up waits for the metadata before it registers again.
 - A process that was frozen for longer than the session timeout may have been replaced, so it accepts no writes until
-  the controller has accepted a new heartbeat. An unreachable controller alone does not stop writes.
+  the controller has accepted a new heartbeat. The limit is at least three heartbeat intervals, and does not apply on
+  the cluster's only controller. An unreachable controller alone does not stop writes.
 - The broker asks to be unfenced only when it is ready and has applied the metadata up to its own registration.
-- A heartbeat is sent at least every broker.heartbeat.interval.ms, and immediately after a state change. It reports the
-  metadata offset applied at that moment.
+- Heartbeats begin once the broker has applied the metadata up to its own registration. One is then sent every
+  broker.heartbeat.interval.ms, and immediately after a state change. It reports the metadata offset applied at that
+  moment.
 """
 
 from __future__ import annotations

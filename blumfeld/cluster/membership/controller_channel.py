@@ -6,11 +6,13 @@ the same process, it is called directly. The channel inspects responses only for
 
 Invariants:
 - A request is retried until its timeout while there is no leader, the leader is unreachable, or the response is
-  NOT_CONTROLLER. Every other response is final. Retries are safe because requests are idempotent or fenced by epochs.
-  As in Apache Kafka, a CreateTopics whose response was lost fails with TOPIC_ALREADY_EXISTS on the retry.
+  NOT_CONTROLLER. Every other response is final. The broker's own requests are idempotent or fenced by epochs, but a
+  forwarded request can be processed twice. As in Apache Kafka, a CreateTopics whose response was lost fails with
+  TOPIC_ALREADY_EXISTS on the retry.
 - A request that is in flight to a former leader is abandoned and sent to the new leader.
-- The broker's own requests and forwarded requests share the connection but never wait for each other's responses. A
-  client's short timeout does not close the connection for other requests.
+- The broker's own requests and forwarded requests are pipelined on one connection: each is sent without waiting for
+  earlier responses, although the responses arrive in order. A client's short timeout does not close the connection for
+  other requests.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ committed records to its listeners. It does not interpret the records. Typical u
     await driver.stop()
 
 Invariants:
-- Listeners are never called from within `append`, which returns before its records are delivered.
+- `append` returns before its records are delivered to the listeners.
 - After a disk error, the replica stops participating in the quorum and asks the node to shut down.
 """
 
@@ -167,7 +167,7 @@ class RaftDriver:
     async def start(self) -> None:
         """Open and recover the log, then join the quorum. A single voter has elected itself when this returns.
 
-        Raises OSError, CorruptBatch, CorruptQuorumStateError or InconsistentLogError.
+        Raises OSError, CorruptBatch, CorruptQuorumStateError, HistoryConflictError or InconsistentLogError.
         """
         outline, election = await self._admission.open()
         core = RaftCore(

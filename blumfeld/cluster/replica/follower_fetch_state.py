@@ -8,7 +8,8 @@ Invariants:
   position is the one that was sent. Late and duplicate responses have no effect.
 - A diverging log is truncated to the last offset that it shares with the leader (KIP-595). It is discarded entirely
   only if the leader's log starts above its end.
-- An error delays only the affected partition.
+- A partition-level error delays only that partition. A session error restarts the fetch session, and any other
+  top-level error also delays every partition.
 - If the flush policy requires it, a partition is flushed before it is fetched again, because the leader treats the next
   fetch as an acknowledgement.
 - Idle partitions appear in neither requests nor responses. While all partitions are idle, the fetch wait time doubles

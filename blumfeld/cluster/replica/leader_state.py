@@ -4,11 +4,13 @@ This module does no I/O and has no timers. A follower replica also has a `Leader
 
 Invariants:
 - The high watermark is the smallest log end offset of the maximal ISR and of the caught-up followers that may join it.
-  It does not advance while the committed ISR is below min.insync.replicas, and never decreases within a leader epoch.
+  It does not advance while the committed ISR is below both min.insync.replicas and the replication factor, and never
+  decreases within a leader epoch.
 - A follower is proposed for the ISR once it has reached both the high watermark and the start of this leader epoch, its
   broker is active with the same broker epoch, and its log directory is online. The epoch start matters because earlier
   records may be committed although they are above the local high watermark.
-- A member is proposed for removal when it has not been caught up for replica.lag.time.max.ms.
+- A member is proposed for removal when it has not been caught up for replica.lag.time.max.ms. A member at the log end
+  offset counts as caught up even if it has stopped fetching.
 - No change is proposed while another is pending.
 - A follower's progress is discarded if another broker may have been leader since it was recorded.
 """
@@ -158,7 +160,7 @@ class LeaderState:
     # Follower progress
 
     def mark_caught_up(self, resign: int) -> None:
-        """Mark the followers at offset `resign` as caught up at their broker's last fetch. Called on each append."""
+        """Mark the followers at `end_offset` as caught up at their broker's last fetch. Called on each append."""
         last_fetch = self.membership.last_fetch
         for follower in self.followers.values():
             if follower.log_end_offset == resign:

@@ -237,7 +237,7 @@ class Partition:
         The caller must call `ReplicaManager.notify_waiters` afterwards.
 
         Args:
-            acks: 0, 1 or -1. With -1, the append is rejected while the ISR is smaller than min.insync.replicas.
+            acks: 0, 1 or -1. With -1, the append is rejected while `LeaderState.is_under_min_isr` is true.
             now: Monotonic time in seconds.
             now_ms: Wall-clock time.
             origin: The source of the batches, "client" or "coordinator", which determines how they are validated.

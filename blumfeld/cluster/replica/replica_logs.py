@@ -6,7 +6,8 @@ that has lost records.
 Invariants:
 - A log is deleted only if the metadata log has recorded its removal. Every other unwanted log becomes a stray.
 - A replica that has lost records is not opened, so it cannot lead or acknowledge anything. That ends when another
-  replica leads, when an unclean election accepts the loss, or when the files are restored.
+  replica leads, when an unclean election accepts the loss, or when the files are restored. The exception is a
+  partition's only replica with an `IncompleteLog`, which continues without the missing records.
 """
 
 from __future__ import annotations

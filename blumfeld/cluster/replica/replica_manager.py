@@ -117,7 +117,7 @@ class ReplicaManager:
         self._clock = clock
         self._static = self._config = config
         self.max_lag_s = config.int("replica.lag.time.max.ms") / 1000
-        """The time that a follower may lag, or not fetch, before it is removed from the ISR."""
+        """The time that a follower may stay behind the log end offset before it is removed from the ISR."""
         self.wake = wake
         self._fetchers = fetchers
         self._propose = propose

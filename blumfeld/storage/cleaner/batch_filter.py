@@ -1,9 +1,9 @@
 """Decides which records of a batch survive compaction, and rewrites the batch (KIP-58, KIP-98, KIP-534).
 
-A record is kept if its key has no newer offset, unless it is a tombstone whose delete horizon has passed. Records of
-aborted transactions are removed. A transaction marker is removed once its transaction has no data left and its own
-delete horizon has passed. Records are copied unchanged, except that timestamps are re-encoded when a batch gets a
-delete horizon.
+A record is kept if its key has no newer offset, unless it is a tombstone whose delete horizon has passed. Records
+without a key and records of aborted transactions are removed. A transaction marker is removed once its transaction has
+no data left and its own delete horizon has passed. Records are copied unchanged, except that timestamps are re-encoded
+when a batch gets a delete horizon.
 
 A batch that loses all its records is kept as an empty batch if it is an active producer's last batch (to preserve its
 sequence and epoch) or the last batch of the segment (to preserve the end offset). An active producer with no data batch
@@ -12,7 +12,7 @@ in its epoch keeps its whole marker; Kafka empties that marker and so loses the 
 Invariants:
 - The offsets, producer ID, epochs and sequences of a batch never change.
 - A batch that needs no change is returned byte for byte.
-- Cleaning a batch again with the same current time changes nothing.
+- Cleaning a batch again with the same current time changes nothing, unless delete.retention.ms is 0.
 """
 
 from __future__ import annotations

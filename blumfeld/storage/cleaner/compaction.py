@@ -1,9 +1,9 @@
 """Decides when a log needs compaction, and runs one compaction round over it.
 
 A round is a generator. It yields functions to run in a worker thread, and the code between them runs on the event loop
-without file I/O, so appends never wait for compaction. A round first builds the offset map from the dirty section
-(thread). Then, for each group of segments, it writes a cleaned segment (thread), swaps it in (event loop) and deletes
-the old files (thread).
+without file I/O, except to delete the output of an aborted round. A round first builds the offset map from the dirty
+section (thread). Then, for each group of segments, it writes a cleaned segment (thread), swaps it in (event loop) and
+deletes the old files (thread).
 
 Invariants:
 - Records at or above the last stable offset, in the active segment, or newer than min.compaction.lag.ms are not

@@ -9,7 +9,8 @@ Invariants:
 - All segments before the base offset `sealed_to` are durable together with their indexes. Flushing the active segment
   can move the recovery point beyond it, but recovery must still scan from `sealed_to`. Checkpoints therefore store
   `Log.checkpoint_point`.
-- A `GroupCommit` request is completed by a flush that started after the request. Cancelling it does not affect others.
+- A `GroupCommit` request for an offset that is not durable yet is completed by a flush that started after the request.
+  Cancelling it does not affect others.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Creates a new log's directory lazily, when its first record is written.
 
 Thousands of partitions can be created at once, and many stay empty. Creating their files would double that work and
-slow every startup. A missing directory is harmless: both Blumfeld and Apache Kafka create the log from the metadata.
+slow every startup. A log that never had a record needs no directory: both Blumfeld and Apache Kafka create the log from
+the metadata.
 
 Invariant: other code must call `create_on_disk` before writing to the directory, and check `Log.is_on_disk` before
 deleting or syncing it.
@@ -34,7 +35,7 @@ def create_on_disk(log: Log) -> None:
 
 
 def _create_directory(log: Log) -> None:
-    """Create the log's directory with `partition.metadata`, so that records are never stored without a topic ID."""
+    """Create the log's directory and `partition.metadata`. Neither is durable before the first flush."""
     disk = log.log_dir.disk
     if disk.exists(log.directory):  # It did not exist at startup.
         raise FileExistsError(errno.EEXIST, "the partition directory was created by another process", log.directory)

@@ -1,6 +1,7 @@
 """Defines the results of appends, reads and timestamp lookups.
 
-Failures are reported as an `ErrorCode` in the result, not as exceptions. A rejected append leaves the log unchanged.
+Failures are reported as an `ErrorCode` in the result, not as exceptions. An append that fails validation leaves the log
+unchanged. After KAFKA_STORAGE_ERROR, its batches may still be in the log.
 """
 
 from __future__ import annotations
@@ -158,4 +159,4 @@ class LookupResult:
         self.blocking_read = blocking_read
 
     def __repr__(self) -> str:
-        return f"LookUpResult({self.found}, error={self.error!r}, cold={self.blocking_read is not None})"
+        return f"LookupResult({self.found}, error={self.error!r}, cold={self.blocking_read is not None})"

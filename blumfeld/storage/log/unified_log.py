@@ -285,7 +285,7 @@ class Log:
         """Validate one or more batches, assign offsets and `leader_epoch` to them, and write them.
 
         A single batch that needs only an offset and an epoch takes the fast path in this method. All other cases,
-        including every rejection, go through `appending.append_as_leader`, which repeats all checks.
+        including every rejection, go through `append.append_as_leader`, which repeats all checks.
 
         Args:
             records: The batches. A writable buffer is modified in place.

@@ -4,8 +4,8 @@ For each producer ID, the state holds the epoch, the last five batches and the f
 also holds the unreplicated transactions and the pending verifications. Data records are never decoded.
 
 Invariants:
-- The state reflects exactly the log below `end_offset`. Batches are validated on staged copies, which are adopted only
-  after the write.
+- The state reflects the log below `end_offset`, apart from expired producers. Batches are validated on staged copies,
+  which are adopted only after the write.
 - A producer with an open transaction never expires.
 - `ongoing` is ordered by first offset.
 """

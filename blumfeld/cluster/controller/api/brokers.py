@@ -10,13 +10,14 @@ Invariants:
 - While one incarnation of a broker is connected, another is rejected with DUPLICATE_BROKER_REGISTRATION. A disconnected
   incarnation can be replaced before its session expires by one with the same address and log directories, because two
   live processes cannot share those.
-- A superseded incarnation is rejected, even while its successor is down.
+- A superseded incarnation is rejected, even while its successor is down, if this controller has seen both serve since
+  it became active. After a controller failover, the broker's own check applies (`broker_lifecycle.py`).
 - A new incarnation loses the leaderships of the previous one. The registration record is written last, so a controller
   failure cannot leave a registered broker with stale leaderships.
 - A broker that does not present its previous epoch, which a clean shutdown stores, may have lost records. It is removed
   from every ELR (KIP-966).
 - A controlled shutdown completes when the broker leads no partition and every active broker has applied the leader
-  changes.
+  changes. The last two brokers stop together instead (`joint_shutdown.py`).
 - If fencing, unfencing or a controlled shutdown affects many partitions, some change immediately and
   `reconcile_partitions` changes the rest in later steps. Other broker changes update all partitions at once.
 """

@@ -13,7 +13,8 @@ The transitions are implemented in `election.py`, `replication.py` and `state_ma
 - Any role to Follower: the replica learns of another leader in a higher epoch or, unless it is Leader or Resigned, in
   the same epoch.
 
-Observers are only ever Unattached or Follower.
+Observers are only ever Unattached or Follower. A voter that is being removed can take any role until its removal is
+committed.
 
 Invariant: a replica votes at most once per epoch. `voted` is preserved across role changes within an epoch.
 """

@@ -6,7 +6,7 @@ randomness as arguments. This module implements stepping and role changes; the h
 
 Invariants:
 - Each epoch has at most one leader, because a replica votes once per epoch and persists its vote before responding.
-  `PersistElection` is always the first effect of a step.
+  If a step changes the election state, `PersistElection` is its first effect.
 - A replica that stopped as leader or candidate never leads that epoch after a restart. Its next writes have a higher
   epoch and cannot be confused with records that it may have lost.
 - The voter set can change at any time, so it is always read from the log outline.
