@@ -1,0 +1,56 @@
+"""The interface that parsed schemas of all formats share."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable
+from itertools import islice
+from typing import ClassVar, Self
+
+from blumfeld.schemas.limits import MAX_COMPARISON_STEPS, MAX_MESSAGES
+
+
+class ComparisonLimitError(Exception):
+    """A compatibility check exceeded a limit. The message names the limit."""
+
+
+class Budget:
+    """The remaining work of one compatibility check."""
+
+    def __init__(self) -> None:
+        self._steps = MAX_COMPARISON_STEPS
+
+    def spend(self, steps: int = 1) -> None:
+        """Deduct steps, and raise `ComparisonLimitError` when none remain."""
+        self._steps -= steps
+        if self._steps < 0:
+            raise ComparisonLimitError(f"{MAX_COMPARISON_STEPS:,} steps")
+
+
+class Schema(ABC):
+    """A valid, immutable schema with its references resolved."""
+
+    schema_type: ClassVar[str]
+    """AVRO, JSON or PROTOBUF."""
+    text: str
+    """The canonical text, which is normalized if the schema was parsed with `normalize`."""
+
+    def render(self, format_name: str | None = None) -> str:
+        """Return the schema as the `format` query parameter requests it. An unknown format gives the canonical text."""
+        return self.text
+
+    def incompatibilities(self, writer: Schema) -> list[str]:
+        """Return the reasons why this schema cannot read data written with `writer`, or an empty list if it can."""
+        if not isinstance(writer, type(self)):
+            return [f"The reader's schema type is {self.schema_type}, but the writer's is {writer.schema_type}."]
+        try:
+            return list(dict.fromkeys(islice(self._compare(writer), MAX_MESSAGES)))
+        except ComparisonLimitError as error:
+            return [
+                f"The compatibility check exceeded its limit of {error}."
+                " Simplify the schema, or set the subject's compatibility level to NONE."
+            ]
+
+    @abstractmethod
+    def _compare(self, writer: Self) -> Iterable[str]:
+        """Yield the incompatibilities with a writer's schema of the same format."""
