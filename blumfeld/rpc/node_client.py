@@ -115,7 +115,7 @@ class NodeClient:
         self._connecting: asyncio.Task[ClientConnection] | None = None
 
     def __repr__(self) -> str:
-        return f"Link({self.host}:{self.port}, {'connected' if self.connected else 'not connected'})"
+        return f"NodeClient({self.host}:{self.port}, {'connected' if self.connected else 'not connected'})"
 
     @property
     def connected(self) -> bool:
@@ -259,12 +259,10 @@ class NodeClient:
                 raise HandshakeFailed(f"{name}: {reason}") from error
 
     async def _authenticate(self, connection: ClientConnection, login: ClientLogin | None, deadline: float) -> None:
-        self._reauthenticate_at = None
-        if login is not None:
-            now = self._env.clock.monotonic
-            lifetime_ms = await connection.authenticate(login, max(deadline - now(), 0.001))
-            if lifetime_ms > 0:
-                self._reauthenticate_at = now() + lifetime_ms / 1000 * REAUTHENTICATION_FRACTION
+        now = self._env.clock.monotonic
+        # `_reauthenticate_at` stays overdue during the exchange, so that other requests wait for it to complete.
+        lifetime_ms = 0 if login is None else await connection.authenticate(login, max(deadline - now(), 0.001))
+        self._reauthenticate_at = now() + lifetime_ms / 1000 * REAUTHENTICATION_FRACTION if lifetime_ms > 0 else None
 
     def _on_closed(self, connection: ClientConnection) -> None:
         if self._connection is connection:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from blumfeld.env.clock import ManualClock
 from blumfeld.env.environment import Env
 from blumfeld.env.net import RealNetwork
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -329,3 +330,32 @@ async def test_failed_authentication_is_retried_after_a_backoff() -> None:
                 await asyncio.sleep(0.01)
         assert len(node.transports) == 2
         link.close()
+
+
+async def test_no_request_is_sent_during_reauthentication() -> None:
+    node, clock = peer(), ManualClock()
+    node.versions |= {ApiKey.SASL_HANDSHAKE: (0, 1), ApiKey.SASL_AUTHENTICATE: (0, 2)}
+    handshake = SaslHandshakeResponse(error_code=ErrorCode.NONE, mechanisms=["PLAIN"])
+    node.handlers[ApiKey.SASL_HANDSHAKE] = lambda _: handshake
+    node.handlers[ApiKey.SASL_AUTHENTICATE] = lambda _: SaslAuthenticateResponse(
+        error_code=ErrorCode.NONE, error_message=None, auth_bytes=b"", session_lifetime_ms=100_000
+    )
+    security = ClientSecurity(login=ClientLogin("PLAIN", lambda: PlainClient("alice", "secret")))
+    async with listening(node):
+        env = Env(clock, ENV.entropy, ENV.disk, RealNetwork())
+        client = NodeClient(env, "127.0.0.1", node.port, connect_timeout_ms=30_000, access=security)
+        await client.connect()
+        clock.advance(90)
+        node.seen.clear()
+        concurrent: list[asyncio.Future[Any]] = []
+
+        def send_during_handshake(_: object) -> SaslHandshakeResponse:
+            concurrent.append(asyncio.ensure_future(client.send(LIST)))
+            return handshake
+
+        node.handlers[ApiKey.SASL_HANDSHAKE] = send_during_handshake
+        await client.send(FETCH)
+        await asyncio.gather(*concurrent)
+        client.close()
+    expected = [ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE, ApiKey.FETCH, ApiKey.LIST_OFFSETS]
+    assert [key for key, _ in node.seen] == expected
