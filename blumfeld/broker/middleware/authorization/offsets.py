@@ -156,14 +156,14 @@ def offset_delete(call: AuthorizedRequest) -> Any:
 def describe_share_group_offsets(call: AuthorizedRequest) -> Any:
     """Require DESCRIBE on each group and topic."""
     result_type = DescribeShareGroupOffsetsResponse.Group
-    hidden: dict[str, dict[int, Any] | None] = {}
+    hidden: list[dict[int, Any] | None] = []  # by position, because a request may name a group more than once
 
     def is_allowed(group: Any) -> bool:
         if not call.may(Operation.DESCRIBE, ResourceType.GROUP, group.group_id):
             return False
-        hidden[group.group_id] = None
+        hidden.append(None)
         if group.topics is not None:
-            group.topics, hidden[group.group_id] = split_authorized(
+            group.topics, hidden[-1] = split_authorized(
                 group.topics,
                 lambda topic: call.may_on_topic(Operation.DESCRIBE, topic.topic_name),
                 lambda topic: result_type.Topic(
@@ -184,10 +184,10 @@ def describe_share_group_offsets(call: AuthorizedRequest) -> Any:
         return True
 
     def merge(response: Any) -> Any:
-        for group in response.groups:
-            if group.group_id not in hidden or group.error_code:
+        allowed = [group for group in response.groups if group.error_code != _GROUP_DENIED]
+        for group, denied in zip(allowed, hidden, strict=True):
+            if group.error_code:
                 continue
-            denied = hidden[group.group_id]
             if denied is None:
                 group.topics = [topic for topic in group.topics if call.is_topic_visible(topic.topic_name)]
             else:
