@@ -1,7 +1,7 @@
 """The arguments of a request handler: the broker and the request context.
 
-`Broker` holds the components of one broker. It is assembled in `launch/`; handlers use its components and never
-construct them. `NodeContext` is the subset that controllers also have. A `Context` lives for one request.
+`Broker` holds the components of one broker. It is assembled in `node/`; handlers use its components and never construct
+them. `NodeContext` is the subset that controllers also have. A `Context` lives for one request.
 """
 
 from __future__ import annotations
@@ -132,7 +132,11 @@ class Context:
     header: RequestHeader
     peer: Peer
     access: Permissions | None = None
-    """The client's permissions, or None if it is unrestricted (no authorizer, or a super user)."""
+    """The client's permissions, or None if the handler has nothing to check.
+
+    The value is None without an authorizer, for a super user, for a follower's authorized fetch, and for the APIs that
+    have no guard on a broker.
+    """
 
     @classmethod
     def without_header(cls, peer: Peer, key: int, version: int) -> Context:

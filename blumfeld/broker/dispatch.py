@@ -60,7 +60,7 @@ DROPPABLE_APIS = frozenset(
         ApiKey.SYNC_GROUP,
     )
 )
-"""The APIs whose requests can be dropped if the client disconnects, because they have no lasting effect."""
+"""The APIs whose requests are dropped if the client disconnects: reads, and classic group membership requests."""
 
 
 def _no_mute(seconds: float) -> None:

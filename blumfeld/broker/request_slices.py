@@ -17,7 +17,7 @@ def has_many_partitions(topics: Sequence[object], field: str) -> bool:
 
 
 def split_by_partitions(topics: Sequence[T], field: str) -> Iterator[list[T]]:
-    """Yield the topics in order, in parts of at most `PARTITIONS_PER_PART` partitions. Large topics are split."""
+    """Yield the topics in order, in parts of at most `budgets.REQUEST_PARTITIONS` partitions."""
     group: list[T] = []
     remaining = budgets.REQUEST_PARTITIONS
     for topic in topics:

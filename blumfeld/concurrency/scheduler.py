@@ -1,12 +1,13 @@
-"""A fair scheduler for the connections that share one event loop.
+"""A fair scheduler for the connections of one listener.
 
 Requests start on arrival until the loop has worked for `BURST_S` without polling its sockets. After that, connections
-are queued. The scheduler runs queued connections for a total of `BURST_S`, then lets the loop poll again.
+are queued. The scheduler runs queued connections for a total of `BURST_S`, then lets the loop poll again. Each listener
+has its own scheduler, so the bursts of several busy listeners add up.
 
-There are three queues with equal shares of the time: Produce and Fetch, other requests, and slow requests. A small
-request therefore never waits behind many expensive fetches, and a produce does not wait behind thousands of heartbeats.
-Produce and Fetch requests also get an extra half burst on arrival, so that they need not wait until thousands of
-sockets have been read.
+There are three queues: Produce and Fetch, other requests, and slow requests. The non-empty queues get equal shares of a
+burst. A small request therefore never waits behind many expensive fetches, and a produce does not wait behind thousands
+of heartbeats. Produce and Fetch requests also get an extra half burst on arrival, so that they need not wait until
+thousands of sockets have been read.
 
 Invariants:
 - A queued worker is called exactly once, and must queue itself again if it has more work.

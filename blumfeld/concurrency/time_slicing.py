@@ -1,11 +1,12 @@
 """Time slicing: long work on the event loop stops regularly so that other connections are served.
 
 A coroutine yields with `yield_to_loop`, after a number of items (`yield_every`) or after a time (`TimeSlice`). Other
-code passes a generator to `TimeSlicer`. The sizes of all slices are in `budgets.py`.
+code passes a generator to `TimeSlicer`. The sizes of the slices are in `budgets.py`.
 
 Invariants:
 - Work that takes less than one slice is complete when `TimeSlicer.do` returns, unless earlier work is still queued.
-- A `TimeSlicer` runs queued work in order. Work that raises an exception does not block the work behind it.
+- A `TimeSlicer` runs queued work in order. `result_of` runs its first slice ahead of the queue.
+- Work that raises an exception does not block the work behind it.
 """
 
 from __future__ import annotations
@@ -108,7 +109,7 @@ class TimeSlicer:
         return await future
 
     async def stop(self) -> None:
-        """Stop running queued work."""
+        """Stop running queued work. The futures of that work never complete."""
         self._is_stopped = True
 
     def _run_slice(self) -> None:

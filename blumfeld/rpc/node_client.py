@@ -14,8 +14,8 @@ request failed and leaves retries to the caller. Only `Refused` is evidence that
 
 Invariants:
 - A request is sent at most once. After `Closed` or `TimedOut`, it may or may not have been applied.
-- ApiVersions and any SASL authentication complete before other requests are sent. A SASL session is renewed before it
-  expires (KIP-368).
+- ApiVersions and any SASL authentication complete before other requests are sent. The first request after
+  `REAUTHENTICATION_FRACTION` of a SASL session's lifetime renews the session (KIP-368).
 - A request uses the highest version that both sides support, up to the caller's maximum.
 - When the connection closes, every in-flight request fails.
 - A failed handshake or authentication is retried with exponential backoff. Until then, requests fail with the same

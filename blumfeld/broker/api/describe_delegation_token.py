@@ -1,6 +1,6 @@
 """DescribeDelegationToken 1–3: list delegation tokens with their HMACs (KIP-48, KIP-373).
 
-As in Apache Kafka, any authenticated user can see all tokens if no authorizer is configured.
+As in Apache Kafka, any user who authenticated without a token can see all tokens if no authorizer is configured.
 """
 
 from __future__ import annotations

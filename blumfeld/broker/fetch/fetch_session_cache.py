@@ -7,11 +7,11 @@ bandwidth.
 Invariants:
 - A session's epoch is the one that its next request must carry. A request with another epoch changes nothing.
 - An entry is ready if it is new or updated, if its partition changed, or if it had records or an error last time. All
-  entries become ready after a follower has not fetched for longer than the replica lag limit, because it may need to
-  rejoin the ISRs.
+  entries become ready when the ACLs change. They also do after a follower has not fetched for longer than the replica
+  lag limit, because it may need to rejoin the ISRs.
 - A session's entries watch their partitions. A dropped session's entries stop watching incrementally: each fetch
-  releases `CLEANUP_BATCH_SIZE` entries plus one per partition that it names, so the backlog cannot grow without bound.
-  Notifications to such entries have no effect.
+  releases `budgets.FETCH_SESSION_CLEANUP_PARTITIONS` entries plus one per partition that it names, so the backlog
+  cannot grow without bound. Notifications to such entries have no effect.
 - A follower fetches each partition in only one session. Adding a partition closes the follower's other sessions that
   contain it. If the request was a delayed duplicate, the follower sees that its session is gone and resends its
   offsets. (Apache Kafka reapplies every offset on each fetch instead.) An older incarnation of a follower never closes

@@ -8,8 +8,9 @@ In a cluster, a client may have moved to another broker. It is then tracked only
 if it repeatedly requests topics that only this broker leads. Only listeners in `advertised.listeners` are checked.
 
 Invariants:
-- At most one warning is logged.
-- While no client is tracked, only Metadata and FindCoordinator requests have any overhead.
+- At most one warning is logged per listener.
+- Requests other than Metadata and FindCoordinator are inspected only for up to `CONNECT_TIMEOUT_S` after the tracking
+  of a client starts.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class AdvertisedListenerCheck(Middleware):
         return self._track_coordinator(handler) if key is ApiKey.FIND_COORDINATOR else handler
 
     def _update_watching(self) -> None:
-        """Inspect all requests only while a client is expected."""
+        """Start or stop inspecting all requests, depending on whether any client is tracked."""
         if self._is_watching != bool(self._tracked):
             self._is_watching = not self._is_watching
             self._dispatcher.set_middleware(Layer.ADVERTISED_LISTENER_CHECK, self)

@@ -4,14 +4,14 @@ Thousands of members send heartbeats every few seconds, or all rejoin at once. R
 the event loop for every heartbeat and delay produce and fetch requests. A connection that sends heartbeats, JoinGroup
 or SyncGroup is therefore paused in its transport and read here.
 
-A connection is read as soon as data arrives. After a poll that found only heartbeats, the next poll waits for
-`POLL_DELAY_S`. Any other request, such as a commit or a fetch, returns the connection to its transport until it has
-sent `REQUIRED_HEARTBEATS` consecutive heartbeats. A member that commits every few seconds is therefore delayed only
-once.
+An idle poller reads a connection as soon as data arrives. After a poll that found only heartbeats and no full batch,
+the next poll waits for `POLL_DELAY_S`. Any other request, such as a commit or a fetch, returns the connection to its
+transport until it has sent `REQUIRED_HEARTBEATS` consecutive heartbeats. A member that commits every few seconds is
+therefore delayed only once.
 
 Invariants:
 - A connection is read by either its transport or the poller, never by both. Only the transport handles EOF.
-- At most `BATCH_SIZE` connections are read before the event loop polls its other sockets.
+- At most `budgets.HEARTBEAT_CONNECTIONS` connections are read before the event loop polls its other sockets.
 - No timer is scheduled while no data arrives.
 """
 

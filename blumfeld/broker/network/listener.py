@@ -37,7 +37,7 @@ WRITE_BUFFER_HIGH_BYTES = 1 << 20
 IDLE_SWEEPS_PER_INTERVAL = 4
 DRAIN_POLL_S = 0.01
 POLLER_MIN_CONNECTIONS = 100
-"""The connection count at which the heartbeat poller starts."""
+"""The connection count at which the heartbeat poller starts. A TLS listener has no poller."""
 BACKLOG = 1024
 """The default listen backlog.
 

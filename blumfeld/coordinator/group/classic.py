@@ -1,7 +1,7 @@
 """The state of a classic group: members, protocol votes and generations.
 
-Requests are handled in `join`, `sync` and `rebalance`. Only the steps that complete or replay a generation take more
-than O(1) time in the number of members.
+Requests are handled in `join`, `sync` and `rebalance`. Adding, updating and removing a member take O(1) time in the
+number of members. Selecting a protocol and replaying a record take linear time.
 
 Invariants:
 - While the group is Empty or Stable, `generation`, `protocol_*`, `leader`, `state_timestamp_ms` and the assignments

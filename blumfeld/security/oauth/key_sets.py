@@ -5,7 +5,8 @@ fetched once at startup, and then only during an authentication: after `refresh.
 
 Invariants:
 - At most one request to the URL is in flight, and failures are retried with exponential backoff.
-- An unknown key ID triggers at most one fetch per minute.
+- Each of the last `MAX_MISSING_KEYS` unknown key IDs triggers at most one fetch per minute. Across all key IDs,
+  successful fetches are at least the initial backoff apart.
 - Only public-key signatures are accepted, never `none` or shared secrets.
 """
 

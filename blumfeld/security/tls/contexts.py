@@ -1,7 +1,8 @@
 """Build OpenSSL contexts for listeners and clients from `ssl.*` properties.
 
 The configuration is either a listener's (`Config.for_listener`) or a client's. A setting that cannot be applied raises
-ConfigError; there is never a fallback to weaker security.
+ConfigError, with one exception: before Python 3.15, listing any TLS 1.3 suite in `ssl.cipher.suites` enables OpenSSL's
+default TLS 1.3 suites.
 """
 
 from __future__ import annotations

@@ -129,7 +129,7 @@ _MODULES = {key: module for module, keys in _FAMILIES.items() for key in keys}
 
 
 class Authorization(Middleware):
-    """Checks the ACLs of requests to a broker listener. The check of an API is imported at its first request."""
+    """The middleware that checks the ACLs of requests to a broker listener. Guards are imported on first use."""
 
     def __init__(self, authorizer: Authorizer) -> None:
         self._authorizer = authorizer

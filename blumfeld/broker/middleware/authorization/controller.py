@@ -233,9 +233,10 @@ def _create_delegation_token(call: AuthorizedRequest) -> Any:
 
 
 class ControllerAuthorization(Middleware):
-    """Checks the ACLs of the requests that a controller listener answers itself.
+    """The middleware that checks the ACLs of Envelope requests and of the reads that a controller serves locally.
 
-    `GuardedController` checks the requests that go on to the controller or to the Raft replica.
+    `GuardedController` checks the requests that go on to the controller or to the Raft replica, including the request
+    inside an Envelope.
     """
 
     def __init__(self, authorizer: Authorizer) -> None:

@@ -81,7 +81,7 @@ class _Quota:
         self.limit = -(-tasks // members)
 
     def update(self, count: int) -> None:
-        """Take note of a member's new task count. A member that has reached the quota is no longer counted."""
+        """Record a member's new task count. A member that has reached the quota is no longer counted."""
         if count == self.limit:
             self._members -= 1
             self._tasks -= count
