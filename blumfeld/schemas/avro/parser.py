@@ -1,0 +1,176 @@
+"""Parsing and validation of Avro schemas, according to the Avro 1.12 specification."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+from blumfeld.schemas.avro.defaults import check_defaults
+from blumfeld.schemas.avro.model import NO_DEFAULT, PRIMITIVES, Field, Type
+from blumfeld.schemas.errors import InvalidSchemaError
+from blumfeld.schemas.json_text import excerpt
+from blumfeld.schemas.limits import MAX_NAME_CHARS
+from blumfeld.schemas.schema import Budget
+
+_NAME: Final = re.compile(r"[^\W\d]\w*")  # Java's parser accepts letters outside ASCII
+_TYPE_KEYS: Final = {"type", "name", "namespace", "doc", "aliases", "fields", "symbols", "size", "items", "values"}
+_FIELD_KEYS: Final = {"name", "type", "doc", "default", "order", "aliases"}
+
+
+class Parser:
+    """A parser for a sequence of schemas, each of which may use the named types of the earlier ones."""
+
+    def __init__(self) -> None:
+        self._budget = Budget()
+        self._known: dict[str, Type] = {}
+        self.defined: dict[str, Type] = {}
+        """The named types that the most recent schema defines."""
+
+    def parse(self, document: Any) -> Type:
+        """Parse the JSON value of a schema. Raises `InvalidSchemaError`."""
+        self.defined = {}
+        root = self._type(document, "", "the schema")
+        for name, named in self.defined.items():
+            if name in self._known and _signature(named) != _signature(self._known[name]):
+                raise InvalidSchemaError(f"The type {name} differs from the type of that name in a reference.")
+        check_defaults(self.defined.values(), self._budget)
+        self._known |= self.defined
+        return root
+
+    def _type(self, node: Any, namespace: str, where: str) -> Type:
+        if isinstance(node, str):
+            return Type(node) if node in PRIMITIVES else self._look_up(node, namespace, where)
+        if isinstance(node, list):
+            return self._union(node, namespace, where)
+        if not isinstance(node, dict) or not isinstance(kind := node.get("type"), str):
+            raise InvalidSchemaError(
+                f'The type of {where} must be a name, a union, or an object whose "type" is a name: {excerpt(node)}'
+            )
+        properties = {key: value for key, value in node.items() if key not in _TYPE_KEYS}
+        if kind in PRIMITIVES:
+            return Type(kind, properties)
+        if kind in ("array", "map"):
+            key = "items" if kind == "array" else "values"
+            if key not in node:
+                raise InvalidSchemaError(f'The {kind} in {where} has no "{key}".')
+            return Type(kind, properties, [self._type(node[key], namespace, where)])
+        if kind in ("record", "error", "enum", "fixed"):
+            return self._named(node, properties, namespace, where)
+        return self._look_up(kind, namespace, where)
+
+    def _look_up(self, name: str, namespace: str, where: str) -> Type:
+        for candidate in (_qualify(name, namespace), name):
+            if found := self.defined.get(candidate) or self._known.get(candidate):
+                return found
+        raise InvalidSchemaError(
+            f"Unknown type {excerpt(name)} in {where}. Define it before its first use, or add a reference to it."
+        )
+
+    def _union(self, nodes: list[Any], namespace: str, where: str) -> Type:
+        branches: dict[str, Type] = {}
+        for node in nodes:
+            branch = self._type(node, namespace, where)
+            if branch.kind == "union":
+                raise InvalidSchemaError(f"The union in {where} directly contains another union.")
+            if branch.label in branches:
+                raise InvalidSchemaError(f"The union in {where} contains {branch.label} twice.")
+            branches[branch.label] = branch
+        return Type("union", children=list(branches.values()))
+
+    def _named(self, node: dict[str, Any], properties: dict[str, Any], namespace: str, where: str) -> Type:
+        kind, name = node["type"], node.get("name")
+        if node.get("namespace") is not None:
+            namespace = node["namespace"]
+        if not isinstance(name, str) or not isinstance(namespace, str):
+            raise InvalidSchemaError(f'The {kind} in {where} needs a "name"; it and "namespace" must be strings.')
+        full_name = _qualify(name, namespace)
+        _check_name(full_name, f"the {kind} in {where}", dotted=True)
+        if full_name in PRIMITIVES or full_name in self.defined:
+            raise InvalidSchemaError(f"The type {full_name} is already defined. Refer to it by its name.")
+        named = Type("record" if kind == "error" else kind, properties, full_name=full_name, is_error=kind == "error")
+        self.defined[full_name] = named
+        named.doc = _doc(node)
+        named.aliases = [_qualify(alias, named.namespace) for alias in _aliases(node, named.label)]
+        if kind == "enum":
+            _read_symbols(named, node)
+        elif kind == "fixed":
+            if type(node.get("size")) is not int or not 0 <= node["size"] < 1 << 31:
+                raise InvalidSchemaError(f'The "size" of {named.label} must be a non-negative 32-bit integer.')
+            named.size = node["size"]
+        else:
+            if not isinstance(node.get("fields"), list):
+                raise InvalidSchemaError(f'The "fields" of {named.label} must be an array.')
+            fields: dict[str, Field] = {}
+            for item in node["fields"]:
+                field = self._field(item, named)
+                if fields.setdefault(field.name, field) is not field:
+                    raise InvalidSchemaError(f"The {named.label} has two fields named '{field.name}'.")
+            named.fields = list(fields.values())
+        return named
+
+    def _field(self, node: Any, record: Type) -> Field:
+        if not isinstance(node, dict) or "name" not in node or "type" not in node:
+            raise InvalidSchemaError(f'A field of {record.label} needs a "name" and a "type": {excerpt(node)}')
+        _check_name(node["name"], f"a field of {record.label}")
+        where = f"field '{node['name']}' of {record.full_name}"
+        order = node.get("order", "ascending")
+        if not isinstance(order, str) or order.lower() not in ("ascending", "descending", "ignore"):
+            raise InvalidSchemaError(f'The "order" of {where} must be ascending, descending or ignore.')
+        return Field(
+            node["name"],
+            self._type(node["type"], record.namespace, where),
+            _doc(node),
+            node.get("default", NO_DEFAULT),
+            order.lower(),
+            _aliases(node, where),
+            {key: value for key, value in node.items() if key not in _FIELD_KEYS},
+        )
+
+
+def _read_symbols(enum: Type, node: dict[str, Any]) -> None:
+    if not isinstance(node.get("symbols"), list):
+        raise InvalidSchemaError(f'The "symbols" of {enum.label} must be an array.')
+    for symbol in node["symbols"]:
+        _check_name(symbol, f"a symbol of {enum.label}")
+        if symbol in enum.symbols:
+            raise InvalidSchemaError(f"The {enum.label} has the symbol {symbol} twice.")
+        enum.symbols[symbol] = None
+    default = enum.properties.pop("default", None)
+    if default is not None and not (isinstance(default, str) and default in enum.symbols):
+        raise InvalidSchemaError(f"The default {excerpt(default)} of {enum.label} is not one of its symbols.")
+    enum.default_symbol = default
+
+
+def _qualify(name: str, namespace: str) -> str:
+    return f"{namespace}.{name}" if namespace and "." not in name else name.removeprefix(".")
+
+
+def _check_name(name: Any, owner: str, *, dotted: bool = False) -> None:
+    if isinstance(name, str) and len(name) > MAX_NAME_CHARS:
+        raise InvalidSchemaError(f"The name of {owner} exceeds the limit of {MAX_NAME_CHARS} characters.")
+    if not isinstance(name, str) or not all(map(_NAME.fullmatch, name.split(".") if dotted else [name])):
+        raise InvalidSchemaError(
+            f"Invalid name {excerpt(name)} for {owner}."
+            " Use letters, digits and underscores, and do not start with a digit."
+        )
+
+
+def _doc(node: dict[str, Any]) -> str | None:
+    doc = node.get("doc")
+    return doc if isinstance(doc, str) else None
+
+
+def _aliases(node: dict[str, Any], owner: str) -> list[str]:
+    aliases = node.get("aliases", [])
+    if not isinstance(aliases, list) or not all(isinstance(alias, str) for alias in aliases):
+        raise InvalidSchemaError(f'The "aliases" of {owner} must be an array of strings.')
+    return list(dict.fromkeys(aliases))
+
+
+def _signature(named: Type) -> object:
+    """Return the parts of a named type that determine its encoding, with other named types by name only."""
+
+    def outline(item: Type) -> object:
+        return item.label, [outline(child) for child in item.children]
+
+    return named.kind, named.size, list(named.symbols), [(field.name, outline(field.type)) for field in named.fields]

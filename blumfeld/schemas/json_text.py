@@ -1,0 +1,40 @@
+"""Reading and writing the JSON text of Avro and JSON schemas."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from blumfeld.schemas.errors import InvalidSchemaError
+from blumfeld.schemas.limits import MAX_JSON_DEPTH
+
+_TOO_DEEP = f"The schema exceeds the limit of {MAX_JSON_DEPTH} levels of nesting."
+
+
+def load(text: str) -> Any:
+    """Parse JSON. Raise `InvalidSchemaError` if it is malformed, nested too deeply, or cannot be written again."""
+    try:
+        value = json.loads(text)
+        dump(value).encode()  # rejects NaN, infinite numbers and unpaired surrogates
+    except RecursionError:
+        raise InvalidSchemaError(_TOO_DEEP) from None
+    except ValueError as error:
+        raise InvalidSchemaError(f"The schema is not valid JSON: {error}") from None
+    level = [value]
+    for _ in range(MAX_JSON_DEPTH + 1):
+        containers = [item for item in level if isinstance(item, dict | list)]
+        if not containers:
+            return value
+        level = [child for item in containers for child in (item.values() if isinstance(item, dict) else item)]
+    raise InvalidSchemaError(_TOO_DEEP)
+
+
+def dump(value: Any, *, sort_keys: bool = False) -> str:
+    """Return compact JSON."""
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False, sort_keys=sort_keys)
+
+
+def excerpt(value: Any) -> str:
+    """Return the start of a value's JSON, for an error message."""
+    text = dump(value)
+    return text if len(text) <= 100 else f"{text[:100]}..."
