@@ -80,7 +80,7 @@ async def test_clock_and_snapshots_of_several_brokers() -> None:
             kafka.produce("orders", "a tea")
             page = await surfer.get(page.soup.select_one("#snapshots tbody a")["href"])
             page = await surfer.send(page, "Restore")
-            assert "Restored snapshot morning." in page.main
+            assert 'Restored snapshot "morning".' in page.main
             assert [record.value for record in kafka.consume("orders")] == [b"two coffees"]
             page = await surfer.send(await surfer.get("/faults"), "Advance clock", seconds="3600")
             assert "3 active faults" in page.text

@@ -91,13 +91,18 @@ async def test_configs_are_set_and_given_back(surfer: Surfer, kafka: Kafka) -> N
     assert "this topic" not in [row["set by"] for row in back.rows()]
 
 
-async def test_a_config_of_all_brokers(surfer: Surfer) -> None:
+async def test_a_config_of_all_brokers(surfer: Surfer, kafka: Kafka) -> None:
     url = "/config?of=broker&id=1&name=log.index.interval.bytes"
     changed = await surfer.send(await surfer.get(url), "Set", value="8192", for_all="1")
     assert changed.url == "/brokers/1"
-    assert changed.rows()[0] == {"config": "log.index.interval.bytes", "value": "8192", "set by": "all brokers"}
+    assert changed.rows()[0] == {"config": "log.index.interval.bytes", "value": "8192", "set by": "cluster default"}
+    inherited = await surfer.get(f"/config?of=topic&id={kafka.topic()}&name=index.interval.bytes")
+    assert "8192 (source: cluster default)" in inherited.main
+    assert "Reset to default" not in inherited.main  # the topic has no override to remove
     back = await surfer.send(await surfer.get(url), "Reset to default")
-    assert "log.index.interval.bytes" not in [row["config"] for row in back.rows() if row["set by"] == "all brokers"]
+    assert "log.index.interval.bytes" not in [
+        row["config"] for row in back.rows() if row["set by"] == "cluster default"
+    ]
 
 
 async def test_the_value_of_a_secret_config_is_on_no_page(surfer: Surfer) -> None:

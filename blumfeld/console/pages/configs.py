@@ -19,8 +19,8 @@ page = Page("Configs", "/topics/{topic}/configs", menu="topic", order=90)
 SOURCES: Final[Mapping[int, str]] = {
     ConfigSource.TOPIC: "this topic",
     ConfigSource.BROKER: "this broker",
-    ConfigSource.ALL_BROKERS: "all brokers",
-    ConfigSource.FILE: "broker properties file",
+    ConfigSource.ALL_BROKERS: "cluster default",
+    ConfigSource.FILE: "static config",
     ConfigSource.DEFAULT: "default",
     ConfigSource.GROUP: "this group",
 }
@@ -73,7 +73,7 @@ async def config(visit: Visit) -> Response:
         setting=setting,
         meaning=texts.humanize_config(setting.name, setting.value),
         source=SOURCES.get(setting.source, ""),
-        is_of_all=setting.source == ConfigSource.ALL_BROKERS,
+        is_cluster_default=owner is ConfigResourceType.BROKER and setting.source == ConfigSource.ALL_BROKERS,
     )
 
 

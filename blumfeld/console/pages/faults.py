@@ -149,7 +149,7 @@ async def save(visit: Visit) -> Response:
     """Save a snapshot of the cluster."""
     name = visit.form["name"].strip() or "snapshot"
     await visit.controls.run_steps(snapshots.save(_nodes(visit), name))
-    return visit.redirect("/faults", f"Saved snapshot {name}. It is kept until the brokers stop.")
+    return visit.redirect("/faults", f'Saved snapshot "{name}". It is kept until the brokers stop.')
 
 
 @page.get("/faults/restore")
@@ -164,4 +164,4 @@ async def restore(visit: Visit) -> Response:
     """Restore a snapshot and discard all later changes."""
     name = visit.query.get("name", "")
     await visit.controls.run_steps(snapshots.restore(_nodes(visit), name))
-    return visit.redirect("/topics", f"Restored snapshot {name}.")
+    return visit.redirect("/topics", f'Restored snapshot "{name}".')
