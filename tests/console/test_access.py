@@ -82,7 +82,7 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
                 assert len(rules(farewell)) == 1
                 assert "Removed 1 ACL." in (await surfer.send(farewell, "Remove")).main
             assert not rules(await surfer.get("/access/acls?q=bob"))
-        shown = await surfer.send(form, "Preview", who="bob", command="consume", name="pay", group="b")
+        shown = await surfer.send(form, "Preview", who="bob", what="consume", name="pay", group="b")
         run(shown.command, guarded, tmp_path)  # the command line makes the same
         surfer.console.cache.invalidate()
         same = await surfer.get("/access/acls?q=bob")
