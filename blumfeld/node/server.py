@@ -367,7 +367,9 @@ class Node:
                 SUPPORTED_FEATURES,
             )
         settings = ControllerSettings.from_config(self._config, node_id=self.node_id, cluster_id=self.cluster_id)
-        settings = settings._replace(first_records=bootstrap_records(self._config, self._env))
+        settings = settings._replace(
+            first_records=bootstrap_records(self._config, self._env), disk_ignores_case=self._logs.ignores_case
+        )
         return QuorumController(
             self._env, settings, raft, self._loader, registration=self._registration, on_fault=self._on_fault
         )

@@ -17,6 +17,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import cached_property
 from typing import TYPE_CHECKING, TypeAlias
 
 from blumfeld.concurrency import budgets
@@ -24,7 +25,7 @@ from blumfeld.env.threads import RealThreads
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.storage.cleaner.log_cleaner import LogCleaner
 from blumfeld.storage.directories import checkpoint, strays
-from blumfeld.storage.directories.checkpoint import TopicPartition
+from blumfeld.storage.directories.checkpoint import LOCK, TopicPartition
 from blumfeld.storage.directories.data_directory import DataDirectory
 from blumfeld.storage.directories.log_directory import DISK_FULL, full_disk_advice
 from blumfeld.storage.directories.log_loader import (
@@ -382,6 +383,8 @@ class LogManager:
 
     def _create_log(self, key: TopicPartition, topic_id: bytes, config: LogConfig, log_dir: DataDirectory) -> Log:
         path = f"{log_dir.path}/{key[0]}-{key[1]}"
+        if self.ignores_case:
+            self._reserve_name(key)
         try:
             if config.preallocate or log_dir.checkpointed_end(
                 key
@@ -398,6 +401,26 @@ class LogManager:
         if self._counts is not None:
             self._counts[id(log_dir)] += 1
         return log
+
+    @cached_property
+    def ignores_case(self) -> bool:
+        """Whether a log directory is on a case-insensitive file system, as is usual on macOS and Windows."""
+        return any(self._disk.exists(f"{directory.path}/{LOCK.upper()}") for directory in self._online())
+
+    @cached_property
+    def _by_lowercase_name(self) -> dict[TopicPartition, TopicPartition]:
+        return {(topic.lower(), partition): (topic, partition) for topic, partition in self._logs}
+
+    def _reserve_name(self, key: TopicPartition) -> None:
+        """Raise StorageError if a log's name differs from `key` only in case. A remote controller allows that."""
+        lowercase = (key[0].lower(), key[1])
+        other = self._by_lowercase_name.get(lowercase)
+        if other is not None and other in self._logs:
+            raise StorageError(
+                f"cannot store {key[0]}-{key[1]} beside {other[0]}-{other[1]} on a case-insensitive file system. "
+                "Delete one of the topics"
+            )
+        self._by_lowercase_name[lowercase] = key
 
     def _promote_future(self, key: TopicPartition, holds_data: bool) -> Log | None:
         """Promote and return the future log of a partition whose current log is missing, if there is one."""
@@ -527,6 +550,8 @@ class LogManager:
         self._unconfigured.discard(log)
         if self._logs.get(key) is log:
             del self._logs[key]
+            if self.ignores_case:
+                self._by_lowercase_name.pop((log.topic.lower(), log.partition), None)
             self._counts = None
             self._cleaner.remove(*key)
         if self._futures is not None:

@@ -62,6 +62,8 @@ class ControllerSettings(NamedTuple):
     """The node IDs of the metadata quorum's voters, as known to the local Raft replica."""
     kraft_version: int = 1
     """The quorum's kraft.version. At level 0, the voters are configured statically."""
+    disk_ignores_case: bool = False
+    """Whether this node's log directories cannot hold two topics whose names differ only in case."""
 
     @classmethod
     def from_config(cls, config: Config, *, node_id: int, cluster_id: str) -> ControllerSettings:

@@ -96,6 +96,9 @@ class _TopicCreator:
         self._controller_state = state
         self._cluster = state.image.cluster
         self._collisions = CollisionIndex(state.image.topics)
+        self._by_lowercase_name = (
+            {name.lower(): name for name in state.image.topics.ids} if state.settings.disk_ignores_case else None
+        )
         self._placement = ReplicaPlacer(usable_brokers(self._cluster), state.entropy)
         self._default_factor = state.settings.replication.factor(
             self._cluster, state.settings.default_replication_factor
@@ -137,6 +140,8 @@ class _TopicCreator:
             replication_factor=len(partitions[0].replicas),
             configs=self._describe_configs(configs),
         )
+        if self._by_lowercase_name is not None:
+            self._by_lowercase_name[topic.name.lower()] = topic.name
         return NewTopic(result, records)
 
     def _describe_configs(self, configs: Mapping[str, str]) -> list[CreateTopicsResponse.Topic.Config]:
@@ -167,6 +172,12 @@ class _TopicCreator:
         colliding = self._collisions.colliding(name)
         if colliding is not None:
             message = f"Topic '{name}' collides with existing topic: {colliding}"
+            return ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, message)
+        if self._by_lowercase_name is not None and (colliding := self._by_lowercase_name.get(name.lower())):
+            message = (
+                f"Topic '{name}' collides with existing topic: {colliding}. The names differ only in case, and the "
+                "file system of the log directory is case-insensitive. Choose another name."
+            )
             return ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, message)
         return None
 
