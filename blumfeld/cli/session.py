@@ -178,7 +178,8 @@ async def _until_sigterm(session: Awaitable[None]) -> None:
     A command that is blocked on unread output cannot be cancelled, so SIGALRM ends it after `SHUTDOWN_TIMEOUT_S`.
     Further SIGTERMs are ignored, because `timeout` sends the signal twice.
     """
-    if sys.platform == "win32" or current_thread() is not main_thread():
+    alarm = getattr(signal, "alarm", None)
+    if alarm is None or current_thread() is not main_thread():
         await session
         return
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
@@ -186,7 +187,7 @@ async def _until_sigterm(session: Awaitable[None]) -> None:
 
     def on_sigterm(*_: object) -> None:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
-        signal.alarm(SHUTDOWN_TIMEOUT_S)
+        alarm(SHUTDOWN_TIMEOUT_S)
         loop.call_soon_threadsafe(task.cancel)
 
     previous_handler = signal.signal(signal.SIGTERM, on_sigterm)

@@ -43,8 +43,11 @@ def check_supported(config: Config, *, alone: bool = True) -> None:
     check_restrictions(config)
 
 
-def config_warnings(config: Config) -> Iterator[str]:
-    """Yield warnings about settings that are accepted but do not have the intended effect."""
+def config_warnings(config: Config, *, has_drives: bool = False) -> Iterator[str]:
+    """Yield warnings about settings that are accepted but do not have the intended effect.
+
+    `has_drives` is whether paths on this system can start with a drive letter.
+    """
     if config.str("authorizer.class.name") or AUTHORIZER_PROPERTIES & config.unknown.keys():
         from blumfeld.config import authorization
 
@@ -63,7 +66,7 @@ def config_warnings(config: Config) -> Iterator[str]:
                 f"{MIN_SEGMENT_BYTES}"
             )
     for directory in config.log_dirs:
-        if directory[:1].isalpha() and directory[1:2] == ":":
+        if not has_drives and directory[:1].isalpha() and directory[1:2] == ":":
             yield (
                 f"{directory} is treated as a directory name, not as a Windows drive; write the path as /path/to/data"
             )

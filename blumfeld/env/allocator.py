@@ -8,7 +8,6 @@ expose. It has no effect with other C libraries.
 
 from __future__ import annotations
 
-import sys
 from typing import Final
 
 MMAP_THRESHOLD_BYTES: Final = 4 << 20
@@ -19,11 +18,9 @@ _M_MMAP_THRESHOLD: Final = -3
 
 def set_mmap_threshold() -> bool:
     """Set the mmap threshold for the whole process. Return False if the platform does not support this."""
-    if sys.platform != "linux":
-        return False
     try:
         import ctypes
 
         return bool(ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES))
-    except (ImportError, OSError, AttributeError):  # Python lacks ctypes, or the C library is not glibc
+    except (ImportError, OSError, AttributeError, TypeError):  # Python lacks ctypes, or the C library is not glibc
         return False

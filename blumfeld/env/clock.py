@@ -10,7 +10,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    real_time = time
+else:
+    real_time = time.__spec__.loader.create_module(time.__spec__)
+    """A private copy of the `time` module, which freezegun and `unittest.mock` do not patch.
+
+    Timeouts, certificates and tokens use it, because that code also runs in the process of a user's tests.
+    """
+    time.__spec__.loader.exec_module(real_time)
 
 
 class Clock(Protocol):
@@ -37,7 +47,7 @@ class SystemClock:
     def time_ms(self) -> int:
         return time.time_ns() // 1_000_000
 
-    monotonic = staticmethod(time.monotonic)  # bound directly because each request calls it several times
+    monotonic = staticmethod(real_time.monotonic)  # bound directly because each request calls it several times
     elapsed = monotonic
 
 

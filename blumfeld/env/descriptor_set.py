@@ -9,14 +9,13 @@ from __future__ import annotations
 import asyncio
 import os
 import select
-import sys
 from collections.abc import Callable
 from contextlib import suppress
+from typing import Any
 
-if sys.platform == "linux":
-    read_into = os.readv
-    """Read a descriptor into buffers. Returns the byte count (0 at EOF) or raises BlockingIOError if there is no data.
-    """
+_select: Any = select  # the attributes for epoll exist only on Linux
+read_into: Any = getattr(os, "readv", None)
+"""Read a descriptor into buffers. Returns the byte count (0 at EOF) or raises BlockingIOError if there is no data."""
 
 
 class DescriptorSet:
@@ -25,8 +24,7 @@ class DescriptorSet:
     __slots__ = ("_epoll", "_loop", "_watching")
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        assert sys.platform == "linux"
-        self._epoll = select.epoll()
+        self._epoll = _select.epoll()
         self._loop = loop
         self._watching = False
 
@@ -44,8 +42,7 @@ class DescriptorSet:
 
     def add(self, descriptor: int) -> None:
         """Add a descriptor to the set, which takes ownership of it. Raise OSError if registration fails."""
-        assert sys.platform == "linux"
-        self._epoll.register(descriptor, select.EPOLLIN)
+        self._epoll.register(descriptor, _select.EPOLLIN)
 
     def remove(self, descriptor: int) -> None:
         """Remove a descriptor from the set and close it."""
@@ -65,4 +62,4 @@ class DescriptorSet:
 
 def create_descriptor_set(loop: asyncio.AbstractEventLoop) -> DescriptorSet | None:
     """Create a `DescriptorSet`, or return None if the platform has no epoll."""
-    return DescriptorSet(loop) if sys.platform == "linux" else None
+    return DescriptorSet(loop) if hasattr(select, "epoll") else None

@@ -9,17 +9,15 @@ import asyncio
 import os
 from typing import Final
 
+from blumfeld.env.platform import system
+
 RESERVED_DESCRIPTORS: Final = 64
 
 
 def is_reserved_descriptor(descriptor: int) -> bool:
     """Return whether a new descriptor is in the reserved range. The OS always assigns the lowest free number."""
-    try:
-        import resource
-    except ImportError:  # Windows
-        return False
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return limit != resource.RLIM_INFINITY and descriptor >= limit - min(RESERVED_DESCRIPTORS, limit // 4)
+    limit = system.open_file_limit()
+    return limit is not None and descriptor >= limit - min(RESERVED_DESCRIPTORS, limit // 4)
 
 
 def duplicate_socket_descriptor(transport: asyncio.BaseTransport) -> int:

@@ -14,12 +14,11 @@ from __future__ import annotations
 
 import errno
 import os
-import struct
-import sys
 from collections.abc import Sequence
-from typing import ClassVar, Protocol, TypeAlias
+from typing import Any, ClassVar, Protocol, TypeAlias
 
 from blumfeld.env import paths
+from blumfeld.env.platform import system
 from blumfeld.env.read_buffers import ReadBuffers
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
@@ -195,9 +194,12 @@ _buffers = ReadBuffers()
 _probe = bytearray(1)
 PROBE_BYTES = 256 << 10
 """The distance between the bytes that `is_cached` probes. The kernel loads and evicts runs of adjacent pages."""
-_NOWAIT: int | None = getattr(os, "RWF_NOWAIT", None) if hasattr(os, "preadv") else None
-_BINARY: int = getattr(os, "O_BINARY", 0)
-_CLOEXEC: int = getattr(os, "O_CLOEXEC", 0)
+_pread, _pwrite = system.pread, system.pwrite
+_preadv: Any = getattr(os, "preadv", None)
+_pwritev: Any = getattr(os, "pwritev", None)
+_sendfile: Any = getattr(os, "sendfile", None)
+_NOWAIT: int | None = getattr(os, "RWF_NOWAIT", None) if _preadv else None
+_native = system.native_path
 _MAX_PARTS = 1024  # IOV_MAX on all supported platforms
 _WOULD_BLOCK = frozenset({errno.EAGAIN, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
 
@@ -229,7 +231,7 @@ class RealFile:
             raise _with_path(error, self.path) from None
         finally:
             if end == position and os.fstat(self._fd).st_size != position:
-                os.ftruncate(self._fd, position)  # discard a partial write
+                system.resize(self._fd, position)  # discard a partial write
         self.size = end
         return position
 
@@ -247,12 +249,12 @@ class RealFile:
         return position + size
 
     def _write_parts(self, position: int, parts: Sequence[Buffer]) -> int:
-        if not _HAS_PWRITEV:
+        if _pwritev is None:
             return self._write_all(position, b"".join(parts))
         for first in range(0, len(parts), _MAX_PARTS):
             group = parts[first : first + _MAX_PARTS]
             size = sum(map(len, group))
-            written = os.pwritev(self._fd, group, position)
+            written = _pwritev(self._fd, group, position)
             if written < size:
                 self._write_all(position + written, memoryview(b"".join(group))[written:])
             position += size
@@ -284,7 +286,7 @@ class RealFile:
             return b""
         data = _buffers.take(size)
         try:
-            count = os.preadv(self._fd, [data], position, _NOWAIT)
+            count = _preadv(self._fd, [data], position, _NOWAIT)
         except OSError as error:
             if error.errno in _WOULD_BLOCK:
                 return None
@@ -297,7 +299,7 @@ class RealFile:
         end = position + size
         try:
             for probe_position in (*range(position, end - 1, PROBE_BYTES), end - 1):
-                if os.preadv(self._fd, (_probe,), probe_position, _NOWAIT) != 1:
+                if _preadv(self._fd, (_probe,), probe_position, _NOWAIT) != 1:
                     return False
         except OSError as error:
             if error.errno in _WOULD_BLOCK:
@@ -306,7 +308,8 @@ class RealFile:
         return True
 
     def send_to(self, socket: int, position: int, size: int) -> int:
-        return os.sendfile(socket, self._fd, position, size)
+        sent: int = _sendfile(socket, self._fd, position, size)
+        return sent
 
     def truncate(self, size: int) -> None:
         if size < self.size:
@@ -318,21 +321,21 @@ class RealFile:
 
     def _resize(self, size: int) -> None:
         try:
-            os.ftruncate(self._fd, size)
+            system.resize(self._fd, size)
         except OSError as error:
             raise _with_path(error, self.path) from None
         self.size = size
 
     def sync(self) -> None:
         try:
-            _sync(self._fd)
+            system.sync_file(self._fd)
         except OSError as error:
             raise _with_path(error, self.path) from None
 
     def close(self) -> None:
         fd, self._fd = self._fd, -1
         if fd >= 0:
-            os.close(fd)
+            system.close_file(fd)
 
 
 class RealLock:
@@ -346,7 +349,7 @@ class RealLock:
     def release(self) -> None:
         fd, self._fd = self._fd, -1
         if fd >= 0:
-            os.close(fd)
+            system.close_file(fd)
 
 
 class RealDisk:
@@ -356,72 +359,66 @@ class RealDisk:
     file_class: ClassVar[type[RealFile]] = RealFile
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False, read_only: bool = False) -> File:
-        flags = (os.O_RDONLY if read_only else os.O_RDWR) | _BINARY | _CLOEXEC
+        flags = os.O_RDONLY if read_only else os.O_RDWR
         if create:
             flags |= os.O_CREAT | (os.O_EXCL if exclusive else 0)
-        return self.file_class(path, os.open(path, flags, 0o644))
+        return self.file_class(path, system.open_file(path, flags, 0o644))
 
     def exists(self, path: str) -> bool:
-        return os.path.exists(path)
+        return os.path.exists(_native(path))
 
     def is_directory(self, path: str) -> bool:
-        return os.path.isdir(path)
+        return os.path.isdir(_native(path))
 
     def size(self, path: str) -> int:
-        return os.stat(path).st_size
+        return os.stat(_native(path)).st_size
 
     def modified_ms(self, path: str) -> int:
-        return os.stat(path).st_mtime_ns // 1_000_000
+        return os.stat(_native(path)).st_mtime_ns // 1_000_000
 
     def list(self, path: str) -> list[str]:
-        return sorted(os.listdir(path))
+        return sorted(os.listdir(_native(path)))
 
     def make_directories(self, path: str) -> None:
         try:
-            os.mkdir(path)
+            os.mkdir(_native(path))
         except OSError:  # the directory exists, a parent is missing, or creation failed
-            os.makedirs(path, exist_ok=True)
+            os.makedirs(_native(path), exist_ok=True)
 
     def remove(self, path: str) -> None:
-        os.remove(path)
+        system.remove(path)
 
     def remove_tree(self, path: str) -> None:
         try:
-            entries = list(os.scandir(path))
+            entries = list(os.scandir(_native(path)))
         except FileNotFoundError:
             return
         for entry in entries:
             if entry.is_dir(follow_symlinks=False):
-                self.remove_tree(entry.path)
+                self.remove_tree(paths.join(path, entry.name))
             else:
-                os.remove(entry.path)
-        os.rmdir(path)
+                system.remove(paths.join(path, entry.name))
+        os.rmdir(_native(path))
 
     def rename(self, source: str, target: str) -> None:
-        os.replace(source, target)
+        system.replace(source, target)
 
     def sync_directory(self, path: str) -> None:
-        if sys.platform == "win32":
-            return  # Windows cannot open directories, and NTFS journals directory entries
-        fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | _CLOEXEC)
-        try:
-            os.fsync(fd)
-        finally:
-            os.close(fd)
+        system.sync_directory(path)
 
     def lock(self, path: str) -> Lock:
-        fd = os.open(path, os.O_RDWR | os.O_CREAT | _BINARY | _CLOEXEC, 0o644)
+        fd = system.open_file(path, os.O_RDWR | os.O_CREAT, 0o644)
         try:
-            _lock(fd)
+            system.lock_file(fd)
         except OSError as error:
-            os.close(fd)
+            system.close_file(fd)
             if error.errno in (errno.EACCES, errno.EAGAIN, errno.EDEADLK):
                 raise DiskBusy(errno.EBUSY, "another process holds the lock", path) from None
             raise
         return RealLock(fd)
 
     def read_file(self, path: str) -> bytes:
-        fd = os.open(path, os.O_RDONLY | _BINARY | _CLOEXEC)
+        fd = system.open_shared(path, os.O_RDONLY)
         try:
             parts = []
             while part := os.read(fd, 1 << 20):
@@ -434,71 +431,7 @@ class RealDisk:
         write_file_atomically(self, path, data, sync)
 
     def free_bytes(self, path: str) -> int:
-        if sys.platform == "win32":
-            import shutil
-
-            return shutil.disk_usage(path).free
-        stat = os.statvfs(path)
-        return stat.f_bavail * stat.f_frsize
+        return system.disk_space(path)[0]
 
     def total_bytes(self, path: str) -> int:
-        if sys.platform == "win32":
-            import shutil
-
-            return shutil.disk_usage(path).total
-        stat = os.statvfs(path)
-        return stat.f_blocks * stat.f_frsize
-
-
-_HAS_PWRITEV = hasattr(os, "pwritev")
-
-if sys.platform == "win32":
-    import msvcrt
-    import threading
-
-    _seek_lock = threading.Lock()  # Windows has no positional I/O, so seek and transfer under a lock
-
-    def _pread(fd: int, size: int, position: int) -> bytes:
-        with _seek_lock:
-            os.lseek(fd, position, os.SEEK_SET)
-            return os.read(fd, size)
-
-    def _pwrite(fd: int, data: Buffer, position: int) -> int:
-        with _seek_lock:
-            os.lseek(fd, position, os.SEEK_SET)
-            return os.write(fd, data)
-
-    def _lock(fd: int) -> None:
-        msvcrt.locking(fd, msvcrt.LK_NBLCK, 1)
-
-    _sync = os.fsync
-else:
-    import fcntl
-
-    _pread = os.pread
-    _pwrite = os.pwrite
-
-    def _lock(fd: int) -> None:
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        if sys.platform == "linux":
-            _lock_record(fd)
-
-    if sys.platform == "linux":
-        _OFD_SETLK = getattr(fcntl, "F_OFD_SETLK", 37)  # Python builds with old headers lack this constant
-        _WHOLE_FILE = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
-
-        def _lock_record(fd: int) -> None:
-            """Take a record lock, as Java does for Apache Kafka's `.lock` file. It is independent of `flock`."""
-            try:
-                fcntl.fcntl(fd, _OFD_SETLK, _WHOLE_FILE)
-            except OSError as error:
-                if error.errno not in (errno.EINVAL, errno.ENOSYS, errno.ENOLCK):  # unsupported by the kernel or NFS
-                    raise
-
-    if sys.platform == "darwin":
-
-        def _sync(fd: int) -> None:
-            fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # on macOS, fsync leaves the data in the drive's cache
-
-    else:
-        _sync = getattr(os, "fdatasync", os.fsync)
+        return system.disk_space(path)[1]

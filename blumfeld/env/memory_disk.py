@@ -17,7 +17,7 @@ import os
 import threading
 from bisect import bisect_right
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final
 
 from blumfeld.env.clock import Clock, SystemClock
 from blumfeld.env.disk import Buffer, File, write_file_atomically
@@ -34,9 +34,9 @@ def _new_chunk(size: int) -> memoryview:
         return memoryview(bytearray(size))
     import mmap
 
-    if hasattr(mmap, "MAP_PRIVATE"):
-        return memoryview(mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE))
-    return memoryview(mmap.mmap(-1, size))
+    private = getattr(mmap, "MAP_PRIVATE", None)
+    options: dict[str, Any] = {} if private is None else {"flags": private}
+    return memoryview(mmap.mmap(-1, size, **options))
 
 
 class MemoryNode(Node):

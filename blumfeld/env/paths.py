@@ -1,9 +1,13 @@
 """Join and split paths as plain strings with forward slashes, independently of any disk.
 
+On Windows, backslashes separate names too.
+
 Invariant: results have no trailing slash.
 """
 
 from __future__ import annotations
+
+import os
 
 
 def join(parent: str, *names: str) -> str:
@@ -14,10 +18,10 @@ def join(parent: str, *names: str) -> str:
 
 def name(path: str) -> str:
     """Return the last component of `path`."""
-    return path.rstrip("/").rpartition("/")[2]
+    return path.replace(os.sep, "/").rstrip("/").rpartition("/")[2]
 
 
 def parent(path: str) -> str:
     """Return the directory that contains `path`, or `.` for a bare name."""
-    head, slash, _ = path.rstrip("/").rpartition("/")
+    head, slash, _ = path.replace(os.sep, "/").rstrip("/").rpartition("/")
     return head or ("/" if slash else ".")

@@ -6,6 +6,8 @@ import os
 import time
 from contextlib import suppress
 
+from blumfeld.env.platform import system
+
 DESCRIPTORS = "/proc/self/fd"
 MEMORY = "/proc/self/statm"
 
@@ -22,8 +24,10 @@ def thread_cpu_s() -> float:
 
 def resident_bytes() -> int | None:
     """Return the resident set size in bytes, or None if it is unavailable."""
+    from mmap import PAGESIZE
+
     with suppress(OSError, ValueError), open(MEMORY, encoding="ascii") as file:
-        return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+        return int(file.read().split()[1]) * PAGESIZE
     return None
 
 
@@ -36,9 +40,4 @@ def open_files() -> int | None:
 
 def max_open_files() -> int | None:
     """Return the limit on open file descriptors, or None if it is unlimited or unknown."""
-    try:
-        import resource
-    except ImportError:  # Windows
-        return None
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return None if limit == resource.RLIM_INFINITY else limit
+    return system.open_file_limit()

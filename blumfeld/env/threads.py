@@ -12,6 +12,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
+from blumfeld.env.platform import system
+
 if TYPE_CHECKING:
     from concurrent.futures import Executor
 
@@ -45,11 +47,7 @@ class RealThreads:
         return ThreadPoolExecutor(count, name)
 
     def voluntary_switches(self) -> int:
-        try:
-            from resource import RUSAGE_THREAD, getrusage
-        except ImportError:  # not on Linux
-            return 0
-        return getrusage(RUSAGE_THREAD).ru_nvcsw
+        return system.voluntary_switches()
 
     def tune_for_load(self) -> None:
         from blumfeld.env.allocator import set_mmap_threshold

@@ -18,6 +18,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.concurrency.backoff import Backoff
+from blumfeld.env.platform import system
 from blumfeld.launch.process import with_package_path
 from blumfeld.node.errors import StartError, explain_bind_error
 from blumfeld.node.private_files import write_privately
@@ -58,7 +59,7 @@ def open_socket(host: str, port: int | None) -> socket.socket:
         raise StartError(f"Cannot start the console on {host}: {error.strerror or error}") from error
     for candidate in (PORT, 0) if port is None else (port,):
         opened = socket.socket(family, socket.SOCK_STREAM)
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        system.allow_rebinding(opened)
         try:
             opened.bind((host, candidate))
             opened.listen(64)
@@ -149,9 +150,7 @@ class ConsoleProcess:
                     [*command, "--socket", str(descriptor), "--stop-with-stdin"],
                     stdin=subprocess.PIPE,
                     stdout=subprocess.DEVNULL,
-                    start_new_session=True,  # keep the terminal's Ctrl-C from reaching the child
-                    pass_fds=[descriptor],
-                    env=environment,
+                    **system.python_child(environment, self._socket),
                 )
             except OSError as error:
                 _log.warning("Cannot start the console: %s", error)

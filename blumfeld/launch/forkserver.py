@@ -12,6 +12,10 @@ worker would otherwise run on for several seconds, so it receives SIGINT and the
 
 from __future__ import annotations
 
+import sys
+
+assert sys.platform != "win32"
+
 import atexit
 import gc
 import importlib
@@ -25,7 +29,6 @@ import signal
 import socket
 import struct
 import subprocess
-import sys
 import threading
 import time
 import weakref

@@ -20,6 +20,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.config import rules, unsupported
+from blumfeld.env.platform import system
 from blumfeld.launch import interpreter
 from blumfeld.launch.healthcheck import READY_MESSAGE
 from blumfeld.launch.log_limit import LogRateLimiter
@@ -85,7 +86,8 @@ def serve(
     started = time.monotonic()
     _set_up_logging()
     config = bound_open_files(config, raise_open_files())
-    for warning in (*config.warnings, *rules.config_warnings(config), *unsupported.config_warnings(config)):
+    ineffective = unsupported.config_warnings(config, has_drives=system.HAS_DRIVES)
+    for warning in (*config.warnings, *rules.config_warnings(config), *ineffective):
         _log.warning("%s", warning)
     return _run(_serve(plan, node_id, config, ready_file, stop_with_stdin, started, clients, load_seed, console, kept))
 
@@ -283,10 +285,6 @@ def _set_up_logging() -> None:
 
 def _run(main: Coroutine[Any, Any, int]) -> int:
     try:
-        from uvloop import run
-    except ImportError:
-        from asyncio import run
-    try:
-        return int(run(main))
+        return system.run_server(main)
     finally:  # closing the loop removed its signal handlers, and the shutdown is complete
         signal.signal(signal.SIGTERM, signal.SIG_IGN)

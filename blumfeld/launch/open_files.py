@@ -6,35 +6,22 @@ in the process depends on a low limit.
 
 from __future__ import annotations
 
-import contextlib
 from typing import TYPE_CHECKING
 
 from blumfeld.config.sources import Layer
+from blumfeld.env.platform import system
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 _OPTION = "blumfeld.max.open.files"
 _MIN_SEGMENT_FILES = 64
-_TARGET_LIMIT = 1 << 20
-_MACOS_LIMIT = 10_240
-"""The highest soft limit that macOS accepts when the hard limit is "unlimited"."""
 
 
 def raise_open_files() -> int | None:
     """Raise the soft limit on open files as far as possible. Return the new limit, or None if there is no limit."""
-    try:
-        import resource
-    except ImportError:  # Windows
-        return None
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    unlimited = hard == resource.RLIM_INFINITY
-    for target in (_TARGET_LIMIT, _MACOS_LIMIT) if unlimited else (hard,):
-        if soft != resource.RLIM_INFINITY and soft < target:
-            with contextlib.suppress(ValueError, OSError):
-                resource.setrlimit(resource.RLIMIT_NOFILE, (target, hard))
-                return target
-    return soft if soft != resource.RLIM_INFINITY else None
+    system.raise_open_file_limit()
+    return system.open_file_limit()
 
 
 def bound_open_files(config: Config, limit: int | None) -> Config:

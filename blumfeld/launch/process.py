@@ -8,27 +8,31 @@ from __future__ import annotations
 
 import io
 import os
-import signal
 import site
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from blumfeld.env.clock import real_time
+from blumfeld.env.platform import system
 from blumfeld.node.ready_file import BANNER_MARKER, Ready
 
 if TYPE_CHECKING:
-    from blumfeld.launch.forkserver import ForkedProcess
+    if sys.platform == "win32":
+        ForkedProcess = subprocess.Popen[bytes]
+    else:
+        from blumfeld.launch.forkserver import ForkedProcess
 
 POLL_S = 0.005
 OUTPUT_DRAIN_TIMEOUT_S = 1.0
 """The maximum wait for a child's remaining output after it has exited or become ready."""
 LOG_TAIL_LINES = 30
 KILL_TIMEOUT_S = 30.0
-CAN_FORK = sys.platform == "linux"
-"""Whether the fork server can be used. macOS has `fork`, but its system libraries are unsafe in a forked child."""
+CAN_FORK = system.CAN_FORK
 
 
 class StartFailed(RuntimeError):
@@ -49,7 +53,7 @@ def with_package_path(environment: Mapping[str, str]) -> dict[str, str]:
 
 def warm_up() -> None:
     """Start the fork server in the background, so that the first broker starts faster."""
-    if CAN_FORK:
+    if sys.platform != "win32" and CAN_FORK:
         from blumfeld.launch.forkserver import get_fork_server
 
         get_fork_server(with_package_path(os.environ))
@@ -118,8 +122,7 @@ class BrokerProcess:
                 stdin=subprocess.PIPE,
                 stdout=log if self._on_line is None else subprocess.PIPE,
                 stderr=subprocess.STDOUT,
-                start_new_session=True,
-                env=environment,
+                **system.python_child(environment),
             )
         if self._on_line is not None:
             assert isinstance(self._child, subprocess.Popen)
@@ -129,15 +132,13 @@ class BrokerProcess:
 
     def _forked(self, environment: Mapping[str, str], log: int) -> ForkedProcess | None:
         """Create the child through the fork server, or return None if that is not possible."""
-        if self._scratch is None or not CAN_FORK:
-            return None
-        from blumfeld.launch.forkserver import get_fork_server
+        if sys.platform != "win32" and CAN_FORK and self._scratch is not None:
+            from blumfeld.launch.forkserver import get_fork_server
 
-        try:
-            server = get_fork_server(environment)
-            return None if server is None else server.fork(self._own_arguments(), environment, log, self._scratch)
-        except OSError:  # the fork server was killed, or the working directory was removed
-            return None
+            with suppress(OSError):  # the fork server was killed, or the working directory was removed
+                if (server := get_fork_server(environment)) is not None:
+                    return server.fork(self._own_arguments(), environment, log, self._scratch)
+        return None
 
     def _copy_output(self, child: subprocess.Popen[bytes], on_line: Callable[[str], None]) -> None:
         assert isinstance(child.stdout, io.BufferedReader)
@@ -148,7 +149,7 @@ class BrokerProcess:
                 log.flush()
                 *lines, partial_line = (partial_line + chunk).split(b"\n")
                 for line in lines:
-                    on_line(line.decode("utf-8", "replace"))
+                    on_line(line.removesuffix(b"\r").decode("utf-8", "replace"))
                 saw_banner = saw_banner or BANNER_MARKER.encode() in chunk
                 if saw_banner and not partial_line:  # the startup banner is written in a single call
                     self._banner_printed.set()
@@ -180,9 +181,9 @@ class BrokerProcess:
 
     def wait_ready(self, timeout_s: float) -> Ready:
         """Wait until the child is ready and return the ready file's content. Raises StartFailed."""
-        deadline = time.monotonic() + timeout_s
+        deadline = real_time.monotonic() + timeout_s
         while (ready := self.poll_ready()) is None:
-            if time.monotonic() > deadline:
+            if real_time.monotonic() > deadline:
                 raise StartFailed(f"The broker was not ready after {timeout_s:.0f} s:\n{self.tail()}")
             time.sleep(POLL_S)
         return ready
@@ -192,15 +193,35 @@ class BrokerProcess:
         if self._child is not None and self._child.poll() is None:
             self._child.send_signal(number)
 
+    def suspend(self) -> None:
+        """Suspend the child if it is running, as SIGSTOP does."""
+        if self._child is not None and self.is_running:
+            system.suspend(self._child)
+
+    def resume(self) -> None:
+        """Continue the child if it is suspended."""
+        if self._child is not None and self.is_running:
+            system.resume(self._child)
+
+    def request_stop(self) -> None:
+        """Ask the child to shut down cleanly, even if it is suspended. Do not wait for it."""
+        if self._child is not None and self.is_running:
+            system.resume(self._child)
+            system.request_stop(self._child)
+
+    def request_kill(self) -> None:
+        """Kill the child, as SIGKILL does. Do not wait for it."""
+        if self._child is not None and self.is_running:
+            self._child.kill()
+
     def stop(self, timeout_s: float = 30.0) -> int:
-        """Stop the child with SIGTERM, kill it after `timeout_s`, and return its exit code."""
-        self.signal(signal.SIGCONT)
-        self.signal(signal.SIGTERM)
+        """Shut the child down cleanly, kill it after `timeout_s`, and return its exit code."""
+        self.request_stop()
         return self.wait(timeout_s)
 
     def kill(self) -> None:
-        """Kill the child with SIGKILL and wait for it to exit."""
-        self.signal(signal.SIGKILL)
+        """Kill the child and wait for it to exit."""
+        self.request_kill()
         self.wait(KILL_TIMEOUT_S)
 
     def wait(self, timeout_s: float) -> int:
@@ -208,10 +229,10 @@ class BrokerProcess:
         if self._child is None:
             return 0
         try:
-            code = self._child.wait(timeout_s)
+            code = _wait_in_real_time(self._child, timeout_s)
         except subprocess.TimeoutExpired:
             self._child.kill()
-            code = self._child.wait(KILL_TIMEOUT_S)
+            code = _wait_in_real_time(self._child, KILL_TIMEOUT_S)
         if self._child.stdin is not None:
             self._child.stdin.close()
         return code
@@ -223,3 +244,13 @@ class BrokerProcess:
                 return "".join(log.readlines()[-lines:]).rstrip("\n")
         except FileNotFoundError:
             return ""
+
+
+def _wait_in_real_time(child: subprocess.Popen[bytes] | ForkedProcess, timeout_s: float) -> int:
+    """Wait like `Popen.wait`, whose timeout never expires while freezegun has frozen time."""
+    if isinstance(child, subprocess.Popen):
+        deadline = real_time.monotonic() + timeout_s
+        while child.poll() is None and real_time.monotonic() < deadline:
+            time.sleep(POLL_S)
+        timeout_s = 0.0
+    return child.wait(timeout_s)

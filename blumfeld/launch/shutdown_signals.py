@@ -2,28 +2,47 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import os
 import signal
-import sys
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from blumfeld.env.platform import system
+
+if TYPE_CHECKING:
+    import asyncio
 
 
 def install_shutdown_handlers(stopping: asyncio.Event, stop_with_stdin: bool) -> None:
     """Set `stopping` on SIGTERM or SIGINT and, with `stop_with_stdin`, when the parent closes standard input."""
-    loop = asyncio.get_running_loop()
-    with contextlib.suppress(NotImplementedError):  # Windows event loops do not support signal handlers
-        loop.add_signal_handler(signal.SIGTERM, stopping.set)
-        loop.add_signal_handler(signal.SIGINT, _on_interrupt, stopping)
+    from asyncio import get_running_loop
+
+    loop = get_running_loop()
+    for number in system.TERMINATION_SIGNALS:
+        system.handle_signal(loop, number, stopping.set)
+    system.handle_signal(loop, signal.SIGINT, lambda: _on_interrupt(stopping))
+
+    def stop() -> None:
+        with suppress(RuntimeError):  # the event loop is already closed
+            loop.call_soon_threadsafe(stopping.set)
+
     if stop_with_stdin:
-        descriptor = sys.stdin.fileno()
+        call_at_end_of_stdin(stop)
 
-        def on_input() -> None:
-            if not os.read(descriptor, 1024):
-                loop.remove_reader(descriptor)
-                stopping.set()
 
-        loop.add_reader(descriptor, on_input)
+def call_at_end_of_stdin(callback: Callable[[], None]) -> None:
+    """Read standard input in a daemon thread, and call `callback` there when the input ends."""
+    descriptor = system.take_stdin()
+
+    def read() -> None:
+        with suppress(OSError):
+            while os.read(descriptor, 1024):
+                pass
+        callback()
+
+    threading.Thread(target=read, name="stdin", daemon=True).start()
 
 
 def _on_interrupt(stopping: asyncio.Event) -> None:

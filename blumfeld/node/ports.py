@@ -1,19 +1,19 @@
 """Selection of free ports for listeners that are configured with port 0.
 
 Ports are chosen below the ephemeral range, so that no outgoing connection can take a broker's port while it restarts.
-On Linux, a process also reserves its most recent ports by binding a name in the abstract socket namespace, which the
-kernel releases when the process exits. That keeps concurrent Blumfeld processes, such as parallel tests, from choosing
-a port that is not yet bound or whose broker is down.
+A process also reserves its most recent ports by binding the UDP port with the same number, which the operating system
+releases when the process exits. That keeps concurrent Blumfeld processes, such as parallel tests, from choosing a port
+that is not yet bound or whose broker is down.
 """
 
 from __future__ import annotations
 
 import errno
-import os
 import random
 import socket
-import sys
 from collections import deque
+
+from blumfeld.env.platform import system
 
 FIRST_PORT = 12_000
 LAST_PORT = 31_999
@@ -41,7 +41,7 @@ def is_free(host: str, port: int) -> bool:
     """Return whether a listener can bind the address now."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        system.allow_rebinding(probe)
         try:
             probe.bind((host, port))
         except OSError:
@@ -51,14 +51,12 @@ def is_free(host: str, port: int) -> bool:
 
 def _claim(port: int) -> bool:
     """Try to reserve `port` until this process exits or has reserved `MAX_CLAIMS` newer ports. Return success."""
-    if sys.platform != "linux":
-        return True
     try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as claim:
-            claim.bind(f"\0blumfeld-port-{port}")
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as claim:
+            claim.bind(("127.0.0.1", port))
             _claims.append(claim.detach())
     except OSError as error:
-        return error.errno != errno.EADDRINUSE  # other errors mean that abstract sockets are unavailable
+        return error.errno != errno.EADDRINUSE  # other errors mean that UDP or the loopback interface is unavailable
     if len(_claims) > MAX_CLAIMS:
-        os.close(_claims.popleft())
+        socket.close(_claims.popleft())
     return True

@@ -6,6 +6,8 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from blumfeld.env.platform import system
+
 
 @contextmanager
 def naming_errors(path: str) -> Iterator[None]:
@@ -28,4 +30,4 @@ def write_privately(path: str, text: str, *, sync: bool = False) -> None:
         if sync:
             file.flush()
             os.fsync(file.fileno())
-    os.replace(partial, path)
+    system.replace(partial, path)

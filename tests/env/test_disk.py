@@ -323,7 +323,7 @@ def test_partially_failed_append_is_rolled_back(tmp_path: Path, monkeypatch: pyt
     def full(fd: int, data: bytes, position: int) -> int:
         raise OSError(errno.ENOSPC, "full")
 
-    monkeypatch.setattr("os.pwritev", half)
+    monkeypatch.setattr("blumfeld.env.disk._pwritev", half)
     monkeypatch.setattr("blumfeld.env.disk._pwrite", full)
     with pytest.raises(OSError, match="full"):
         file.append([b"lost", b"too"])

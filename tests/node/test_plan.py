@@ -48,13 +48,12 @@ def test_a_port_in_use_is_not_free(monkeypatch: pytest.MonkeyPatch) -> None:
             free_port("127.0.0.1")
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="ports are reserved with Linux abstract sockets")
 def test_two_processes_never_pick_the_same_port(monkeypatch: pytest.MonkeyPatch) -> None:
     first = free_port("127.0.0.1") // 200 * 200
     between(monkeypatch, first, first + 199)
     mine = [free_port("127.0.0.1") for _ in range(40)]
     script = (
-        "from blumfeld.launch import ports\n"
+        "from blumfeld.node import ports\n"
         f"ports.FIRST_PORT, ports.LAST_PORT = {first}, {first + 199}\n"
         "print(*[ports.free_port('127.0.0.1') for _ in range(40)])"
     )
@@ -65,7 +64,7 @@ def test_two_processes_never_pick_the_same_port(monkeypatch: pytest.MonkeyPatch)
 def test_port_reservations_are_bounded() -> None:
     for _ in range(MAX_CLAIMS + 10):
         free_port("127.0.0.1")
-    assert len(ports._claims) == (MAX_CLAIMS if sys.platform == "linux" else 0)
+    assert len(ports._claims) == MAX_CLAIMS
 
 
 def test_saved_plan_keeps_cluster_id_and_nodes(tmp_path: Path) -> None:

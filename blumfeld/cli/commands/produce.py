@@ -23,6 +23,7 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.client.producing import Message, Producer
 from blumfeld.env.clock import SystemClock
+from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.protocol.compression import Codec
 from blumfeld.rpc.node_client import LinkError
 
@@ -316,12 +317,14 @@ async def _read_lines(lines: InputLines, *, quiet: bool) -> AsyncIterator[Sequen
 
 async def _read(descriptor: int) -> bytes:
     """Read at least one byte, or return empty bytes at end of file. The wait can be cancelled."""
+    if stat.S_ISREG(os.fstat(descriptor).st_mode):  # a file never blocks, and kqueue would not report its end
+        return os.read(descriptor, READ_BYTES)
     loop = asyncio.get_running_loop()
     ready = asyncio.Event()
     try:
         loop.add_reader(descriptor, ready.set)
-    except (PermissionError, NotImplementedError):  # a regular file, which never blocks, or Windows
-        return os.read(descriptor, READ_BYTES)
+    except (OSError, NotImplementedError):  # Windows, or a device that cannot be polled, such as /dev/null
+        return await run_in_daemon_thread(lambda: os.read(descriptor, READ_BYTES), "stdin")
     try:
         await ready.wait()
     finally:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import secrets
-import time
 from base64 import b64decode
 from collections.abc import Sequence
 from contextlib import suppress
@@ -21,6 +20,8 @@ from threading import Thread
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs
 
+from blumfeld.env.clock import real_time
+from blumfeld.env.platform import system
 from blumfeld.node.errors import StartError
 from blumfeld.security.sasl.jaas import format_login_module
 
@@ -45,7 +46,7 @@ _PYTHON: Final = '''
 import json
 import time
 from urllib.parse import urlencode
-from urllib.request import urlopen
+from urllib.request import ProxyHandler, build_opener
 
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
@@ -58,7 +59,8 @@ class Tokens(AbstractTokenProvider):
     def token(self):
         if time.time() > self.token_and_expiry[1]:
             form = {"grant_type": "client_credentials", "client_id": CLIENT, "client_secret": "SECRET"}
-            with urlopen("URL", urlencode(form).encode(), timeout=10) as response:
+            direct = build_opener(ProxyHandler({}))  # a proxy would see the secret
+            with direct.open("URL", urlencode(form).encode(), timeout=10) as response:
                 body = json.load(response)
             self.token_and_expiry = body["access_token"], time.time() + 0.8 * body["expires_in"]
         return self.token_and_expiry[0]
@@ -70,7 +72,7 @@ def sign(key: str, name: str, *, lifetime_s: float = LIFETIME_S, scopes: Sequenc
     """Return a JWT for the subject `name`, signed with the PEM private key `key`."""
     import jwt
 
-    now = time.time()
+    now = real_time.time()
     claims: dict[str, Any] = {"iss": ISSUER, "aud": AUDIENCE, "sub": name, "iat": int(now), "exp": now + lifetime_s}
     if scopes:
         claims["scope"] = list(scopes)
@@ -174,6 +176,12 @@ class _Server(ThreadingHTTPServer):
             super().__init__((_HOSTS[0], port), _Handler)
         except OSError:  # the saved port is in use
             super().__init__((_HOSTS[0], 0), _Handler)
+
+    def server_bind(self) -> None:
+        """Bind the socket without the base class's reverse DNS lookup, which can take 30 s on macOS."""
+        system.allow_rebinding(self.socket)
+        self.socket.bind(self.server_address)
+        self.server_name, self.server_port = self.server_address = self.socket.getsockname()
 
 
 class _OAuthError(Exception):

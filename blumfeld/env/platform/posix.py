@@ -1,0 +1,236 @@
+"""The platform operations on Linux, macOS and other POSIX systems."""
+
+from __future__ import annotations
+
+import sys
+
+assert sys.platform != "win32"
+
+import errno
+import fcntl
+import os
+import resource
+import signal
+import struct
+from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
+    from selectors import BaseSelector
+    from socket import socket
+
+T = TypeVar("T")
+
+HAS_DRIVES: Final[bool] = False
+"""Whether a path can start with a drive letter."""
+CAN_FORK: Final[bool] = sys.platform == "linux" and hasattr(os, "fork")
+"""Whether a forked child can run a broker. macOS has `fork`, but its system libraries are unsafe in the child."""
+_UNSUPPORTED: Final = frozenset({errno.EINVAL, errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY})
+_TARGET_FILE_LIMIT: Final = 1 << 20
+_MACOS_FILE_LIMIT: Final = 10_240
+"""The highest soft limit on open files that macOS accepts when the hard limit is "unlimited"."""
+
+
+# Files. A file that `open_file` opened stays usable if it is renamed, replaced or removed, or its directory is renamed.
+
+open_file = os.open
+close_file = os.close
+pread = os.pread
+pwrite = os.pwrite
+resize = os.ftruncate
+replace = os.replace
+remove = os.remove
+
+
+def native_path(path: str) -> str:
+    """Return `path` in the form that the functions of `os` need."""
+    return path
+
+
+def open_shared(path: str, flags: int) -> int:
+    """Open a file without hindering other processes that rename it. This is an `opener` for the built-in `open`."""
+    return os.open(path, flags)
+
+
+def sync_file(fd: int) -> None:
+    """Make a file's contents and size durable."""
+    full_sync = getattr(fcntl, "F_FULLFSYNC", None)  # on macOS, fsync leaves the data in the drive's cache
+    if full_sync is not None:
+        try:
+            fcntl.fcntl(fd, full_sync)
+        except OSError as error:
+            if error.errno not in _UNSUPPORTED:  # network and virtual file systems support only fsync
+                raise
+        else:
+            return
+    getattr(os, "fdatasync", os.fsync)(fd)
+
+
+def sync_directory(path: str) -> None:
+    """Make the creations, removals and renames in a directory durable."""
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+def lock_file(fd: int) -> None:
+    """Lock a file until it is closed. Raise OSError with EACCES or EAGAIN if another process holds the lock."""
+    fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    if (
+        sys.platform == "linux"
+    ):  # Java uses a record lock, which only Linux keeps separate from flock
+        command = getattr(fcntl, "F_OFD_SETLK", 37)  # Python builds with old headers lack this constant
+        try:
+            fcntl.fcntl(fd, command, struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
+        except OSError as error:
+            if error.errno not in (errno.EINVAL, errno.ENOSYS, errno.ENOLCK):  # unsupported by the kernel or NFS
+                raise
+
+
+def disk_space(path: str) -> tuple[int, int]:
+    """Return the free and the total bytes of the file system that contains `path`."""
+    stat = os.statvfs(path)
+    return stat.f_bavail * stat.f_frsize, stat.f_blocks * stat.f_frsize
+
+
+def open_file_limit() -> int | None:
+    """Return the limit on file descriptors, which include sockets, or None if there is no such limit."""
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    return None if limit == resource.RLIM_INFINITY else limit
+
+
+def raise_open_file_limit() -> None:
+    """Raise the limit on file descriptors as far as possible."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for target in (_TARGET_FILE_LIMIT, _MACOS_FILE_LIMIT) if hard == resource.RLIM_INFINITY else (hard,):
+        if soft != resource.RLIM_INFINITY and soft < target:
+            with suppress(ValueError, OSError):
+                resource.setrlimit(resource.RLIMIT_NOFILE, (target, hard))
+                return
+
+
+def voluntary_switches() -> int:
+    """Return how often the calling thread has blocked, or 0 if the system does not report it."""
+    thread = getattr(resource, "RUSAGE_THREAD", None)
+    return 0 if thread is None else resource.getrusage(thread).ru_nvcsw
+
+
+# Child processes.
+
+
+class Child(Protocol):
+    """A running child process."""
+
+    def send_signal(self, number: int, /) -> None: ...
+
+
+def python_child(environment: Mapping[str, str], inherited: socket | None = None) -> dict[str, Any]:
+    """Return the `Popen` options for a child that runs `sys.executable` and does not receive the terminal's Ctrl-C.
+
+    The child can use the socket `inherited` under the same descriptor number.
+    """
+    return {"env": environment, "start_new_session": True, "pass_fds": [inherited.fileno()] if inherited else []}
+
+
+def suspend(child: Child) -> None:
+    """Suspend all threads of a child."""
+    child.send_signal(signal.SIGSTOP)
+
+
+def resume(child: Child) -> None:
+    """Continue a child. This has no effect unless it is suspended."""
+    child.send_signal(signal.SIGCONT)
+
+
+def request_stop(child: Child) -> None:
+    """Ask a child that was started with `--stop-with-stdin` to shut down cleanly."""
+    child.send_signal(signal.SIGTERM)
+
+
+def forward_signal(child: Child, number: int) -> None:
+    """Pass a signal on to a child in this process group, unless the terminal has already sent it there."""
+    if number not in (signal.SIGINT, signal.SIGQUIT) or not _is_in_foreground():
+        child.send_signal(number)
+
+
+def _is_in_foreground() -> bool:
+    try:
+        terminal = os.open("/dev/tty", os.O_RDONLY | os.O_NOCTTY)
+    except OSError:
+        return False
+    try:
+        return os.tcgetpgrp(terminal) == os.getpgrp()
+    except OSError:
+        return False
+    finally:
+        os.close(terminal)
+
+
+# This process.
+
+TERMINATION_SIGNALS: Final = (signal.SIGTERM,)
+"""The signals other than Ctrl-C that request a clean shutdown."""
+
+
+def handle_signal(loop: AbstractEventLoop, number: int, callback: Callable[[], object]) -> None:
+    """Call `callback` on the event loop whenever the signal arrives."""
+    loop.add_signal_handler(number, callback)
+
+
+def take_stdin() -> int:
+    """Return a descriptor of standard input on which a thread can block without affecting other threads."""
+    descriptor = sys.stdin.fileno()
+    os.set_blocking(descriptor, True)
+    return descriptor
+
+
+def take_foreground(terminal: int) -> Callable[[], None]:
+    """Move to a new foreground process group if in the foreground. Return a function that hands the terminal back."""
+    try:
+        previous_group = os.tcgetpgrp(terminal)
+        if previous_group != os.getpgrp():
+            return lambda: None
+        # the shell would not notice a suspension and could not resume this group
+        signal.signal(signal.SIGTSTP, signal.SIG_IGN)
+        signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+        os.setpgid(0, 0)
+        os.tcsetpgrp(terminal, os.getpgrp())
+    except OSError:
+        return lambda: None
+
+    def hand_back() -> None:
+        with suppress(OSError):  # the terminal may have been closed
+            os.tcsetpgrp(terminal, previous_group)
+
+    return hand_back
+
+
+# Sockets and the event loop.
+
+
+def allow_rebinding(listener: socket) -> None:
+    """Let a socket bind a port that only closed connections still use."""
+    from socket import SO_REUSEADDR, SOL_SOCKET
+
+    listener.setsockopt(SOL_SOCKET, SO_REUSEADDR, 1)
+
+
+def new_selector() -> BaseSelector:
+    """Create a selector for an `asyncio.SelectorEventLoop`."""
+    from selectors import DefaultSelector
+
+    return DefaultSelector()
+
+
+def run_server(main: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine like `asyncio.run`, on the event loop that suits a server best."""
+    try:
+        from uvloop import run
+    except ImportError:
+        from asyncio import run
+    result: T = run(main)
+    return result
