@@ -89,6 +89,8 @@ def _describe_requests(fault: Mapping[str, Any]) -> str:
     text = f"{fault['api'].replace(',', ', ')} requests" if "api" in fault else "all requests"
     if "client_id" in fault:
         text += f" from {fault['client_id']}"
+    if "group" in fault:
+        text += f" of group {fault['group']}"
     if "topic" in fault:
         text += f" for {fault['topic']}" + (f"-{fault['partition']}" if "partition" in fault else "")
     return text

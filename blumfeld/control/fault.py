@@ -47,6 +47,7 @@ class Fault:
     apis: frozenset[ApiKey] = frozenset()
     """The APIs that the fault applies to. An empty set means all APIs."""
     client_id: str | None = None
+    group: str | None = None
     topic: str | None = None
     partition: int | None = None
     error: ErrorCode | None = None
@@ -68,16 +69,22 @@ class Fault:
     """Set when the fault is removed."""
 
     def should_fire(
-        self, key: ApiKey, client_id: str, get_partitions: Callable[[], Iterable[PartitionRef] | None]
+        self,
+        key: ApiKey,
+        client_id: str,
+        get_partitions: Callable[[], Iterable[PartitionRef] | None],
+        get_groups: Callable[[], Iterable[str]] = tuple,
     ) -> bool:
         """Return whether the fault fires for a request, and update the counters.
 
         `get_partitions` returns the request's partitions, or None for all topics. It is called only if the fault has a
-        topic filter.
+        topic filter. Likewise, `get_groups` returns the request's group IDs.
         """
         if self.apis and key not in self.apis:
             return False
         if client_id != self.client_id if self.client_id is not None else is_internal_client(client_id):
+            return False
+        if self.group is not None and self.group not in get_groups():
             return False
         if self.topic is not None:
             partitions = get_partitions()
@@ -102,6 +109,7 @@ class Fault:
         settings = {
             "api": ",".join(sorted(key.name for key in self.apis)) or None,
             "client_id": self.client_id,
+            "group": self.group,
             "topic": self.topic,
             "partition": self.partition,
             "error": None if self.error is None else self.error.name,

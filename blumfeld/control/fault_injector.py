@@ -1,6 +1,6 @@
 """Request middleware that applies injected faults and feeds the request log.
 
-The middleware is installed only while a fault or the request log is active.
+The middleware is installed only while a fault, chaos mode or the request log is active.
 
 Invariant: a request that a fault affects is handled in order with the other requests of its connection, even if it is a
 produce request, so that responses keep their order.
@@ -18,6 +18,7 @@ from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.middleware.quotas import throttle_response
 from blumfeld.control.error_injection import affected_partitions, inject_error
 from blumfeld.control.fault import REPLY, REQUEST
+from blumfeld.control.message_groups import request_groups
 from blumfeld.control.node import BadRequest
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.keys import ApiKey
@@ -25,6 +26,7 @@ from blumfeld.protocol.keys import ApiKey
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.broker.dispatch import AnyResponse, Handler
+    from blumfeld.control.chaos import Chaos
     from blumfeld.control.fault import Fault
     from blumfeld.control.node import Node
     from blumfeld.control.request_log import RequestLog
@@ -40,6 +42,7 @@ class FaultInjector(Middleware):
         self._purgatory = cast("Broker", node.member).purgatory
         self._faults: dict[str, Fault] = {}
         self._log: RequestLog | None = None
+        self.chaos: Chaos | None = None
         node.on_stop.append(self.clear)
 
     @property
@@ -67,6 +70,11 @@ class FaultInjector(Middleware):
         for fault in self.faults:
             self.remove(fault.id)
 
+    def set_chaos(self, chaos: Chaos | None) -> None:
+        """Start, replace or stop chaos mode. It applies only to requests for which no other fault fires."""
+        self.chaos = chaos
+        self._update_middleware()
+
     def log(self, factory: type[RequestLog]) -> RequestLog:
         """Return the request log, starting it on the first call."""
         if self._log is None:
@@ -75,12 +83,14 @@ class FaultInjector(Middleware):
         return self._log
 
     def _update_middleware(self) -> None:
-        self._set_middleware(Layer.FAULTS, self if self._faults or self._log is not None else None)
+        is_needed = self._faults or self._log is not None or self.chaos is not None
+        self._set_middleware(Layer.FAULTS, self if is_needed else None)
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
         faults = [fault for fault in self.faults if not fault.apis or key in fault.apis]
         log = self._log
-        if not faults and log is None:
+        chaos = self.chaos if self.chaos is not None and self.chaos.affects(key) else None
+        if not faults and log is None and chaos is None:
             return handler
 
         def handle(broker: Broker, context: Context, request: Any) -> Any:
@@ -92,11 +102,20 @@ class FaultInjector(Middleware):
                 else log.begin(key, context, request, affected_partitions(broker, request), broker.env.clock)
             )
             for fault in faults:
-                if fault.should_fire(key, context.client_id, lambda: affected_partitions(broker, request)):
-                    response: Any = OrderedResponse(_apply_fault(fault, handler, broker, context, request))
+                if fault.should_fire(
+                    key,
+                    context.client_id,
+                    lambda: affected_partitions(broker, request),
+                    lambda: request_groups(request),
+                ):
+                    response: Any = OrderedResponse(apply_fault(fault, handler, broker, context, request))
                     break
             else:
-                response = handler(broker, context, request)
+                response = (
+                    handler(broker, context, request)
+                    if chaos is None
+                    else chaos.handle(handler, broker, context, request)
+                )
             return (
                 response if log is None or entry is None else log.record_response(entry, response, context.api_version)
             )
@@ -109,7 +128,7 @@ def is_fetch(attempt: Any) -> bool:
     return isinstance(getattr(attempt, "__self__", None), FetchOperation)
 
 
-async def _apply_fault(
+async def apply_fault(
     fault: Fault, handler: Handler, broker: Broker, context: Context, request: Any
 ) -> AnyResponse | None:
     """Apply a fault to a request and return the response, if there is one."""

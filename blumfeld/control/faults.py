@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.control.fault import REPLY, REQUEST, Fault
 from blumfeld.control.fault_injector import FaultInjector
+from blumfeld.control.message_groups import can_name_group
 from blumfeld.control.name_lookup import parse_apis, parse_error
 from blumfeld.control.node import BadRequest
 from blumfeld.env.entropy import SeededEntropy
@@ -35,11 +36,13 @@ def add(
     topic: str | None = None,
     partition: int | None = None,
     client_id: str | None = None,
+    group: str | None = None,
     times: int | None = None,
     after: int = 0,
     nth: int | None = None,
     probability: float = 1.0,
     seed: int | None = None,
+    id: str | None = None,  # noqa: A002  the argument's name in the HTTP API
 ) -> dict[str, Any]:
     """Inject a fault into matching client requests: an error, a delay, a drop, a disconnect or a throttle."""
     injector = node.component(FaultInjector)
@@ -69,12 +72,21 @@ def add(
         raise BadRequest("times and nth must be at least 1, and after must be at least 0")
     if not 0 <= probability <= 1:
         raise BadRequest(f"probability must be between 0 and 1, got {probability!r}")
+    if any(fault.id == id for fault in injector.faults):
+        raise BadRequest(f"a fault with the ID {id!r} is already active: remove it, or omit id")
+    apis = parse_apis(api)
+    without_group = sorted(key.name for key in apis if group is not None and not can_name_group(key))
+    if without_group:
+        raise BadRequest(
+            f"group cannot select {' or '.join(without_group)} requests, which name no group: use client_id"
+        )
     code = None if error is None else parse_error(error)
     entropy = node.member.env.entropy
     fault = Fault(
-        id=entropy.token(4).hex(),
-        apis=parse_apis(api),
+        id=id or entropy.token(4).hex(),
+        apis=apis,
         client_id=client_id,
+        group=group,
         topic=topic,
         partition=partition,
         error=code,

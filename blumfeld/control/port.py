@@ -21,7 +21,7 @@ from urllib.parse import parse_qsl
 
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.control.node import BadRequest
-from blumfeld.control.routes import READ_ONLY, call_endpoint, find_endpoint, parse_query
+from blumfeld.control.routes import READ_ONLY, find_endpoint, keyword_parameters, read_arguments
 from blumfeld.rpc.http_server import HttpConnection, HttpError, HttpRequest, HttpServer
 
 if TYPE_CHECKING:
@@ -35,28 +35,25 @@ _BROWSER_HEADERS: Final = ("origin", "sec-fetch-site")
 _RESPONSE_HEADERS: Final = {"Content-Type": "application/json", "Cache-Control": "no-store"}
 
 
-class Port(HttpServer):
-    """The HTTP server for one node's control endpoints.
+class ControlServer(HttpServer):
+    """The access checks and the JSON encoding that a node's control port and the cluster's control port share.
 
     Args:
-        create_node: Creates the endpoints' view of the node. It is called for the first request.
         secret: The required first segment of every path, or an empty string if there is none.
     """
 
     write_timeout_s = 60.0
     cancel_on_disconnect = False
+    read_only = READ_ONLY
+    """The endpoints that also accept GET."""
 
-    def __init__(self, create_node: Callable[[], Node], secret: str) -> None:
+    def __init__(self, secret: str) -> None:
         super().__init__()
-        self._create_node = create_node
         self._secret = secret
-        self._node: Node | None = None
 
-    async def close(self) -> None:
-        """Run the cleanup callbacks that endpoints registered, then cancel the running requests."""
-        for callback in () if self._node is None else self._node.on_stop:
-            callback()
-        await super().close()
+    async def call(self, name: str, query: dict[str, str], arguments: dict[str, Any]) -> bytes:
+        """Run an endpoint and return its encoded result. Raises LookupError or `BadRequest`."""
+        raise NotImplementedError
 
     def accept(self, request: HttpRequest) -> int:
         host = request.headers.get("host", "").partition(":")[0]
@@ -70,17 +67,10 @@ class Port(HttpServer):
 
     async def handle(self, connection: HttpConnection, request: HttpRequest, body: bytes) -> None:
         name, arguments = self._endpoint_name(request) or "verbs", _parse_arguments(body)
-        if request.method != "POST" and not (request.method == "GET" and name in READ_ONLY):
+        if request.method != "POST" and not (request.method == "GET" and name in self.read_only):
             raise HttpError(HTTPStatus.METHOD_NOT_ALLOWED, f"use POST /{name} with the arguments as a JSON object")
-        if self._node is None:
-            self._node = self._create_node()
-            self._thread = ThreadPool(self._node.member.env.threads, "control")
-        # Importing an endpoint and encoding a large result would both delay Kafka clients on the event loop.
-        await self._thread.do(find_endpoint, name)
-        result = call_endpoint(self._node, name, {**parse_query(name, dict(parse_qsl(request.query))), **arguments})
-        if isinstance(result, Awaitable):
-            result = await result
-        connection.send(HTTPStatus.OK, _RESPONSE_HEADERS, await self._thread.do(_encode, result))
+        result = await self.call(name, dict(parse_qsl(request.query)), arguments)
+        connection.send(HTTPStatus.OK, _RESPONSE_HEADERS, result)
 
     def send_error(self, connection: HttpConnection, error: Exception) -> None:
         message = str(error)
@@ -94,7 +84,7 @@ class Port(HttpServer):
             case _:
                 _log.error("Failed to handle a control port request", exc_info=error)
                 status, message = HTTPStatus.INTERNAL_SERVER_ERROR, f"{type(error).__name__}: {error}"
-        connection.send(status, _RESPONSE_HEADERS, _encode({"error": message}))
+        connection.send(status, _RESPONSE_HEADERS, encode_json({"error": message}))
 
     def _endpoint_name(self, request: HttpRequest) -> str:
         """Return the path without the secret. Raises HttpError if the secret is wrong."""
@@ -107,6 +97,37 @@ class Port(HttpServer):
         return name
 
 
+class Port(ControlServer):
+    """The HTTP server for one node's control endpoints.
+
+    Args:
+        create_node: Creates the endpoints' view of the node. It is called for the first request.
+        secret: The required first segment of every path, or an empty string if there is none.
+    """
+
+    def __init__(self, create_node: Callable[[], Node], secret: str) -> None:
+        super().__init__(secret)
+        self._create_node = create_node
+        self._node: Node | None = None
+
+    async def close(self) -> None:
+        """Run the cleanup callbacks that endpoints registered, then cancel the running requests."""
+        for callback in () if self._node is None else self._node.on_stop:
+            callback()
+        await super().close()
+
+    async def call(self, name: str, query: dict[str, str], arguments: dict[str, Any]) -> bytes:
+        if self._node is None:
+            self._node = self._create_node()
+            self._thread = ThreadPool(self._node.member.env.threads, "control")
+        # Importing an endpoint and encoding a large result would both delay Kafka clients on the event loop.
+        function = await self._thread.do(find_endpoint, name)
+        result = function(self._node, **read_arguments(name, keyword_parameters(function), query, arguments))
+        if isinstance(result, Awaitable):
+            result = await result
+        return await self._thread.do(encode_json, result)
+
+
 def _parse_arguments(body: bytes) -> dict[str, Any]:
     try:
         arguments = json.loads(body) if body.strip() else {}
@@ -117,5 +138,6 @@ def _parse_arguments(body: bytes) -> dict[str, Any]:
     return arguments
 
 
-def _encode(result: object) -> bytes:
+def encode_json(result: object) -> bytes:
+    """Return a response body for JSON data."""
     return json.dumps(result).encode() + b"\n"

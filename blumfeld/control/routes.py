@@ -9,15 +9,20 @@ from __future__ import annotations
 
 import inspect
 import json
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from difflib import get_close_matches
 from importlib import import_module
 from typing import Any, Final
 
 from blumfeld.control.node import BadRequest, Node
 
+Parameters = Mapping[str, inspect.Parameter]
+
 ENDPOINTS: Final[Mapping[str, str]] = {
     "changes": "changes:list_changes",
+    "chaos": "chaos:show",
+    "chaos/start": "chaos:start",
+    "chaos/stop": "chaos:stop",
     "clients": "clients:list_clients",
     "clock": "clock:show",
     "clock/advance": "clock:advance",
@@ -57,7 +62,7 @@ ENDPOINTS: Final[Mapping[str, str]] = {
 READ_ONLY: Final = frozenset(
     {
         *("changes", "clients", "clock", "faults", "node", "rebalances", "replicas", "requests", "snapshots"),
-        *("troubles", "verbs"),
+        *("chaos", "troubles", "verbs"),
     }
 )
 """The read-only endpoints, which also accept GET."""
@@ -75,22 +80,25 @@ _TYPES: Final[Mapping[str, tuple[tuple[type, ...], str]]] = {
 
 def find_endpoint(name: str) -> Callable[..., Any]:
     """Return the function that implements an endpoint. Raises LookupError with a suggestion if there is none."""
-    location = ENDPOINTS.get(name)
-    if location is None:
-        suggestions = get_close_matches(name, ENDPOINTS, n=1) or [", ".join(ENDPOINTS)]
-        raise LookupError(f"unknown endpoint {name!r}; try {suggestions[0]}")
-    module, _, function = location.partition(":")
+    if name not in ENDPOINTS:
+        raise unknown_endpoint(name, ENDPOINTS)
+    module, _, function = ENDPOINTS[name].partition(":")
     found: Callable[..., Any] = getattr(import_module(f"blumfeld.control.{module}"), function)
     return found
 
 
-def call_endpoint(node: Node, name: str, arguments: Mapping[str, Any]) -> Any:
-    """Validate the arguments and call an endpoint. Return its result, which may be an awaitable.
+def unknown_endpoint(name: str, known: Collection[str]) -> LookupError:
+    """Return the error for an unknown endpoint, which suggests a similar name."""
+    suggestions = get_close_matches(name, known, n=1) or [", ".join(known)]
+    return LookupError(f"unknown endpoint {name!r}; try {suggestions[0]}")
 
-    Raises LookupError for an unknown endpoint and `BadRequest` for invalid arguments.
-    """
-    function = find_endpoint(name)
-    allowed = _arguments(function)
+
+def read_arguments(name: str, allowed: Parameters, query: Mapping[str, str], body: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge the arguments from a request's query string and body. Raises `BadRequest` if they are invalid."""
+    arguments = {
+        argument: text if argument not in allowed or _type(allowed[argument])[1] == "string" else _value(text)
+        for argument, text in query.items()
+    } | dict(body)
     for argument, value in arguments.items():
         if argument not in allowed:
             suggestions = get_close_matches(argument, allowed, n=1) or [", ".join(allowed) or "no arguments"]
@@ -108,16 +116,7 @@ def call_endpoint(node: Node, name: str, arguments: Mapping[str, Any]) -> Any:
     ]
     if missing:
         raise BadRequest(f"{name} requires {' and '.join(missing)}")
-    return function(node, **arguments)
-
-
-def parse_query(name: str, query: Mapping[str, str]) -> dict[str, Any]:
-    """Convert an endpoint's query parameters from text to their JSON types."""
-    allowed = _arguments(find_endpoint(name)) if query else {}
-    return {
-        argument: text if argument not in allowed or _type(allowed[argument])[1] == "string" else _value(text)
-        for argument, text in query.items()
-    }
+    return arguments
 
 
 def _value(text: str) -> Any:
@@ -127,7 +126,8 @@ def _value(text: str) -> Any:
         return text
 
 
-def _arguments(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:
+def keyword_parameters(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:
+    """Return the arguments that an endpoint accepts."""
     return {
         name: kind for name, kind in inspect.signature(function).parameters.items() if kind.kind is kind.KEYWORD_ONLY
     }
@@ -154,16 +154,26 @@ def openapi(node: Node) -> Awaitable[dict[str, Any]]:
 
 
 def _openapi_document(node: Node) -> dict[str, Any]:
+    functions = {name: find_endpoint(name) for name in ENDPOINTS}
+    return openapi_document(
+        f"Blumfeld control API of node {node.member.node_id}",
+        {name: (function, keyword_parameters(function)) for name, function in functions.items()},
+        READ_ONLY,
+    )
+
+
+def openapi_document(
+    title: str, endpoints: Mapping[str, tuple[Callable[..., Any], Parameters]], read_only: Collection[str]
+) -> dict[str, Any]:
+    """Describe endpoints in the OpenAPI format, given the function and the arguments of each."""
     return {
         "openapi": "3.1.0",
-        "info": {"title": f"Blumfeld control API of node {node.member.node_id}", "version": "1"},
-        "paths": {f"/{name}": _path(name) for name in ENDPOINTS},
+        "info": {"title": title, "version": "1"},
+        "paths": {f"/{name}": _path(name, *found, is_read_only=name in read_only) for name, found in endpoints.items()},
     }
 
 
-def _path(name: str) -> dict[str, Any]:
-    function = find_endpoint(name)
-    arguments = _arguments(function)
+def _path(name: str, function: Callable[..., Any], arguments: Parameters, *, is_read_only: bool) -> dict[str, Any]:
     operation: dict[str, Any] = {
         "operationId": name.replace("/", "_"),
         "summary": (inspect.getdoc(function) or "").partition("\n")[0],
@@ -175,7 +185,7 @@ def _path(name: str) -> dict[str, Any]:
             },
         },
     }
-    if name in READ_ONLY:
+    if is_read_only:
         operation["parameters"] = [
             {"name": parameter_name, "in": "query", "schema": _schema(kind)}
             for parameter_name, kind in arguments.items()
@@ -187,7 +197,7 @@ def _path(name: str) -> dict[str, Any]:
             "required": [parameter_name for parameter_name, kind in arguments.items() if kind.default is kind.empty],
         }
         operation["requestBody"] = {"content": {"application/json": {"schema": schema}}}
-    return {"get" if name in READ_ONLY else "post": operation}
+    return {"get" if is_read_only else "post": operation}
 
 
 def _schema(parameter: inspect.Parameter) -> dict[str, Any]:

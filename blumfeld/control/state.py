@@ -109,8 +109,8 @@ def require_single_node(node: Node) -> None:
     """Raise `BadRequest` unless this node is the cluster's only broker and also its controller."""
     if node.controller is None or len(node.member.image.cluster.brokers) > 1:
         raise BadRequest(
-            "this endpoint needs a single-node cluster: use `blumfeld snapshot` or blumfeld.testing.Cluster, "
-            "which coordinate all nodes"
+            "this endpoint needs a single-node cluster: use the cluster's control port ($BLUMFELD_CLUSTER_CONTROL, or "
+            "cluster_control in the ready file), `blumfeld snapshot` or blumfeld.testing.Cluster"
         )
 
 

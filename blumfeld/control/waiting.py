@@ -37,7 +37,7 @@ async def assigned(
     timeout: float = 15.0,  # noqa: ASYNC109  the argument's name in the HTTP API
 ) -> None:
     """Wait until a group is stable and at least `members` members have partitions assigned."""
-    async with _client(node, timeout) as cluster:
+    async with cluster_client(node, timeout) as cluster:
         description = f"group {group} has {members} assigned member(s)"
         await _wait_until(cluster, lambda: is_assigned(cluster, group, members), description, timeout)
 
@@ -50,14 +50,15 @@ async def consumed(
     timeout: float = 15.0,  # noqa: ASYNC109
 ) -> None:
     """Wait until a group has committed the current end offsets of a topic."""
-    async with _client(node, timeout) as cluster:
+    async with cluster_client(node, timeout) as cluster:
         ends = await Consumer(cluster).offsets(topic, None, LATEST)
         description = f"group {group} has committed the end offsets {ends} of {topic}"
         await _wait_until(cluster, lambda: is_consumed(cluster, group, topic, ends), description, timeout)
 
 
 @asynccontextmanager
-async def _client(node: Node, timeout_s: float) -> AsyncIterator[ClusterClient]:
+async def cluster_client(node: Node, timeout_s: float) -> AsyncIterator[ClusterClient]:
+    """Connect to the cluster over the inter-broker listener. Client errors are raised as `BadRequest`."""
     if not 0 <= timeout_s <= MAX_TIMEOUT_S:
         raise BadRequest(f"timeout must be between 0 and {MAX_TIMEOUT_S:g} seconds, got {timeout_s!r}")
     if node.inter_broker is None:

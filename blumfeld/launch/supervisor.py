@@ -2,6 +2,7 @@
 
 The children's output is merged into one stream, with a node prefix on each line. SIGTERM and SIGINT stop all children
 cleanly. A child that exits unexpectedly is reported, and restarted if `restart` is set. The others keep running.
+A child that was stopped through its `SupervisedBroker` stays stopped until it is started in the same way.
 """
 
 from __future__ import annotations
@@ -57,8 +58,32 @@ class Supervisor:
             for node in plan.nodes
         }
         self._dead: set[int] = set()
+        self._stopped_on_request: set[int] = set()
+        self._lock = threading.Lock()
+        """Held while a child is started or its state is checked, which `SupervisedBroker` does from other threads."""
+        self.on_restarted: Callable[[Ready], object] = lambda ready: None
+        """Called with a child's new ready file after it was restarted on request."""
         self.ready_files = [os.path.join(temp_dir, f"{node.id}.ready") for node in plan.nodes]
         """The path of each child's ready file."""
+
+    @property
+    def brokers(self) -> list[SupervisedBroker]:
+        """The handles that stop and start individual children."""
+        return [SupervisedBroker(self, node_id, child) for node_id, child in self._children.items()]
+
+    def expect_exit(self, node_id: int) -> None:
+        """Stop monitoring a child until `start_child` is called, so that its exit is not treated as a failure."""
+        with self._lock:
+            self._stopped_on_request.add(node_id)
+
+    def start_child(self, node_id: int) -> None:
+        """Start a child again unless it is running or the cluster is shutting down."""
+        with self._lock:
+            if not self._stopping.is_set() and not self._children[node_id].is_running:
+                self._replace_directory_id(node_id)
+                self._children[node_id].start()
+            self._stopped_on_request.discard(node_id)
+            self._dead.discard(node_id)
 
     def _printer(self, node_id: int) -> Callable[[str], None]:
         return lambda line: _print_line(node_id, line)
@@ -109,15 +134,14 @@ class Supervisor:
         """Monitor the children until a shutdown is requested or all of them have exited."""
         while not self._stopping.wait(WATCH_INTERVAL_S):
             for node_id, child in self._children.items():
-                if child.is_running or node_id in self._dead:
-                    continue
+                with self._lock:
+                    if node_id in self._dead or node_id in self._stopped_on_request or child.is_running:
+                        continue
+                    self._dead.add(node_id)
                 hint = f"; restart it with `{self._restart_command} --node {node_id}`" if self._restart_command else ""
                 _print_line(node_id, f"Exited with code {child.exit_code}{hint}")
                 if self._restart and not self._stopping.wait(RESTART_BACKOFF_S):
-                    self._replace_directory_id(node_id)
-                    child.start()
-                else:
-                    self._dead.add(node_id)
+                    self.start_child(node_id)
             if len(self._dead) == len(self._children):
                 return
 
@@ -144,13 +168,43 @@ class Supervisor:
     def stop(self) -> int:
         """Stop all children and return the first nonzero exit code, or 0.
 
-        Children that had already exited are considered only if all of them had.
+        Children that had already exited are considered only if all of them had, and never if they were stopped on
+        request.
         """
+        with self._lock:
+            self._stopping.set()
         for child in self._children.values():
             child.signal(signal.SIGTERM)
         codes = {node_id: child.wait(STOP_TIMEOUT_S) for node_id, child in self._children.items()}
+        codes = {node_id: code for node_id, code in codes.items() if node_id not in self._stopped_on_request}
         watched = [code for node_id, code in codes.items() if node_id not in self._dead]
         return next((code for code in watched or codes.values() if code), 0)
+
+
+class SupervisedBroker:
+    """The handle with which the cluster's control port stops and starts one child of a supervisor."""
+
+    is_paused = False
+
+    def __init__(self, supervisor: Supervisor, node_id: int, process: BrokerProcess) -> None:
+        self._supervisor = supervisor
+        self.id = node_id
+        self.process = process
+
+    def start(self) -> None:
+        self._supervisor.start_child(self.id)
+
+    def wait_ready(self) -> None:
+        self._supervisor.on_restarted(self.process.wait_ready(START_TIMEOUT_S))
+
+    def stop(self) -> int:
+        self._supervisor.expect_exit(self.id)
+        return self.process.stop(STOP_TIMEOUT_S)
+
+    def kill(self) -> None:
+        self._supervisor.expect_exit(self.id)
+        self.process.kill()
+        _print_line(self.id, "Killed through the control port")
 
 
 def _print_line(node_id: int, line: str) -> None:

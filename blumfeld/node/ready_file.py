@@ -7,6 +7,7 @@ The file is written atomically and removed on shutdown. It has these keys:
   true` if the node's first listener uses TLS.
 - `clients`, for a secured cluster: the paths of client configuration files, such as `{"java": path}`.
 - `control` and `metrics`, if enabled: each node's URL, by node ID. With `control`, only the owner can read the file.
+- `cluster_control`, with `control` and `up --brokers N`: the URL of the control port for the whole cluster.
 - `console`, with `up --console`: the URL of the web console.
 
 Only a killed process leaves the file behind. The file is stale if no process has that `pid`, or if that process started
@@ -20,7 +21,7 @@ import os
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 DATA_READY_FILE = "ready.json"
@@ -66,10 +67,22 @@ class Ready:
     """The URL of the web console, or an empty string."""
     metrics: Mapping[str, str] = field(default_factory=dict)
     """The URLs of the Prometheus endpoints, by node ID."""
+    cluster_control: str = ""
+    """The URL of the control port for the whole cluster, or an empty string."""
 
     @property
     def bootstrap_servers(self) -> str:
         return ",".join(broker.address for broker in self.brokers)
+
+    def with_restarted(self, node: Ready) -> Ready:
+        """Return a cluster's ready file with the process ID and the URLs from a restarted node's own ready file."""
+        restarted = {broker.id: broker for broker in node.brokers}
+        return replace(
+            self,
+            brokers=tuple(restarted.get(broker.id, broker) for broker in self.brokers),
+            control={**self.control, **node.control},
+            metrics={**self.metrics, **node.metrics},
+        )
 
     def write(self, path: str) -> None:
         """Write the ready file to `path` atomically."""
@@ -82,6 +95,7 @@ class Ready:
             "ready_ms": self.ready_ms,
             **({"clients": dict(self.clients)} if self.clients else {}),
             **({"control": dict(self.control)} if self.control else {}),
+            **({"cluster_control": self.cluster_control} if self.cluster_control else {}),
             **({"console": self.console} if self.console else {}),
             **({"metrics": dict(self.metrics)} if self.metrics else {}),
         }
@@ -123,4 +137,6 @@ class Ready:
         controllers = tuple(ReadyBroker(**controller) for controller in found.get("controllers", ()))
         pid, ready_ms, clients = found.get("pid", 0), found.get("ready_ms", 0), found.get("clients", {})
         ports = found.get("control", {}), found.get("console", ""), found.get("metrics", {})
-        return cls(found["cluster_id"], brokers, pid, ready_ms, controllers, clients, *ports)
+        return cls(
+            found["cluster_id"], brokers, pid, ready_ms, controllers, clients, *ports, found.get("cluster_control", "")
+        )

@@ -25,7 +25,7 @@ from blumfeld.launch.kept_settings import (
 )
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
-from blumfeld.testing import arguments
+from blumfeld.testing import arguments, broker_events
 from blumfeld.testing.arguments import Configs, Seconds
 from blumfeld.testing.clients import Clients
 from blumfeld.testing.environment import environment_of
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from blumfeld.node.cluster_security import ClusterSecurity
     from blumfeld.node.ready_file import ReadyBroker
     from blumfeld.testing.clock import Clock
+    from blumfeld.testing.cluster_port import ClusterPort
     from blumfeld.testing.control_client import Control
     from blumfeld.testing.disk import Disk
     from blumfeld.testing.faults import Fault
@@ -76,6 +77,7 @@ class BrokerHandle:
         self.process = process
         self._environment = environment
         self.is_paused = False
+        self._is_starting = False
         self._ready: ReadyBroker | None = None
         self._control: str | None = None
         self._metrics: str | None = None
@@ -84,6 +86,7 @@ class BrokerHandle:
         """Start the process without waiting for it. Call `wait_ready` to wait until it serves clients."""
         self.process.start(self._environment() if self._environment else None)
         self.is_paused = False
+        self._is_starting = True
 
     def wait_ready(self, timeout_s: float = START_TIMEOUT_S) -> None:
         """Wait until the broker accepts produce requests and group joins.
@@ -95,9 +98,11 @@ class BrokerHandle:
             StartFailed: If the broker exits or is not ready in time. The message includes the end of its log.
         """
         ready = self.process.wait_ready(timeout_s)
+        self._is_starting = False
         self._ready = ready.brokers[0]
         self._control = ready.control.get(str(self.id))
         self._metrics = ready.metrics.get(str(self.id))
+        broker_events.ready(self)
 
     @property
     def pid(self) -> int:
@@ -147,6 +152,7 @@ class BrokerHandle:
 
     def kill(self) -> None:
         """Kill the broker with SIGKILL."""
+        broker_events.stopping(self)
         self.process.kill()
 
     def stop(self, timeout_s: float = 30.0) -> int:
@@ -158,6 +164,7 @@ class BrokerHandle:
         Returns:
             The exit code of the process.
         """
+        broker_events.stopping(self)
         return self.process.stop(timeout_s)
 
     def restart(self) -> None:
@@ -295,6 +302,7 @@ class Cluster:
         self._plan_file = os.path.join(directory or self._scratch, PLAN_FILE)
         self.brokers: dict[int, BrokerHandle] = Brokers()
         self._kafka: Kafka | None = None
+        self._control_port: ClusterPort | None = None
         self._logs_requests = requests
         self._has_started = False
 
@@ -329,8 +337,9 @@ class Cluster:
             stopped = [broker for broker in self.brokers.values() if not broker.is_running]
             for broker in stopped:
                 broker.start()
-            for broker in stopped:
-                broker.wait_ready()
+            for broker in self.brokers.values():
+                if broker._is_starting:
+                    broker.wait_ready()
             if self._seed is not None and stopped:
                 self._apply_seed(self._seed)
             if self._logs_requests and stopped:
@@ -402,7 +411,11 @@ class Cluster:
         if self._kafka is not None:
             self._kafka.close()
             self._kafka = None
+        if self._control_port is not None:
+            self._control_port.shut_down()
+            self._control_port = None
         for broker in self.brokers.values():
+            broker_events.stopping(broker)
             broker.process.signal(signal.SIGCONT)
             broker.process.signal(signal.SIGKILL if self._plan.is_temporary else signal.SIGTERM)
         for broker in self.brokers.values():
@@ -430,6 +443,7 @@ class Cluster:
             StartFailed: If a broker does not become ready.
         """
         for broker in self.brokers.values():
+            broker_events.stopping(broker)
             broker.process.signal(signal.SIGCONT)
             broker.process.signal(signal.SIGTERM)
         for broker in self.brokers.values():
@@ -490,6 +504,23 @@ class Cluster:
         """
         return (self.broker if node_id is None else self._started()[node_id]).control
 
+    @property
+    def control_url(self) -> str:
+        """The URL of the cluster's control port, with which other programs inject faults and kill or restart brokers.
+
+        The port is opened on first use and stays the same until `stop`.
+        """
+        if self._control_port is None:
+            from blumfeld.testing.cluster_port import ClusterPort
+            from blumfeld.testing.control_client import ControlError
+
+            brokers = list(self._started().values())
+            urls = [url for broker in brokers if (url := broker.control.url) is not None]
+            if not urls:
+                raise ControlError("the brokers have no control port: start them with blumfeld.control.port=0")
+            self._control_port = ClusterPort(brokers, urls)
+        return self._control_port.url
+
     def fault(self, api: str | Sequence[str] = "", *, broker: int | None = None, **what: Any) -> Fault:
         """Inject a fault into client requests, as in `cluster.fault("produce", error="NOT_LEADER_OR_FOLLOWER")`.
 
@@ -501,7 +532,7 @@ class Cluster:
         - `throttle`: Throttle the client for this many seconds, as a quota would.
 
         Other keyword arguments select the requests. Each broker counts its own requests.
-        - `topic`, `partition`, `client_id`: Affect only matching requests.
+        - `topic`, `partition`, `client_id`, `group`: Affect only matching requests.
         - `after`, `times`: Skip the first `after` matching requests, then affect at most `times` requests.
         - `nth`: Affect only the nth matching request.
         - `probability`, `seed`: Affect each request with this probability, repeatably if a seed is given.

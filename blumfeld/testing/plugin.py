@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from blumfeld.testing import kafka_names
+from blumfeld.testing import chaos_plugin, kafka_names, run_notice
 
 if TYPE_CHECKING:
     from blumfeld.testing.clients import Clients
@@ -34,6 +34,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
         "action": "store_true",
         "help": "Pause after a failed test so that you can inspect its cluster. Press Ctrl-C to continue.",
     },
+    "-chaos": chaos_plugin.OPTION,
 }
 """The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
 MARKS = ("kafka", "blumfeld")
@@ -85,6 +86,8 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError("--kafka-keep cannot pause tests that run in pytest-xdist workers: add -n 0")
     if not hasattr(config.option, "kafka"):
         config.option.kafka = config.option.blumfeld
+    for hooks in (chaos_plugin, run_notice):
+        hooks.configure(config, is_external=config.option.blumfeld != BUILTIN)
     kafka_names.register(config, sys.modules[__name__])
     for mark in MARKS:
         config.addinivalue_line(
@@ -111,7 +114,7 @@ def pytest_load_initial_conftests(
     only thing that a simulation seed does not determine.
     """
     _add_options(parser, kafka_names.SHORT)
-    if "--kafka" in args:  # parse again, so its value is not taken for a test path
+    if chaos_plugin.separate_paths(args) or "--kafka" in args:  # parse again, to tell values from test paths
         early_config.known_args_namespace = parser.parse_known_args(args, copy(early_config.option))
     needs_fixed_hashes = (
         early_config.known_args_namespace.seeds and os.environ.get("PYTHONHASHSEED", "random") == "random"

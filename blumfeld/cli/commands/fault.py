@@ -51,6 +51,7 @@ def command() -> None:
 @click.option("--topic", help="Match only requests for this topic.")
 @click.option("--partition", type=int, help="Match only requests for this partition of the --topic.")
 @click.option("--client-id", help="Match only requests with this client ID.")
+@click.option("--group", help="Match only requests that name this group.")
 @click.option("--times", type=int, help="Inject the fault this many times.  [default: until it is removed]")
 @click.option("--after", type=int, help="Skip this many matching requests first.")
 @click.option("--nth", type=int, help="Inject the fault into the nth matching request only.")

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.resolution import Resolved, StartOptions
     from blumfeld.launch.seed.seed_file import Seed
     from blumfeld.node.cluster_security import ClusterSecurity
+    from blumfeld.node.ready_file import Ready
 
 PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
 ONE_YEAR_S = 365 * 86_400.0
@@ -346,13 +347,28 @@ def _run_cluster(
         supervisor = Supervisor(plan, plan_file, temp_dir, restart=restart, restart_command=restart_command)
         try:
             with ProgressBar("starting", len(plan.nodes), "brokers") as bar:
-                ready = supervisor.start(bar.advance)
+                started = supervisor.start(bar.advance)
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
-        if ready is None:
+        if started is None:
             sys.exit(0)
-        ready = replace(ready, clients=clients, console="" if console is None else console.url)
+        ready = replace(started, clients=clients, console="" if console is None else console.url)
+
+        def update_ready_file(restarted: Ready) -> None:
+            nonlocal ready
+            ready = ready.with_restarted(restarted)
+            if ready_file is not None:
+                ready.write(ready_file)
+
+        supervisor.on_restarted = update_ready_file
+        control_port, control_line = None, ""
         try:
+            if ready.control:
+                from blumfeld.testing.cluster_port import ClusterPort
+
+                control_port = ClusterPort(supervisor.brokers, ready.control.values())
+                ready = replace(ready, cluster_control=control_port.url)
+                control_line = "" if control_port.has_secret else f"\n  cluster control port  {control_port.url}"
             if load_seed is not None:
                 import asyncio
 
@@ -367,12 +383,15 @@ def _run_cluster(
                     f"blumfeld  {len(ready.brokers)} brokers ready\n"
                     f"  bootstrap  {ready.bootstrap_servers}\n  data  {location}"
                     + "".join(f"\n{line}" for line in (resolved.kept.describe() if resolved.kept else ()))
+                    + control_line
                     + (f"\n  console  {ready.console}" if ready.console else "")
                     + (f"\n  Prometheus metrics  {', '.join(ready.metrics.values())}" if ready.metrics else "")
                     + (f"\n  client config files  {os.path.dirname(clients['java'])}" if clients else "")
                 )
             supervisor.watch()
         finally:
+            if control_port is not None:
+                control_port.shut_down()
             if ready_file is not None:
                 ready.remove_if_unchanged(ready_file)
             code = supervisor.stop()

@@ -1,0 +1,50 @@
+"""Notify observers when a test's broker becomes ready or is about to stop."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Protocol
+from weakref import WeakSet
+
+if TYPE_CHECKING:
+    from blumfeld.testing.cluster import BrokerHandle
+
+
+class Observer(Protocol):
+    """A receiver of broker events. An event can be repeated."""
+
+    def broker_ready(self, broker: BrokerHandle) -> None: ...
+
+    def broker_stopping(self, broker: BrokerHandle) -> None: ...
+
+
+_ready: WeakSet[BrokerHandle] = WeakSet()
+_observers: list[Observer] = []
+
+
+def ready(broker: BrokerHandle) -> None:
+    """Announce that a broker serves clients."""
+    _ready.add(broker)
+    for observer in _observers:
+        observer.broker_ready(broker)
+
+
+def stopping(broker: BrokerHandle) -> None:
+    """Announce that a broker is about to be stopped or killed."""
+    _ready.discard(broker)
+    for observer in _observers:
+        observer.broker_stopping(broker)
+
+
+@contextmanager
+def observed_by(observer: Observer) -> Iterator[None]:
+    """Send events to an observer during a `with` block, starting with the brokers that are already running."""
+    _observers.append(observer)
+    try:
+        for broker in list(_ready):
+            if broker.is_running:
+                observer.broker_ready(broker)
+        yield
+    finally:
+        _observers.remove(observer)
