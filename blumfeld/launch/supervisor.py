@@ -17,7 +17,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from blumfeld.env.platform import system
 from blumfeld.launch.process import POLL_S, BrokerProcess, StartFailed
+from blumfeld.launch.shutdown_signals import call_at_end_of_stdin
 from blumfeld.node.ready_file import Ready
 
 if TYPE_CHECKING:
@@ -94,8 +96,8 @@ class Supervisor:
         Returns None if a signal interrupts the start. Raises StartFailed if a broker exits or times out, and OSError.
         In all these cases, no broker is left running.
         """
-        signal.signal(signal.SIGTERM, self._on_signal)
-        signal.signal(signal.SIGINT, self._on_signal)
+        for number in (signal.SIGINT, *system.TERMINATION_SIGNALS):
+            signal.signal(number, self._on_signal)
         ready = None
         try:
             for child in self._children.values():
@@ -126,6 +128,10 @@ class Supervisor:
             control={node: url for ready in in_order for node, url in ready.control.items()},
             metrics={node: url for ready in in_order for node, url in ready.metrics.items()},
         )
+
+    def stop_with_stdin(self) -> None:
+        """Treat the end of standard input as a shutdown request."""
+        call_at_end_of_stdin(self._stopping.set)
 
     def _on_signal(self, number: int, frame: object) -> None:
         self._stopping.set()
@@ -174,7 +180,7 @@ class Supervisor:
         with self._lock:
             self._stopping.set()
         for child in self._children.values():
-            child.signal(signal.SIGTERM)
+            child.request_stop()
         codes = {node_id: child.wait(STOP_TIMEOUT_S) for node_id, child in self._children.items()}
         codes = {node_id: code for node_id, code in codes.items() if node_id not in self._stopped_on_request}
         watched = [code for node_id, code in codes.items() if node_id not in self._dead]

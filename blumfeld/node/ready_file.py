@@ -24,6 +24,8 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from blumfeld.env.platform import system
+
 DATA_READY_FILE = "ready.json"
 """The name of the ready file that a node with a control port writes in its log directory, for `--data` lookups."""
 BANNER_MARKER = "  ready in "
@@ -111,25 +113,25 @@ class Ready:
                 file.write(f"{text}\n")
         except OSError as error:  # a failed write does not name its file
             raise OSError(error.errno, error.strerror, error.filename or path) from error
-        os.replace(partial, path)
+        system.replace(partial, path)
 
     def remove_if_unchanged(self, path: str) -> None:
         """Remove the ready file at `path`, unless another process has overwritten it."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             if Ready.read(path) == self:
-                os.remove(path)
+                system.remove(path)
 
     @staticmethod
     def remove_stale(path: str) -> None:
         """Remove a ready file that an earlier run left at `path`."""
         with suppress(FileNotFoundError):
-            os.remove(path)
+            system.remove(path)
 
     @classmethod
     def read(cls, path: str) -> Ready | None:
         """Read the ready file at `path`, or return None if it does not exist."""
         try:
-            with open(path, encoding="utf-8") as file:
+            with open(path, encoding="utf-8", opener=system.open_shared) as file:
                 found: dict[str, Any] = json.load(file)
         except FileNotFoundError:
             return None

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import signal
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -24,6 +23,7 @@ from blumfeld.launch.kept_settings import (
     restored_on_failure,
 )
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.proxy_bypass import loopback_bypass
 from blumfeld.node.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
 from blumfeld.testing import arguments, broker_events
 from blumfeld.testing.arguments import Configs, Seconds
@@ -151,7 +151,7 @@ class BrokerHandle:
         return self.process.is_running
 
     def kill(self) -> None:
-        """Kill the broker with SIGKILL."""
+        """Kill the broker, as SIGKILL does."""
         broker_events.stopping(self)
         self.process.kill()
 
@@ -179,13 +179,13 @@ class BrokerHandle:
         self.wait_ready()
 
     def pause(self) -> None:
-        """Suspend the process with SIGSTOP. Its connections stay open, but it stops responding."""
-        self.process.signal(signal.SIGSTOP)
+        """Suspend the process, as SIGSTOP does. Its connections stay open, but it stops responding."""
+        self.process.suspend()
         self.is_paused = self.is_running
 
     def resume(self) -> None:
-        """Continue a paused process with SIGCONT."""
-        self.process.signal(signal.SIGCONT)
+        """Continue a paused process."""
+        self.process.resume()
         self.is_paused = False
 
     @property
@@ -325,6 +325,7 @@ class Cluster:
         try:
             os.makedirs(self._scratch, mode=0o700, exist_ok=True)
             if self._issuer is not None and not self._is_issuing:
+                os.environ.update(loopback_bypass(os.environ))
                 self._issuer.__enter__()
                 self._is_issuing = True
             if self._security_setup is not None:
@@ -416,8 +417,10 @@ class Cluster:
             self._control_port = None
         for broker in self.brokers.values():
             broker_events.stopping(broker)
-            broker.process.signal(signal.SIGCONT)
-            broker.process.signal(signal.SIGKILL if self._plan.is_temporary else signal.SIGTERM)
+            if self._plan.is_temporary:
+                broker.process.request_kill()
+            else:
+                broker.process.request_stop()
         for broker in self.brokers.values():
             broker.process.wait(20.0)
         if self._issuer is not None and self._is_issuing:
@@ -432,7 +435,7 @@ class Cluster:
         self.stop()
 
     def kill(self) -> None:
-        """Kill every broker with SIGKILL. Use `brokers[node_id].kill()` to kill only one."""
+        """Kill every broker, as SIGKILL does. Use `brokers[node_id].kill()` to kill only one."""
         for broker in self.brokers.values():
             broker.kill()
 
@@ -444,19 +447,18 @@ class Cluster:
         """
         for broker in self.brokers.values():
             broker_events.stopping(broker)
-            broker.process.signal(signal.SIGCONT)
-            broker.process.signal(signal.SIGTERM)
+            broker.process.request_stop()
         for broker in self.brokers.values():
             broker.stop()
         self.start()
 
     def pause(self) -> None:
-        """Suspend every broker with SIGSTOP."""
+        """Suspend every broker, as SIGSTOP does."""
         for broker in self.brokers.values():
             broker.pause()
 
     def resume(self) -> None:
-        """Continue every paused broker with SIGCONT."""
+        """Continue every paused broker."""
         for broker in self.brokers.values():
             broker.resume()
 

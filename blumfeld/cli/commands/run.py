@@ -20,7 +20,9 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from blumfeld.cli.commands import up
+from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_FILE
+from blumfeld.launch.proxy_bypass import loopback_bypass
 
 if TYPE_CHECKING:
     from blumfeld.node.ready_file import Ready
@@ -117,6 +119,7 @@ def _environment(ready: Ready, ready_file: str) -> Mapping[str, str]:
     variables |= {"KAFKA_BOOTSTRAP_SERVERS": ready.bootstrap_servers, READY_FILE: ready_file}
     variables |= {f"BLUMFELD_CLIENT_{kind.upper()}": path for kind, path in ready.clients.items()}
     if "java" in ready.clients:
+        variables |= loopback_bypass(variables)
         variables["BLUMFELD_COMMAND_CONFIG"] = ready.clients["java"]
     if ready.control:
         variables["BLUMFELD_CONTROL"] = next(iter(ready.control.values()))
@@ -130,7 +133,7 @@ class _SignalForwarder:
         self._command: subprocess.Popen[bytes] | None = None
         self._pending_signals: list[int] | None = None
         """The signals received while the command was being started."""
-        for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"):
+        for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGBREAK"):
             if hasattr(signal, name):
                 signal.signal(getattr(signal, name), self._on_signal)
 
@@ -140,35 +143,20 @@ class _SignalForwarder:
                 sys.exit(SIGNALLED + signal_number)
             self._pending_signals.append(signal_number)
             return
-        if signal_number not in (signal.SIGINT, signal.SIGQUIT) or not _is_in_foreground():
-            self._command.send_signal(signal_number)
+        system.forward_signal(self._command, signal_number)
 
     def run(self, words: Sequence[str], environment: Mapping[str, str]) -> int:
         """Run the command to completion and return its exit code."""
         self._pending_signals = []
         try:
             # running the user's command is the purpose of `run`
-            self._command = subprocess.Popen(words, env=environment)  # noqa: S603
+            self._command = subprocess.Popen(words, executable=shutil.which(words[0]), env=environment)  # noqa: S603
         except OSError as error:
             raise click.ClickException(f"{words[0]}: {error.strerror}") from error
         for signal_number in self._pending_signals:
             self._on_signal(signal_number, None)
         code = self._command.wait()
         return code if code >= 0 else SIGNALLED - code
-
-
-def _is_in_foreground() -> bool:
-    """Return whether this process group is in the terminal's foreground, where Ctrl-C reaches the command directly."""
-    try:
-        terminal = os.open("/dev/tty", os.O_RDONLY | os.O_NOCTTY)
-    except OSError:
-        return False
-    try:
-        return os.tcgetpgrp(terminal) == os.getpgrp()
-    except OSError:
-        return False
-    finally:
-        os.close(terminal)
 
 
 def _with_run_default(option: click.Parameter) -> click.Parameter:

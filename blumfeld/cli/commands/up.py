@@ -223,9 +223,8 @@ def command(
             )
         if resolved.kept is not None:
             resolved.kept.save()
-        _run_cluster(
-            resolved, ready_file, restart, {} if security is None else security.client_files, load_seed, console
-        )
+        clients = {} if security is None else security.client_files
+        _run_cluster(resolved, ready_file, restart, stop_with_stdin, clients, load_seed, console)
 
 
 def _seed_loader(seed: Seed, security: ClusterSecurity | None) -> Callable[[str], Coroutine[Any, Any, None]]:
@@ -320,6 +319,7 @@ def _run_cluster(
     resolved: Resolved,
     ready_file: str | None,
     restart: bool,
+    stop_with_stdin: bool,
     clients: Mapping[str, str],
     load_seed: Callable[[str], Coroutine[Any, Any, None]] | None,
     console: ConsoleProcess | None,
@@ -345,6 +345,8 @@ def _run_cluster(
         restart_command = None if data is None or restart else f"blumfeld up --data {shlex.quote(data)}"
         plan_file = os.path.join(data or temp_dir, PLAN_FILE)
         supervisor = Supervisor(plan, plan_file, temp_dir, restart=restart, restart_command=restart_command)
+        if stop_with_stdin:
+            supervisor.stop_with_stdin()
         try:
             with ProgressBar("starting", len(plan.nodes), "brokers") as bar:
                 started = supervisor.start(bar.advance)
