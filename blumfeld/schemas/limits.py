@@ -14,7 +14,7 @@ MAX_JSON_DEPTH: Final = 100
 """The maximum nesting of objects and arrays in the text of an Avro or JSON schema."""
 MAX_MESSAGE_DEPTH: Final = 31
 """The maximum nesting of Protobuf messages and of option values. protoc has the same limit for messages."""
-MAX_NAME_CHARS: Final = 1024
+MAX_NAME_CHARS: Final = 512
 """The maximum length of a fully qualified Avro or Protobuf name, and of a JSON Schema `$id`."""
 MAX_COMPARISON_STEPS: Final = 500_000
 """The maximum work of one compatibility check. Schemas that need more are reported as incompatible."""

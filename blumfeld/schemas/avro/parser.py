@@ -1,4 +1,8 @@
-"""Parsing and validation of Avro schemas, according to the Avro 1.12 specification."""
+"""Parsing and validation of Avro schemas, according to the Avro 1.12 specification.
+
+The `avro` library is not used because it accepts invalid defaults and field names, and prints schemas differently from
+the Java library, whose text determines a schema's GUID. The tests check the results against fastavro.
+"""
 
 from __future__ import annotations
 

@@ -1,0 +1,97 @@
+"""Reading, setting and printing Protobuf options. The protobuf library's text format handles their values."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from google.protobuf import message_factory, text_format
+
+from blumfeld.schemas.errors import InvalidSchemaError
+from blumfeld.schemas.limits import MAX_MESSAGE_DEPTH
+from blumfeld.schemas.protobuf.descriptors import Proto
+from blumfeld.schemas.protobuf.tokens import Tokens
+
+
+class Option(NamedTuple):
+    """An option as it is written. The names of extensions in `path` are in parentheses."""
+
+    owner: Proto
+    scope: str
+    path: list[str]
+    value: str
+
+    @property
+    def is_custom(self) -> bool:
+        return any(part.startswith("(") for part in self.path)
+
+
+def read_option(tokens: Tokens, owner: Proto, scope: str) -> Option:
+    """Parse `name = value`."""
+    path: list[str] = []
+    while not path or tokens.accept("."):
+        if tokens.accept("("):
+            path.append(f"({tokens.dotted_name()})")
+            tokens.expect(")")
+        else:
+            path.append(tokens.name())
+    tokens.expect("=")
+    parts: list[str] = []
+    depth = end = 0
+    while not parts or depth > 0 or parts[-1] == "-" or tokens.peek().kind == "string":
+        token = tokens.take()
+        depth += (token.text in ("{", "<")) - (token.text in ("}", ">"))
+        if depth + len(path) > MAX_MESSAGE_DEPTH:
+            raise tokens.error(f"an option exceeds the limit of {MAX_MESSAGE_DEPTH} levels of nesting")
+        if parts and token.start > end and parts[-1] != "-":
+            parts.append(" ")
+        parts.append(token.text)
+        end = token.start + len(token.text)
+    return Option(owner, scope, path, "".join(parts))
+
+
+def set_option(option: Option, pool: Any, resolve: Callable[[str], str]) -> None:
+    """Store an option in its owner. `resolve` returns the full name of an extension, which `pool` must contain."""
+    names = [f"[{resolve(part[1:-1])}]" if part.startswith("(") else part for part in option.path]
+    text = f"{' { '.join(names)}: {option.value}{' }' * (len(names) - 1)}"
+    parsed = _empty_options(option.owner, pool)
+    try:
+        text_format.Merge(text, parsed, descriptor_pool=pool)
+    except (text_format.Error, ValueError, TypeError, KeyError) as error:
+        reason = str(error).partition(" : ")[2].rpartition("': ")[2] or str(error)
+        raise InvalidSchemaError(f"Invalid option {'.'.join(option.path)[:200]}: {reason[:300]}") from None
+    option.owner.options.MergeFromString(parsed.SerializePartialToString())
+
+
+def print_options(owner: Proto, pool: Any, *, sort: bool) -> list[str]:
+    """Return `name = value` for each option of a descriptor, ordered by name or else by field number."""
+    if not owner.HasField("options"):
+        return []
+    options = _empty_options(owner, pool)
+    options.MergeFromString(owner.options.SerializePartialToString())
+    printed = []
+    for field, values in options.ListFields():
+        name = f"({field.full_name})" if field.is_extension else field.name
+        is_repeated = field.is_repeated if hasattr(field, "is_repeated") else field.label == field.LABEL_REPEATED
+        for value in values if is_repeated else [values]:
+            printed.append((name, _print_value(field, value, pool)))  # noqa: PERF401
+    if sort:
+        printed.sort(key=lambda item: item[0])
+    return [f"{name} = {value}" for name, value in printed]
+
+
+def _print_value(field: Any, value: Any, pool: Any) -> str:
+    if field.message_type is not None:
+        body = text_format.MessageToString(value, as_utf8=True, as_one_line=True, descriptor_pool=pool)
+        return f"{{ {body} }}" if body else "{}"
+    output = text_format.TextWriter(as_utf8=True)
+    text_format.PrintFieldValue(field, value, output, as_utf8=True)
+    return str(output.getvalue())
+
+
+def _empty_options(owner: Proto, pool: Any) -> Any:
+    """Return an empty options message for a descriptor, of a class that knows the extensions in `pool`."""
+    try:
+        return message_factory.GetMessageClass(pool.FindMessageTypeByName(owner.options.DESCRIPTOR.full_name))()
+    except KeyError:  # no file in the pool imports descriptor.proto, so there are no custom options
+        return type(owner.options)()

@@ -1,0 +1,91 @@
+"""Resolution of the type names in Protobuf files, according to the language's scoping rules."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from blumfeld.schemas.errors import InvalidSchemaError
+from blumfeld.schemas.limits import MAX_MESSAGE_DEPTH
+from blumfeld.schemas.protobuf.descriptors import Field, Proto, join, walk_messages
+
+_TYPES: Final = ("message", "enum")
+
+
+class Symbols:
+    """The names that a set of files defines. Files are linked one at a time, imports first."""
+
+    def __init__(self) -> None:
+        self._definitions: dict[str, tuple[str, str]] = {}
+        """The kind and the file of each full name."""
+        self._packages: dict[str, set[str]] = {}
+        """The files in each package and its subpackages."""
+        self._exports: dict[str, set[str]] = {}
+        """The files that become visible by importing a file."""
+        self._visible: set[str] = set()
+        self.spellings: dict[tuple[str, str], str] = {}
+        """The names as the last linked file wrote them, by scope and resolved name."""
+
+    def link(self, file: Proto) -> None:
+        """Add the definitions of a file, and replace its type names with fully qualified ones."""
+        imports = [self._exports[name] for name in file.dependency]
+        self._visible = {file.name}.union(*imports)
+        self._exports[file.name] = {file.name}.union(*(imports[index] for index in file.public_dependency))
+        self.spellings = {}
+        messages = list(walk_messages(file))
+        self._define(file, messages)
+        for scope, owner in [(file.package, file), *messages]:
+            for field in (*getattr(owner, "field", ()), *owner.extension):
+                user = f"field {join(scope, field.name)}"
+                if field.extendee:
+                    field.extendee = self._qualify(field.extendee, scope, ("message",), user)
+                if field.type_name:
+                    field.type_name = self._qualify(field.type_name, scope, _TYPES, user)
+                    if not field.HasField("type"):
+                        is_enum = self._definitions[field.type_name[1:]][0] == "enum"
+                        field.type = Field.TYPE_ENUM if is_enum else Field.TYPE_MESSAGE
+        for service in file.service:
+            for method in service.method:
+                user = f"method {join(service.name, method.name)}"
+                method.input_type = self._qualify(method.input_type, file.package, ("message",), user)
+                method.output_type = self._qualify(method.output_type, file.package, ("message",), user)
+
+    def resolve(self, name: str, scope: str, kinds: tuple[str, ...], user: str) -> str:
+        """Return the full name that `name` has within a scope of the last linked file."""
+        full_name = name[1:]
+        if not name.startswith("."):
+            # The innermost scope that defines the first component decides, even if it lacks the other components.
+            first, dot, _ = name.partition(".")
+            wanted = ("package", *_TYPES) if dot else kinds
+            while scope and self._kind(f"{scope}.{first}") not in wanted:
+                scope = scope.rpartition(".")[0]
+            full_name = f"{scope}.{name}" if scope else name
+        if self._kind(full_name) not in kinds:
+            raise InvalidSchemaError(
+                f"Unknown {' or '.join(kinds)} {name[:200]!r} in {user}. Define it, or import the file that defines it."
+            )
+        return full_name
+
+    def _qualify(self, name: str, scope: str, kinds: tuple[str, ...], user: str) -> str:
+        qualified = f".{self.resolve(name, scope, kinds, user)}"
+        self.spellings.setdefault((scope, qualified), name)
+        return qualified
+
+    def _kind(self, full_name: str) -> str | None:
+        kind, file_name = self._definitions.get(full_name, (None, None))
+        if file_name in self._visible:
+            return kind
+        return None if self._visible.isdisjoint(self._packages.get(full_name, ())) else "package"
+
+    def _define(self, file: Proto, messages: list[tuple[str, Proto]]) -> None:
+        package = join("", file.package)
+        if package.count(".") >= MAX_MESSAGE_DEPTH:
+            raise InvalidSchemaError(f"The package name exceeds the limit of {MAX_MESSAGE_DEPTH} components.")
+        while package:
+            self._packages.setdefault(package, set()).add(file.name)
+            package = package.rpartition(".")[0]
+        for full_name, _ in messages:
+            self._definitions[full_name] = ("message", file.name)
+        for scope, owner in [(file.package, file), *messages]:
+            for kind, items in (("enum", owner.enum_type), ("extension", owner.extension)):
+                for item in items:
+                    self._definitions[join(scope, item.name)] = (kind, file.name)
