@@ -1,0 +1,95 @@
+"""Comparison of the JSON Schema keywords that have no subschemas. Each function yields the ends of messages."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from fractions import Fraction
+from typing import Final
+
+from blumfeld.schemas.json_schema.model import ALL_TYPES, NOTHING, Node
+from blumfeld.schemas.json_schema.patterns import matches
+from blumfeld.schemas.json_schema.written import Written
+from blumfeld.schemas.json_text import excerpt
+from blumfeld.schemas.schema import Budget
+
+_SIZES: Final = {"string": "Length", "array": "Items", "object": "Properties"}
+
+
+def compare_types(reader: Node, written: Written) -> Iterator[str]:
+    if missing := written.types - reader.values.get("type", ALL_TYPES):
+        names = "any type" if written.types == ALL_TYPES else f"the type {' or '.join(sorted(missing))}"
+        allowed = reader.values["type"] - ({"integer"} if "number" in reader.values["type"] else set())
+        yield f"can have {names} in the writer's schema, but the reader allows {' or '.join(sorted(allowed)) or 'none'}"
+
+
+def compare_bounds(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
+    """Compare enums, numeric bounds, sizes, patterns and uniqueness."""
+    if "enum" in reader.values:
+        yield from _compare_enum(reader, written)
+    for keyword in (*_number_keywords(reader, written), *_other_keywords(reader, written, budget)):
+        value = excerpt(reader.values[keyword])
+        yield f"has {keyword} {value} in the reader's schema, which the writer's schema does not guarantee"
+
+
+def _compare_enum(reader: Node, written: Written) -> Iterator[str]:
+    if written.enum is not None:
+        possible = list(written.enum)
+    elif written.types <= {"null", "boolean"}:
+        possible = ["null"] * ("null" in written.types) + ["true", "false"] * ("boolean" in written.types)
+    else:
+        yield "is restricted by enum or const only in the reader's schema"
+        return
+    if missing := [key[:100] for key in possible if key not in reader.values["enum"]]:
+        yield f"can be {', '.join(missing[:10])} in the writer's schema, which the reader's enum or const lacks"
+
+
+def _number_keywords(reader: Node, written: Written) -> Iterator[str]:
+    """Yield the numeric keywords of the reader that a written value can violate."""
+    if written.types.isdisjoint(("integer", "number")):
+        return
+    listed, only_integers = written.listed("integer", "number"), "number" not in written.types
+    for sign, inclusive, exclusive in ((1, "minimum", "exclusiveMinimum"), (-1, "maximum", "exclusiveMaximum")):
+        # The sign turns an upper bound into a lower one. Of two equal bounds, the exclusive one sorts as stricter.
+        bounds = [(sign * value, key == exclusive) for key in (inclusive, exclusive) for value in written.values(key)]
+        if listed:
+            bounds.append((min(sign * value for value in listed), False))
+        if only_integers:
+            bounds = [(math.floor(value) + 1 if is_open else math.ceil(value), False) for value, is_open in bounds]
+        for key in (inclusive, exclusive):
+            if key in reader.values and (not bounds or max(bounds) < (sign * reader.values[key], key == exclusive)):
+                yield key
+    if "multipleOf" in reader.values:
+        divisor = Fraction(str(reader.values["multipleOf"]))
+        steps = written.values("multipleOf") + [1] * only_integers
+        if all(Fraction(str(step)) % divisor for step in steps) and (
+            not listed or any(Fraction(str(value)) % divisor for value in listed)
+        ):
+            yield "multipleOf"
+
+
+def _other_keywords(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
+    """Yield the reader's keywords for strings, arrays and objects that a written value can violate."""
+    values = reader.values
+    for type_name, suffix in _SIZES.items():
+        if type_name not in written.types:
+            continue
+        lower, upper = [0, *written.values(f"min{suffix}")], [math.inf, *written.values(f"max{suffix}")]
+        if listed := written.listed(type_name):
+            lower.append(min(map(len, listed)))
+            upper.append(max(map(len, listed)))
+        if type_name == "object":
+            lower.append(len(written.required))
+        elif type_name == "array":
+            closed = [node for node in written.nodes if node.single.get("items") is NOTHING]
+            upper += [len(node.lists.get("prefixItems", ())) for node in closed]
+        if max(lower) < values.get(f"min{suffix}", 0):
+            yield f"min{suffix}"
+        if min(upper) > values.get(f"max{suffix}", math.inf):
+            yield f"max{suffix}"
+    if "string" in written.types and "pattern" in values and values["pattern"] not in written.values("pattern"):
+        listed = written.listed("string")
+        if not listed or not all(matches(values["pattern"], text, budget) for text in listed):
+            yield "pattern"
+    if "array" in written.types and values.get("uniqueItems") and not any(written.values("uniqueItems")):
+        yield "uniqueItems"

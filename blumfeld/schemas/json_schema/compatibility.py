@@ -1,0 +1,219 @@
+"""The compatibility rule for JSON Schema: the reader's schema must accept every value that the writer's accepts.
+
+Invariants:
+- A change is compatible only if these rules prove it, apart from the exceptions that
+  docs/reference/schema-compatibility.md lists.
+- All work is deducted from one budget, because references and combinators can make it exponential.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Final, NamedTuple, TypeAlias
+
+from blumfeld.schemas.json_schema.bounds import compare_bounds, compare_types
+from blumfeld.schemas.json_schema.equality import Equality
+from blumfeld.schemas.json_schema.model import ANYTHING, NOTHING, Node
+from blumfeld.schemas.json_schema.patterns import matches
+from blumfeld.schemas.json_schema.written import Written
+from blumfeld.schemas.limits import MAX_COMPARISON_DEPTH, MAX_MESSAGES
+from blumfeld.schemas.schema import Budget, ComparisonLimitError
+
+_Key: TypeAlias = tuple[Node, tuple[Node, ...]]
+_STRING: Final = Node({"type": frozenset({"string"})})
+_ADDED: Final = (
+    "is declared only in the reader's schema, but the writer's object is open and allows other values for it."
+    ' Properties can be added to an object that has "additionalProperties": false'
+)
+_REMOVED: Final = "is allowed by the writer's schema, but not by the reader's"
+
+
+class _Problem(NamedTuple):
+    """An incompatibility at a path, such as `.lines[].price`, relative to the compared value."""
+
+    path: str
+    text: str
+    is_type_mismatch: bool = False
+
+
+def compare(reader: Node, writer: Node) -> Iterator[str]:
+    """Yield the reasons why `reader` rejects values that `writer` accepts."""
+    for problem in _Comparison().check(reader, [writer]):
+        subject = f"Property '{problem.path.removeprefix('.')}'" if problem.path else "The top-level value"
+        yield f"{subject} {problem.text}."
+
+
+class _Comparison:
+    def __init__(self) -> None:
+        self._budget = Budget()
+        self._equal = Equality(self._budget)
+        self._failures: dict[_Key, list[_Problem]] = {}
+        self._successes: dict[_Key, None] = {}
+        self._active: dict[_Key, bool] = {}
+        """The checks in progress, and whether a recursive check has assumed that each one succeeds."""
+
+    def check(self, reader: Node, writers: Sequence[Node]) -> list[_Problem]:
+        """Return the reasons why `reader` rejects a value that satisfies all of `writers`."""
+        self._budget.spend(1 + len(writers))
+        key = reader, tuple(dict.fromkeys(writers))
+        if reader is ANYTHING or key in self._successes:
+            return []
+        if key in self._failures:
+            return self._failures[key]
+        if key in self._active:
+            self._active[key] = True
+            return []
+        if len(self._active) >= MAX_COMPARISON_DEPTH:
+            raise ComparisonLimitError(f"{MAX_COMPARISON_DEPTH} nested subschemas")
+        self._active[key], earlier_successes = False, len(self._successes)
+        problems = list(dict.fromkeys(islice(self._compare(reader, Written(writers, self._budget)), MAX_MESSAGES)))
+        was_assumed = self._active.pop(key)
+        if not problems:
+            self._successes[key] = None
+            return problems
+        self._failures[key] = problems
+        while was_assumed and len(self._successes) > earlier_successes:  # they may rest on the wrong assumption
+            self._successes.popitem()
+        return problems
+
+    def _compare(self, reader: Node, written: Written) -> Iterator[_Problem]:
+        if not written.types or self._is_unchanged(reader, written):
+            return
+        for member in reader.lists.get("allOf", ()):
+            yield from self.check(member, written.nodes)
+        self._budget.spend(10 + reader.size)
+        problems = list(islice(self._keywords(reader, written), MAX_MESSAGES))
+        if not problems:
+            return
+        # The writer's values may still be accepted case by case.
+        cases = written.alternatives()
+        if not cases and ("anyOf" in reader.lists or "oneOf" in reader.lists):
+            cases = written.cases()
+        for case in cases:
+            yield from self.check(reader, [*written.nodes, case])
+        if not cases:
+            yield from problems
+
+    def _is_unchanged(self, reader: Node, written: Written) -> bool:
+        return any(self._equal(reader, node) for node in written.nodes)
+
+    def _keywords(self, reader: Node, written: Written) -> Iterator[_Problem]:
+        yield from (_Problem("", text, is_type_mismatch=True) for text in compare_types(reader, written))
+        yield from (_Problem("", text) for text in compare_bounds(reader, written, self._budget))
+        if "object" in written.types:
+            yield from self._properties(reader, written)
+            yield from self._requirements(reader, written)
+        if "array" in written.types:
+            yield from self._items(reader, written)
+        for keyword in ("anyOf", "oneOf"):
+            if keyword in reader.lists:
+                yield from self._alternatives(reader.lists[keyword], written)
+        yield from self._conditions(reader, written)
+        for keyword, type_name in (("unevaluatedProperties", "object"), ("unevaluatedItems", "array")):
+            if reader.single.get(keyword, ANYTHING) is not ANYTHING and type_name in written.types:
+                yield _Problem("", f"has changed, which cannot be checked where {keyword} depends on subschemas")
+
+    def _alternatives(self, branches: list[Node], written: Written) -> list[_Problem]:
+        """Return no problems if a branch accepts the written values, and else those of the closest branch."""
+        if any(self._is_unchanged(branch, written) for branch in branches):
+            return []
+        if written.alternatives():  # the caller checks each of the writer's branches instead
+            return [_Problem("", "has alternatives")]
+        failures = []
+        for branch in branches:
+            if not (problems := self.check(branch, written.nodes)):
+                return []
+            if not any(problem.is_type_mismatch and not problem.path for problem in problems):
+                failures.append(problems)
+        types = " or ".join(sorted(written.types))
+        text = f"can have the type {types} in the writer's schema, but no alternative of the reader allows that"
+        return min(failures, key=len, default=[_Problem("", text, is_type_mismatch=True)])
+
+    def _properties(self, reader: Node, written: Written) -> Iterator[_Problem]:
+        declared, patterns = reader.maps.get("properties", {}), reader.maps.get("patternProperties", {})
+        additional = reader.single.get("additionalProperties", ANYTHING)
+        # A pattern that both schemas have is compared once, for all names.
+        shared = {key: found for key in patterns if (found := written.named_schemas("patternProperties", key))}
+        written_names = dict.fromkeys(name for node in written.nodes for name in node.maps.get("properties", ()))
+        for name in {**declared, **written_names}:
+            results = {pattern: matches(pattern, name, self._budget) for pattern in patterns}
+            schemas = [patterns[key] for key, result in results.items() if result is not False and key not in shared]
+            if name in declared or not any(results.values()):
+                schemas.append(declared.get(name, additional))
+            path, writers = f".{name[:100]}", written.property(name)
+            for schema in schemas:
+                problems = self.check(schema, writers)
+                if problems and schema is NOTHING:
+                    yield _Problem(path, _REMOVED)
+                elif problems and all(node is ANYTHING for node in writers) and name not in written_names:
+                    yield _Problem(path, _ADDED)
+                else:
+                    yield from _below(path, problems)
+        for pattern, schema in patterns.items():
+            for writers in [shared[pattern]] if pattern in shared else written.undeclared_properties():
+                yield from _below(f"./{pattern[:100]}/", self.check(schema, writers))
+        for writers in written.undeclared_properties(patterns):
+            problems = self.check(additional, writers)
+            if problems and additional is NOTHING:
+                yield _Problem(
+                    "", 'has "additionalProperties": false in the reader\'s schema, but the writer allows more'
+                )
+            else:
+                yield from _below(".*", problems)
+        if "propertyNames" in reader.single:
+            problems = self.check(reader.single["propertyNames"], [_STRING, *written.schemas("propertyNames")])
+            yield from _below(".(propertyNames)", problems)
+
+    def _requirements(self, reader: Node, written: Written) -> Iterator[_Problem]:
+        for name in reader.values.get("required", ()):
+            if name not in written.required and not self._has_default(reader.maps.get("properties", {}).get(name)):
+                yield _Problem(f".{name[:100]}", "is required only in the reader's schema and has no default")
+        for name, needed in reader.values.get("dependentRequired", {}).items():
+            if NOTHING in written.property(name):
+                continue
+            implied = {item for mapping in written.values("dependentRequired") for item in mapping.get(name, ())}
+            for item in needed:
+                if item != name and item not in implied and item not in written.required:
+                    yield _Problem(f".{item[:100]}", f"is required with '{name[:100]}' only in the reader's schema")
+        for name, schema in reader.maps.get("dependentSchemas", {}).items():
+            if NOTHING not in written.property(name):
+                yield from self.check(schema, [*written.nodes, *written.named_schemas("dependentSchemas", name)])
+
+    def _has_default(self, schema: Node | None) -> bool:
+        return schema is not None and any(node.has_default for node in Written([schema], self._budget).nodes)
+
+    def _items(self, reader: Node, written: Written) -> Iterator[_Problem]:
+        prefix, rest = reader.lists.get("prefixItems", []), reader.single.get("items", ANYTHING)
+        longest = max(len(node.lists.get("prefixItems", ())) for node in (reader, *written.nodes))
+        for index in range(longest + 1):
+            problems = self.check(prefix[index] if index < len(prefix) else rest, written.item(index))
+            yield from _below(f"[{index}]" if index < longest else "[]", problems)
+        if "contains" in reader.single and not any(self._implies_contains(reader, node) for node in written.nodes):
+            yield _Problem("", "has a contains in the reader's schema that the writer's schema does not guarantee")
+
+    def _implies_contains(self, reader: Node, writer: Node) -> bool:
+        if "contains" not in writer.single or writer.values.get("minContains", 1) < reader.values.get("minContains", 1):
+            return False
+        ours, theirs = reader.single["contains"], writer.single["contains"]
+        if "maxContains" not in reader.values:
+            return not self.check(ours, [theirs])
+        is_bounded = "maxContains" in writer.values and writer.values["maxContains"] <= reader.values["maxContains"]
+        return is_bounded and self._equal(ours, theirs)
+
+    def _conditions(self, reader: Node, written: Written) -> Iterator[_Problem]:
+        if "not" in reader.single:
+            excluded = reader.single["not"]
+            is_possible = Written([*written.nodes, excluded], self._budget).types
+            if is_possible and all(self.check(node, [excluded]) for node in written.schemas("not")):
+                yield _Problem("", "has a \"not\" in the reader's schema that excludes more than the writer's schema")
+        if "if" in reader.single:
+            condition = reader.single["if"]
+            same = [node for node in written.nodes if "if" in node.single and self._equal(condition, node.single["if"])]
+            for keyword in ("then", "else"):
+                known = [node.single[keyword] for node in same if keyword in node.single]
+                yield from self.check(reader.single.get(keyword, ANYTHING), [*written.nodes, *known])
+
+
+def _below(path: str, problems: Iterable[_Problem]) -> list[_Problem]:
+    return [problem._replace(path=path + problem.path) for problem in problems]

@@ -1,0 +1,68 @@
+"""A parsed JSON schema, as a graph of nodes that use the keywords of one draft."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any, Final
+
+from blumfeld.schemas.json_text import dump
+
+ALL_TYPES: Final = frozenset({"null", "boolean", "integer", "number", "string", "array", "object"})
+"""The JSON types. Within a node, `number` stands for the numbers that are not integers."""
+
+
+@dataclass(eq=False, repr=False)
+class Node:
+    """A subschema. Nodes compare by identity and may refer to each other in cycles.
+
+    The keywords are those of draft 2020-12, without annotations. `$ref` is part of `allOf`, and `const` is an `enum`.
+    """
+
+    values: dict[str, Any] = field(default_factory=dict)
+    """The keywords whose values are not schemas. `enum` maps the `value_key` of each value to the value."""
+    single: dict[str, Node] = field(default_factory=dict)
+    """The keywords whose value is one schema."""
+    lists: dict[str, list[Node]] = field(default_factory=dict)
+    maps: dict[str, dict[str, Node]] = field(default_factory=dict)
+    has_default: bool = False
+
+    @cached_property
+    def size(self) -> int:
+        """The number of entries in the keywords, which measures the work of reading them."""
+        collections = [*self.values.values(), *self.lists.values(), *self.maps.values()]
+        collections += self.values.get("dependentRequired", {}).values()
+        return sum(len(item) for item in collections if isinstance(item, dict | list))
+
+    def children(self) -> dict[tuple[str, str | int], Node]:
+        """Return all subschemas by keyword and by name or index."""
+        found: dict[tuple[str, str | int], Node] = {(keyword, ""): node for keyword, node in self.single.items()}
+        for keyword, nodes in self.lists.items():
+            found.update(((keyword, index), node) for index, node in enumerate(nodes))
+        for keyword, named in self.maps.items():
+            found.update(((keyword, name), node) for name, node in named.items())
+        return found
+
+
+ANYTHING: Final = Node()
+NOTHING: Final = Node({"type": frozenset()})
+
+
+def type_of(value: Any) -> str:
+    """Return the member of `ALL_TYPES` that a JSON value belongs to."""
+    if isinstance(value, float):
+        return "integer" if value.is_integer() else "number"
+    return {bool: "boolean", int: "integer", str: "string", list: "array", dict: "object"}.get(type(value), "null")
+
+
+def value_key(value: Any) -> str:
+    """Return a string that is the same for equal JSON values, such as 1 and 1.0."""
+
+    def unify(item: Any) -> Any:
+        if isinstance(item, dict):
+            return {key: unify(child) for key, child in item.items()}
+        if isinstance(item, list):
+            return [unify(child) for child in item]
+        return int(item) if type_of(item) == "integer" else item
+
+    return dump(unify(value), sort_keys=True)

@@ -1,0 +1,191 @@
+"""Validation of JSON schemas, and their conversion to a graph of nodes.
+
+Invariants:
+- A `$ref` resolves only within the schema and its references. A URL is a name and is never fetched.
+- Every cycle in the graph passes through a property or an item, so evaluating a value always ends.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping
+from contextlib import nullcontext
+from graphlib import CycleError, TopologicalSorter
+from typing import Any, Final, NamedTuple
+from urllib.parse import unquote, urljoin
+
+from blumfeld.schemas.errors import InvalidSchemaError, in_reference
+from blumfeld.schemas.json_schema.keywords import DEFAULT_DRAFT, KEYWORDS, SCHEMA, SCHEMA_LIST, SCHEMA_MAP, draft_of
+from blumfeld.schemas.json_schema.model import ANYTHING, NOTHING, Node, value_key
+from blumfeld.schemas.json_text import excerpt
+from blumfeld.schemas.limits import MAX_NAME_CHARS
+
+_REFERENCES: Final = ("$ref", "$recursiveRef", "$dynamicRef")
+_ANNOTATIONS: Final = ("id", "title", "description", "format")
+_IN_PLACE: Final = ("allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependentSchemas")
+"""The keywords that apply their subschemas to the same value."""
+
+
+class _Scope(NamedTuple):
+    """The schema resource that contains a subschema."""
+
+    root: Any
+    uri: str
+    draft: int
+    reference: str | None
+
+
+def parse_document(document: Any, references: Mapping[str, Any]) -> Node:
+    """Return the root node of a schema. `references` holds JSON values by name. Raises `InvalidSchemaError`."""
+    return _Parser().parse(document, references)
+
+
+class _Parser:
+    def __init__(self) -> None:
+        self._nodes: dict[int, Node] = {}
+        """The nodes by the identity of their JSON object."""
+        self._named: dict[str, _Scope] = {}
+        self._resources: dict[str, _Scope] = {}
+        self._anchors: dict[tuple[int, str], Node] = {}
+        self._unresolved: deque[tuple[Node, str, _Scope]] = deque()
+
+    def parse(self, document: Any, references: Mapping[str, Any]) -> Node:
+        draft = draft_of(document, DEFAULT_DRAFT)
+        for name, reference in references.items():
+            with in_reference(name):
+                scope = _Scope(reference, _join("", name), draft_of(reference, draft), name)
+                self._named[name] = self._resources[scope.uri] = scope
+                self._node(reference, scope, "#")
+        root = self._node(document, _Scope(document, "", draft, None), "#")
+        while self._unresolved:
+            node, target, scope = self._unresolved.popleft()
+            with nullcontext() if scope.reference is None else in_reference(scope.reference):
+                node.lists.setdefault("allOf", []).append(self._resolve(target, scope))
+        graph = {node: _in_place_children(node) for node in self._nodes.values()}
+        try:
+            TopologicalSorter(graph).prepare()
+        except CycleError:
+            raise InvalidSchemaError("A $ref leads back to itself without entering a property or an item.") from None
+        for node, children in graph.items():
+            if not children:
+                _replace_unevaluated(node)
+        return root
+
+    def _node(self, schema: Any, scope: _Scope, path: str) -> Node:
+        if isinstance(schema, bool):
+            return ANYTHING if schema else NOTHING
+        if not isinstance(schema, dict):
+            raise InvalidSchemaError(f"The schema at {path} must be an object or a boolean, not {excerpt(schema)}.")
+        if id(schema) in self._nodes:
+            return self._nodes[id(schema)]
+        node = self._nodes[id(schema)] = Node(has_default="default" in schema)
+        shapes = KEYWORDS[scope.draft]
+        keywords = {keyword: value for keyword, value in schema.items() if keyword in shapes}
+        for keyword, value in keywords.items():
+            if not shapes[keyword].accepts(value):
+                raise InvalidSchemaError(
+                    f'"{keyword}" at {path} must be {shapes[keyword].description}, not {excerpt(value)}.'
+                )
+        scope = self._register(schema, keywords, node, scope)
+        for keyword, value in keywords.items():
+            self._add_keyword(node, keyword, value, scope, f"{path[-200:]}/{keyword}")
+        _modernize(node)
+        if "$ref" in keywords and scope.draft <= 7:  # these drafts ignore the keywords next to a $ref
+            node.values, node.single, node.lists, node.maps = {}, {}, {}, {}
+        return node
+
+    def _register(self, schema: dict[str, Any], keywords: dict[str, Any], node: Node, scope: _Scope) -> _Scope:
+        """Record the identifier and the anchors of a subschema, and return the scope of its keywords."""
+        uri, _, fragment = keywords.get("$id", keywords.get("id", "")).partition("#")
+        if uri:
+            scope = scope._replace(root=schema, uri=_join(scope.uri, uri))
+            self._resources[scope.uri] = scope
+        for anchor in (fragment, keywords.get("$anchor"), keywords.get("$dynamicAnchor")):
+            if anchor:
+                self._anchors[id(scope.root), anchor] = node
+        return scope
+
+    def _add_keyword(self, node: Node, keyword: str, value: Any, scope: _Scope, path: str) -> None:
+        shape = KEYWORDS[scope.draft][keyword]
+        if keyword in _REFERENCES:
+            self._unresolved.append((node, value, scope))
+        elif shape is SCHEMA_LIST or (keyword == "items" and isinstance(value, list)):
+            node.lists[keyword] = [self._node(item, scope, f"{path}/{index}") for index, item in enumerate(value)]
+        elif shape is SCHEMA or keyword == "items":
+            node.single[keyword] = self._node(value, scope, path)
+        elif shape is SCHEMA_MAP or keyword == "dependencies":
+            if keyword == "dependencies":
+                node.values["dependentRequired"] = {key: item for key, item in value.items() if isinstance(item, list)}
+                keyword, value = (
+                    "dependentSchemas",
+                    {k: item for k, item in value.items() if not isinstance(item, list)},
+                )
+            children = {name: self._node(item, scope, f"{path}/{name[:200]}") for name, item in value.items()}
+            if keyword not in ("definitions", "$defs"):
+                node.maps[keyword] = children
+        elif not keyword.startswith("$") and keyword not in _ANNOTATIONS:
+            node.values[keyword] = value
+
+    def _resolve(self, target: str, scope: _Scope) -> Node:
+        uri, _, fragment = target.partition("#")
+        found = (self._named.get(uri) or self._resources.get(_join(scope.uri, uri))) if uri else scope
+        if found is None:
+            raise InvalidSchemaError(
+                f"The $ref {excerpt(target)} was not found. Add a reference with that name; URLs are never fetched."
+            )
+        fragment, value = unquote(fragment), found.root
+        try:
+            if fragment and not fragment.startswith("/"):
+                return self._anchors[id(value), fragment]
+            for part in fragment.split("/")[1:]:
+                is_index = isinstance(value, list) and part.isdecimal()
+                value = value[int(part) if is_index else part.replace("~1", "/").replace("~0", "~")]
+        except (LookupError, TypeError, ValueError):
+            raise InvalidSchemaError(f"The $ref {excerpt(target)} points to nothing.") from None
+        return self._node(value, found, target[-200:])
+
+
+def _join(base: str, uri: str) -> str:
+    try:
+        joined = urljoin(base, uri)
+    except ValueError:
+        raise InvalidSchemaError(f"{excerpt(uri)} is not a valid URI.") from None
+    if len(joined) > MAX_NAME_CHARS:
+        raise InvalidSchemaError(f"The URI {excerpt(joined)} exceeds the limit of {MAX_NAME_CHARS} characters.")
+    return joined
+
+
+def _modernize(node: Node) -> None:
+    """Convert the keywords of a node to the form that `Node` describes."""
+    values = node.values
+    if "type" in values:
+        types = frozenset([values["type"]] if isinstance(values["type"], str) else values["type"])
+        values["type"] = types | {"integer"} if "number" in types else types
+    if "enum" in values:
+        values["enum"] = {value_key(item): item for item in values["enum"]}
+    if "const" in values:
+        constant = values.pop("const")
+        key = value_key(constant)
+        values["enum"] = {key: constant} if key in values.get("enum", [key]) else {}
+    if "required" in values:
+        values["required"] = dict.fromkeys(values["required"])
+    for inclusive, exclusive in (("minimum", "exclusiveMinimum"), ("maximum", "exclusiveMaximum")):
+        if isinstance(values.get(exclusive), bool) and values.pop(exclusive) and inclusive in values:
+            values[exclusive] = values.pop(inclusive)
+    additional_items = node.single.pop("additionalItems", None)
+    if "items" in node.lists:
+        node.lists["prefixItems"] = node.lists.pop("items")
+        if additional_items is not None:
+            node.single["items"] = additional_items
+
+
+def _in_place_children(node: Node) -> list[Node]:
+    return [child for (keyword, _), child in node.children().items() if keyword in _IN_PLACE]
+
+
+def _replace_unevaluated(node: Node) -> None:
+    """Replace the `unevaluated` keywords of a node without in-place subschemas by their simpler equivalents."""
+    if "unevaluatedProperties" in node.single:
+        node.single.setdefault("additionalProperties", node.single.pop("unevaluatedProperties"))
+    if "unevaluatedItems" in node.single and "contains" not in node.single:
+        node.single.setdefault("items", node.single.pop("unevaluatedItems"))
