@@ -207,7 +207,7 @@ class _DenyAll:
     def may(self, *_: object) -> bool:
         return False
 
-    allow = allow_everywhere = may
+    allows = allows_all = may
 
 
 _DENY_ALL: Any = _DenyAll()

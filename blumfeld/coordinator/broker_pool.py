@@ -37,7 +37,7 @@ class BrokerPool:
             lambda host, port: NodeClient(env, host, port, client_id=client_id, access=membership.access),
         )
 
-    async def ask(self, broker_id: int, request: Request, timeout_ms: float, max_version: int | None = None) -> Any:
+    async def send(self, broker_id: int, request: Request, timeout_ms: float, max_version: int | None = None) -> Any:
         """Send a request, using at most `max_version`, and return the response. Raise LinkError or ProtocolError."""
         connection = self._pool.get(broker_id)
         if connection is None:

@@ -110,7 +110,7 @@ class PartitionOffsets:
             if topic is not None:
                 by_name.setdefault(topic.name, (topic_id, []))[1].append(index)
         request = list_offsets_request(((name, indexes) for name, (_, indexes) in by_name.items()), timestamp)
-        response = await self._brokers.ask(broker, request, timeout_ms)
+        response = await self._brokers.send(broker, request, timeout_ms)
         for topic_result in response.topics:
             topic_id = by_name[topic_result.name][0]
             for result in topic_result.partitions:

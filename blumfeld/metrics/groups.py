@@ -148,7 +148,7 @@ class GroupCollector:
     async def _request(self, broker_id: int, request: Request, version: int) -> Any:
         broker = self._broker
         if broker_id != broker.node_id:
-            return await self._others.ask(broker_id, request, TIMEOUT_S * 1000, version)
+            return await self._others.send(broker_id, request, TIMEOUT_S * 1000, version)
         key = type(request).KEY
         handler = self._handlers.get(key)
         if handler is None:  # import on the worker thread, so clients are not delayed

@@ -63,10 +63,10 @@ class ClientConnection(asyncio.BufferedProtocol):
     async def negotiate(self, timeout_s: float) -> None:
         """Fetch the API versions that the other node supports (KIP-35, KIP-511)."""
         request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=__version__)
-        response: ApiVersionsResponse = await self.ask(request, API_VERSIONS_VERSION, timeout_s)
+        response: ApiVersionsResponse = await self.send_request(request, API_VERSIONS_VERSION, timeout_s)
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
             max_version = next((a.max_version for a in response.api_keys if a.api_key == ApiKey.API_VERSIONS), 0)
-            response = await self.ask(request, min(max_version, API_VERSIONS_VERSION - 1), timeout_s)
+            response = await self.send_request(request, min(max_version, API_VERSIONS_VERSION - 1), timeout_s)
         if response.error_code != ErrorCode.NONE:
             raise ProtocolError(f"{self._name} responded to ApiVersions with error {response.error_code}")
         self._versions = {a.api_key: (a.min_version, a.max_version) for a in response.api_keys}
@@ -92,7 +92,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             )
         return version
 
-    async def ask(self, request: Request, version: int, timeout_s: float) -> Any:
+    async def send_request(self, request: Request, version: int, timeout_s: float) -> Any:
         """Send one request and wait for its response."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[Any] = loop.create_future()

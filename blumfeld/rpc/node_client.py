@@ -140,7 +140,7 @@ class NodeClient:
         """
         connection = self._ready or await self._connect()
         timeout_s = (self._request_timeout_ms if timeout_ms is None else timeout_ms) / 1000
-        return await connection.ask(request, connection.version_of(type(request), max_version), timeout_s)
+        return await connection.send_request(request, connection.version_of(type(request), max_version), timeout_s)
 
     async def send_without_response(self, request: Request) -> None:
         """Send a request that has no response (Produce with acks=0), and wait until the other node has handled it.

@@ -21,7 +21,7 @@ T = TypeVar("T")
 async def authenticate(connection: ClientConnection, name: str, login: ClientLogin, timeout_s: float) -> int:
     """Authenticate a connection and return the session lifetime in ms. `name` identifies the node in errors."""
     version = connection.version_of(SaslHandshakeRequest)
-    handshake: SaslHandshakeResponse = await connection.ask(
+    handshake: SaslHandshakeResponse = await connection.send_request(
         SaslHandshakeRequest(mechanism=login.mechanism), version, timeout_s
     )
     if handshake.error_code != ErrorCode.NONE:
@@ -31,7 +31,7 @@ async def authenticate(connection: ClientConnection, name: str, login: ClientLog
         token: bytes | None = await _maybe_await(exchange.first())
         while token is not None:
             request = SaslAuthenticateRequest(auth_bytes=token)
-            response: SaslAuthenticateResponse = await connection.ask(request, version, timeout_s)
+            response: SaslAuthenticateResponse = await connection.send_request(request, version, timeout_s)
             if response.error_code != ErrorCode.NONE:
                 reason = response.error_message or ErrorCode(response.error_code).text
                 raise LoginFailed(f"{name} rejected authentication with {login.mechanism}: {reason}")

@@ -793,7 +793,7 @@ class LogManager:
     def _run_retention(self) -> None:
         """Run retention and segment deletion for one time slice, and schedule another slice if work remains."""
         now_ms, deadline = self._clock.time_ms(), self._clock.monotonic() + budgets.DEFAULT_SLICE_S
-        has_more = self._apply_retention(now_ms, deadline) or self._remove(deadline)
+        has_more = self._apply_retention(now_ms, deadline) or self._remove_segments(deadline)
         if has_more and self.wake is not None:
             self.wake(lambda: None if self.wake is None else self._run_retention())
 
@@ -814,7 +814,7 @@ class LogManager:
             self._checkpoint_recovery(now_ms)
         return bool(self._retention_queue)
 
-    def _remove(self, deadline: float) -> bool:
+    def _remove_segments(self, deadline: float) -> bool:
         """Delete segments below checkpointed start offsets. Return whether some were deleted and more remain."""
         deleted_count = 0
         for log in list(self._removals):

@@ -84,8 +84,8 @@ def test_disabled_bar_never_appears(screen: Screen) -> None:
 
 def test_rich_is_not_imported_without_a_terminal() -> None:
     code = (
-        "import sys, time\nfrom blumfeld.cli.progress import Bar\n"
-        "with Bar('w', 9, 'records', clock=iter(range(9)).__next__) as bar: bar.advance()\n"
+        "import sys, time\nfrom blumfeld.cli.progress import ProgressBar\n"
+        "with ProgressBar('w', 9, 'records', clock=iter(range(9)).__next__) as bar: bar.advance()\n"
         "print(any(name.split('.')[0] == 'rich' for name in sys.modules))"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

@@ -10,14 +10,14 @@ import pytest
 
 PROGRAM = """
 import sys
-from blumfeld.env.allocator import LARGE_BYTES, give_back_large_blocks
+from blumfeld.env.allocator import MMAP_THRESHOLD_BYTES, set_mmap_threshold
 
 def resident():
     with open("/proc/self/statm") as file:
         return int(file.read().split()[1]) * 4096
 
 if sys.argv[1] == "True":
-    assert give_back_large_blocks()
+    assert set_mmap_threshold()
 before = resident()
 for _ in range(2):  # the first one raises the size from which on blocks are mapped
     block = bytearray(30 << 20)

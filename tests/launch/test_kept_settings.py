@@ -162,7 +162,7 @@ def test_node_started_from_properties_saves_them_in_its_log_directory(tmp_path: 
     file.write_text(f"log.dirs={tmp_path / 'logs'}\n{FOREVER}\n")
     with running(tmp_path, "--config", str(file)):
         pass
-    assert "here: -1" in blumfeld("config", "log.retention.ms", "--data", str(tmp_path / "logs")).stdout
+    assert "Effective value: -1" in blumfeld("config", "log.retention.ms", "--data", str(tmp_path / "logs")).stdout
 
 
 def test_test_cluster_uses_saved_settings_and_still_has_a_control_port(tmp_path: Path) -> None:
@@ -203,7 +203,7 @@ def test_variable_overridden_by_a_saved_setting_is_reported(data: Path) -> None:
 
 def test_format_saves_its_settings_only_on_success(tmp_path: Path) -> None:
     assert blumfeld("format", "--data", str(tmp_path), "--profile", "durable", "--set", FOREVER).returncode == 0
-    assert "nothing was changed" in blumfeld("format", "--data", str(tmp_path), "--set", "log.retention.ms=5").stderr
+    assert "Nothing was changed" in blumfeld("format", "--data", str(tmp_path), "--set", "log.retention.ms=5").stderr
     assert blumfeld("format", "--data", str(tmp_path), "--ignore-formatted").returncode == 0
     config = start(tmp_path)
     assert (config["log.retention.ms"], config["min.insync.replicas"]) == (-1, 2)

@@ -79,7 +79,7 @@ def test_only_the_users_of_the_file_can_authenticate(tmp_path: Path) -> None:
     ],
 )
 def test_a_duplicate_key_in_a_seed_is_rejected(tmp_path: Path, name: str, text: str) -> None:
-    with pytest.raises(SeedError, match=r"duplicate key|twice"):
+    with pytest.raises(SeedError, match=r"duplicate (key|topic)"):
         seed_of(tmp_path / name, text)
 
 

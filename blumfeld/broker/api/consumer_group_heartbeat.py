@@ -37,8 +37,8 @@ def consumer_group_heartbeat(
         check(request, context.api_version, broker.groups.config.consumer_assignors)
     except RequestRejected as error:
         return heartbeat_error(error.error, error.message)
-    sees_topic = None if context.access is None else context.access.is_topic_visible
-    client = Client(client_id, host, context.connection_id, sees_topic)
+    can_describe_topic = None if context.access is None else context.access.is_topic_visible
+    client = Client(client_id, host, context.connection_id, can_describe_topic)
     return broker.groups.submit(
         request.group_id,
         lambda machine, ticket, now_ms: machine.consumer.heartbeat(request, client, ticket, now_ms),

@@ -75,11 +75,11 @@ TRANSACTIONAL: Final = 0x10
 class _ProduceOperation:
     """The state of one in-progress Produce request: its appends and the commits and flushes that it waits for."""
 
-    __slots__ = ("appended", "confirmed", "flushes", "hints", "response", "uncommitted")
+    __slots__ = ("appended", "verification", "flushes", "hints", "response", "uncommitted")
 
-    def __init__(self, response: ProduceResponse, confirmed: VerificationResult | None) -> None:
+    def __init__(self, response: ProduceResponse, verification: VerificationResult | None) -> None:
         self.response = response
-        self.confirmed = confirmed
+        self.verification = verification
         self.appended: list[Partition] = []
         self.uncommitted: list[tuple[Partition, int, _PartitionResponse]] = []
         self.flushes: list[tuple[Future[int], _PartitionResponse]] = []
@@ -124,12 +124,12 @@ def _produce(
 
 
 def _append(
-    broker: Broker, context: Context, request: ProduceRequest, confirmed: VerificationResult | None = None
+    broker: Broker, context: Context, request: ProduceRequest, verification: VerificationResult | None = None
 ) -> ProduceResponse | Awaitable[ProduceResponse] | None:
     replicas = broker.replicas
     topics: list[ProduceResponse.Topic] = []
     response = ProduceResponse(responses=topics)
-    operation = _ProduceOperation(response, confirmed)
+    operation = _ProduceOperation(response, verification)
     by_id = context.api_version >= TOPIC_ID_VERSION
     request_error = _NONE if request.acks in ACKS else ErrorCode.INVALID_REQUIRED_ACKS
     if not broker.may_accept_writes():
@@ -179,10 +179,10 @@ def _append_topic(
             if meter is not None:
                 meter.rejected(topic.name or topic.topic_id, error)
             continue
-        if operation.confirmed is None:
+        if operation.verification is None:
             result = partition.append_as_leader(records, acks=acks, now=now, now_ms=now_ms)
         else:
-            result = operation.confirmed.append(partition, records, acks, now, now_ms)
+            result = operation.verification.append(partition, records, acks, now, now_ms)
         partition_response = _PartitionResponse(
             index=data.index, error_code=result.error, base_offset=result.base_offset
         )

@@ -46,34 +46,38 @@ def streams_group_heartbeat(
     except RequestRejected as error:
         return heartbeat_error(error.error, error.message).response
     client = Client(context.client_id, f"/{context.client_host}", context.connection_id)
-    beat: Reply[HeartbeatResult] = broker.groups.submit(
+    heartbeat_result: Reply[HeartbeatResult] = broker.groups.submit(
         request.group_id,
         lambda machine, ticket, now_ms: machine.streams.heartbeat(request, client, ticket, now_ms),
         heartbeat_error,
     )
-    if inspect.isawaitable(beat):
-        return _await_reply(broker, context, beat)
-    return _create_missing_topics(broker, context, beat) if beat.missing else beat.response
+    if inspect.isawaitable(heartbeat_result):
+        return _await_reply(broker, context, heartbeat_result)
+    return (
+        _create_missing_topics(broker, context, heartbeat_result)
+        if heartbeat_result.missing
+        else heartbeat_result.response
+    )
 
 
 async def _await_reply(
-    broker: Broker, context: Context, beat: Awaitable[HeartbeatResult]
+    broker: Broker, context: Context, heartbeat_result: Awaitable[HeartbeatResult]
 ) -> StreamsGroupHeartbeatResponse:
-    return await _create_missing_topics(broker, context, await beat)
+    return await _create_missing_topics(broker, context, await heartbeat_result)
 
 
 async def _create_missing_topics(
-    broker: Broker, context: Context, beat: HeartbeatResult
+    broker: Broker, context: Context, heartbeat_result: HeartbeatResult
 ) -> StreamsGroupHeartbeatResponse:
     """Create the missing internal topics and add any failures to the response's status."""
-    failures = _authorization_errors(context, beat.missing)
-    if beat.missing and not failures:
-        failures = await _create(broker, beat.missing)
-    for status in beat.response.status or ():
+    failures = _authorization_errors(context, heartbeat_result.missing)
+    if heartbeat_result.missing and not failures:
+        failures = await _create(broker, heartbeat_result.missing)
+    for status in heartbeat_result.response.status or ():
         if failures and status.status_code == StatusCode.MISSING_INTERNAL_TOPICS:
             more = f", and {len(failures) - NAMES_SHOWN} more" if len(failures) > NAMES_SHOWN else ""
             status.status_detail += f" They cannot be created: {'; '.join(failures[:NAMES_SHOWN])}{more}."
-    return beat.response
+    return heartbeat_result.response
 
 
 def _authorization_errors(context: Context, topics: Sequence[NewTopic]) -> list[str]:

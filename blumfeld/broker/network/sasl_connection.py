@@ -51,9 +51,9 @@ class _PendingSaslResponse(PendingResponse):
 
 async def _await_response(response: PendingResponse) -> list[Buffer]:
     """Wait for an ApiVersions response that an injected fault has delayed."""
-    arrived = asyncio.Event()
-    response.when_done(arrived.set)
-    await arrived.wait()
+    is_done = asyncio.Event()
+    response.when_done(is_done.set)
+    await is_done.wait()
     return response.take()
 
 

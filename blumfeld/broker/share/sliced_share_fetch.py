@@ -41,11 +41,11 @@ async def _fetch(broker: Broker, request: ShareFetchRequest, operation: ShareFet
     deadline = monotonic() + request.max_wait_ms / 1000
     fetched = await maybe_await(broker.pace.result_of(operation.acquire_records()))
     while not fetched and not operation.is_superseded:
-        moved = broker.purgatory.wait(operation.keys(), max(deadline - monotonic(), 0) * 1000, _any)
+        changed = broker.purgatory.wait(operation.keys(), max(deadline - monotonic(), 0) * 1000, _any)
         fetched = await maybe_await(broker.pace.result_of(operation.acquire_records()))
         if fetched:
-            moved.cancel()
-        elif await moved is EXPIRED:
+            changed.cancel()
+        elif await changed is EXPIRED:
             return await maybe_await(broker.pace.result_of(operation.acquire_records(is_last=True))) or {}
     return fetched or {}
 

@@ -493,7 +493,7 @@ class RaftDriver:
             return
         if len(known):
             _log.info("The voters of the metadata quorum are now %s", core.log.voters.text)
-        if core.may_vote and not core.is_voter and core.log.kraft_version > 0 and not core.wants_to_join:
+        if core.may_vote and not core.is_voter and core.log.kraft_version > 0 and not core.should_join:
             _log.info(
                 "This controller is not one of the voters (%s) and cannot become active. Add it with "
                 "kafka-metadata-quorum.sh add-controller, or set controller.quorum.auto.join.enable=true",

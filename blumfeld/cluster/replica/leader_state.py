@@ -128,14 +128,14 @@ class LeaderState:
     def advance_high_watermark(self, now: float) -> bool:
         """Advance the high watermark as far as the followers allow, and return whether it moved."""
         log = self.partition.log
-        resign = lowest = log.log_end_offset
-        if resign <= log.high_watermark or self.is_under_min_isr:
+        end_offset = lowest = log.log_end_offset
+        if end_offset <= log.high_watermark or self.is_under_min_isr:
             return False
         maximal = self.isr.maximal
         for follower in self.followers.values():
             if follower.log_end_offset < lowest and (
                 follower.broker_id in maximal
-                or (follower.is_caught_up(resign, now, self.max_lag_s) and self._may_join(follower))
+                or (follower.is_caught_up(end_offset, now, self.max_lag_s) and self._may_join(follower))
             ):
                 lowest = follower.log_end_offset
         return lowest > log.high_watermark and log.update_high_watermark(lowest)
@@ -159,11 +159,11 @@ class LeaderState:
 
     # Follower progress
 
-    def mark_caught_up(self, resign: int) -> None:
+    def mark_caught_up(self, end_offset: int) -> None:
         """Mark the followers at `end_offset` as caught up at their broker's last fetch. Called on each append."""
         last_fetch = self.membership.last_fetch
         for follower in self.followers.values():
-            if follower.log_end_offset == resign:
+            if follower.log_end_offset == end_offset:
                 seen = last_fetch.get(follower.broker_id, follower.last_caught_up)
                 if seen > follower.last_caught_up:
                     follower.last_caught_up = seen
@@ -231,19 +231,19 @@ class LeaderState:
         """Propose removing lagging members from the ISR. Return whether a proposal was made."""
         if self.isr.proposal is not None or len(self.isr.committed) < 2:
             return False
-        resign = self.partition.log.log_end_offset
+        end_offset = self.partition.log.log_end_offset
         lagging = [
             member
             for member in self.isr.committed
-            if member != self.membership.node_id and not self._is_caught_up(member, resign, now)
+            if member != self.membership.node_id and not self._is_caught_up(member, end_offset, now)
         ]
         if lagging:
             self._propose(self.isr.committed.difference(lagging))
         return bool(lagging)
 
-    def _is_caught_up(self, member: int, resign: int, now: float) -> bool:
+    def _is_caught_up(self, member: int, end_offset: int, now: float) -> bool:
         follower = self.followers.get(member)
-        return follower is not None and follower.is_caught_up(resign, now, self.max_lag_s)
+        return follower is not None and follower.is_caught_up(end_offset, now, self.max_lag_s)
 
     def _propose(self, members: Iterable[int]) -> None:
         partition = self.partition

@@ -108,7 +108,7 @@ async def preview(visit: Visit) -> Response:
         "group_preview.html",
         group=name,
         moves=Table(COLUMNS, moves, {}),
-        previewed_json=json.dumps([(move.topic, move.partition, move.offset) for move in moves]),
+        previewed_json=json.dumps([(reset.topic, reset.partition, reset.offset) for reset in moves]),
         command=command(visit, "groups", name, "--reset", *words, *topic_options, "--execute"),
     )
 

@@ -218,7 +218,7 @@ class GroupCoordinator:
             return LeaveGroupResponse(error_code=ErrorCode.INVALID_GROUP_ID)
         return self.submit(
             request.group_id,
-            lambda machine, ticket, now_ms: machine.remove(request, ticket, now_ms),
+            lambda machine, ticket, now_ms: machine.leave(request, ticket, now_ms),
             lambda error: LeaveGroupResponse(error_code=error),
         )
 

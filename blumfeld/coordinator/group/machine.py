@@ -193,11 +193,11 @@ class GroupMachine:
             return self.consumer.classic.heartbeat(request, consumer_group)
         return self._sync_handler.heartbeat(request)
 
-    def remove(self, request: LeaveGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
+    def leave(self, request: LeaveGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
         """Handle LeaveGroup for a classic or consumer group."""
         consumer_group = self._consumer_group(request.group_id)
         if consumer_group is not None:
-            return self.consumer.classic.remove(request, consumer_group, ticket, now_ms)
+            return self.consumer.classic.leave(request, consumer_group, ticket, now_ms)
         return self._sync_handler.leave(request, ticket, now_ms)
 
     def commit(self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int) -> Decision:

@@ -35,23 +35,23 @@ class ReplicaLog:
 
     @property
     def log_start_offset(self) -> int:
-        return self._shard.log_start_offset
+        return self._partition.log_start_offset
 
     @property
     def log_end_offset(self) -> int:
-        return self._shard.log_end_offset
+        return self._partition.log_end_offset
 
     @property
     def high_watermark(self) -> int:
-        return self._shard.high_watermark
+        return self._partition.high_watermark
 
     @property
     def leader_epoch(self) -> int:
-        return self._shard.leader_epoch
+        return self._partition.leader_epoch
 
     @property
     def max_batch_bytes(self) -> int:
-        return self._shard.log.config.max_message_bytes
+        return self._partition.log.config.max_message_bytes
 
     def append(
         self, batch: Bytes, now_ms: int, *, verification: Verification | None = None, transaction_version: int = 0
@@ -99,7 +99,7 @@ class ReplicaLog:
 
     def watch(self, on_commit: Callable[[], None]) -> None:
         self._on_commit = on_commit
-        self._replicas.watch(self._shard, self)
+        self._replicas.watch(self._partition, self)
 
     def close(self) -> None:
         self._is_closed = True
@@ -122,7 +122,7 @@ class ReplicaLog:
         """Do nothing, because the runtime learns of leadership changes through its coordinator."""
 
     @property
-    def _shard(self) -> Partition:
+    def _partition(self) -> Partition:
         partition = self._find()
         assert partition is not None, "a shard outlived its partition"
         return partition

@@ -218,7 +218,7 @@ class SharePersister:
                 topics=[api.request.Topic(topic_id=t, partitions=entries) for t, entries in topics.items()],
             )
             try:
-                response = await self._brokers.ask(broker, request, self._timeout_ms)
+                response = await self._brokers.send(broker, request, self._timeout_ms)
             except (LinkError, ProtocolError) as failure:
                 _log.debug("Request to broker %d for %d share partition(s) failed: %s", broker, len(parts), failure)
                 continue

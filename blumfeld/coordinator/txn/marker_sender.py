@@ -220,7 +220,7 @@ class MarkerSender:
 
     async def _send_batch(self, broker_id: int, batch: _Batch) -> None:
         try:
-            self._on_response(batch, await self._brokers.ask(broker_id, _request(batch), self._timeout_ms))
+            self._on_response(batch, await self._brokers.send(broker_id, _request(batch), self._timeout_ms))
         except Exception as error:  # noqa: BLE001  - a bug must not leave a transaction open forever
             is_bug = not isinstance(error, LinkError | ProtocolError)
             level = logging.ERROR if is_bug else logging.DEBUG

@@ -199,7 +199,9 @@ class TransactionVerifier:
 
     async def _send_batch(self, broker_id: int, batch: Mapping[str, _Verification]) -> None:
         try:
-            response: AddPartitionsToTxnResponse = await self._brokers.ask(broker_id, _request(batch), self._timeout_ms)
+            response: AddPartitionsToTxnResponse = await self._brokers.send(
+                broker_id, _request(batch), self._timeout_ms
+            )
             error = ErrorCode(response.error_code)
         except (LinkError, ProtocolError) as failure:
             _log.debug(

@@ -80,9 +80,7 @@ def sync_directory(path: str) -> None:
 def lock_file(fd: int) -> None:
     """Lock a file until it is closed. Raise OSError with EACCES or EAGAIN if another process holds the lock."""
     fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    if (
-        sys.platform == "linux"
-    ):  # Java uses a record lock, which only Linux keeps separate from flock
+    if sys.platform == "linux":  # Java uses a record lock, which only Linux keeps separate from flock
         command = getattr(fcntl, "F_OFD_SETLK", 37)  # Python builds with old headers lack this constant
         try:
             fcntl.fcntl(fd, command, struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))

@@ -45,7 +45,7 @@ def _trusted(data: bytes, password: str) -> Iterator[bytes]:
             _, algorithm, encrypted = children(children(_content(part).whole)[1].whole)
             bags = _decrypt(algorithm, encrypted.content, password)
         for bag in children(bags):
-            attributes = {_kind(each) for found in children(bag.whole)[2:] for each in children(found.whole)}
+            attributes = {_kind(element) for found in children(bag.whole)[2:] for element in children(found.whole)}
             if _kind(bag) == _CERTIFICATE_BAG and attributes & {_LOCAL_KEY_ID, _TRUSTED_KEY_USAGE}:
                 yield _content(_content(bag)).content
 
@@ -66,7 +66,7 @@ def _decrypt(algorithm: Element, data: bytes, password: str) -> bytes:
     if kind == _PBES2:
         derivation, cipher = parameters
         salt, count, *rest = children(children(derivation.whole)[1].whole)
-        digest = next((_HMACS[_kind(each)] for each in rest if each.tag == _SEQUENCE), "sha1")
+        digest = next((_HMACS[_kind(element)] for element in rest if element.tag == _SEQUENCE), "sha1")
         size = _AES_KEY_BYTES[_kind(cipher)]
         key = hashlib.pbkdf2_hmac(digest, password.encode(), salt.content, int.from_bytes(count.content), size)
         vector = children(cipher.whole)[1].content

@@ -217,18 +217,18 @@ class FutureLogs:
         duplicates = self._duplicates.pop(key, None)
         if duplicates is None:
             return
-        register_loaded = [self._current.pop(key), *duplicates]
-        candidates = [log for log in register_loaded if log.topic_id in (None, topic_id) and log.log_dir.error is None]
+        copies = [self._current.pop(key), *duplicates]
+        candidates = [log for log in copies if log.topic_id in (None, topic_id) and log.log_dir.error is None]
         best = None
         if candidates:
             best = max(
                 candidates, key=lambda log: (_newest_epoch(log), log.log_end_offset, log.log_dir.id == directory_id)
             )
             self._current[key] = best
-            register_loaded.remove(best)
+            copies.remove(best)
             _logger.info("Using %s as the log of %s-%d", best.directory, topic, partition)
             best.flush()
-        for log in register_loaded:
+        for log in copies:
             if best is None or log not in candidates or not _contains(best, log):
                 self._dispose(log, "another log directory has a newer log of the same partition")
             elif log.log_dir.id == directory_id and key not in self._futures:

@@ -238,7 +238,7 @@ def _write(log: Log, data: Buffer, batches: list[RecordBatch], staged: _Staged, 
     before = segment.size
     log.log_dir.appending = True
     try:
-        latest = max([batch_infos[2] for batch_infos in staged.batch_infos])
+        latest = max([batch_info[2] for batch_info in staged.batch_infos])
         if segment.should_roll(len(data), last, latest, now_ms):
             segment = roll(log, first)
             before = 0

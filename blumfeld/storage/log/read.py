@@ -98,7 +98,7 @@ def _defer_to_thread(log: Log, request: _SegmentRead) -> ReadResult:
     retries, because the file name may then belong to another segment.
     """
     segment = request.segment
-    request.copy = segment.offset_index.copy()
+    request.index_copy = segment.offset_index.copy()
     generation = request.generation
     retry_result = ReadResult(next_offset=request.offset)
 
@@ -156,7 +156,7 @@ class _SegmentRead:
     __slots__ = (
         "_read",
         "at_least_one",
-        "copy",
+        "index_copy",
         "end_offset",
         "file_end",
         "following",
@@ -197,7 +197,7 @@ class _SegmentRead:
         self.upper = upper
         self.at_least_one = at_least_one
         self.in_file = in_file
-        self.copy: OffsetIndex | None = None
+        self.index_copy: OffsetIndex | None = None
         """A copy of the segment's offset index, for use in a worker thread."""
         self._read: _Read
 
@@ -239,7 +239,7 @@ class _SegmentRead:
         if self.in_file and size > IN_FILE_FROM_BYTES and next_offset <= self.log.high_watermark:
             found = FileSlice(self.log, self.segment, self.generation, position, size)
             return ReadResult(cast("Buffer", found), next_offset)
-        data = _bytes(self._read, position, size)
+        data = _read_or_raise(self._read, position, size)
         if len(data) < size:
             raise BadBatch(position, f"short read: expected {size} bytes but found {len(data)}")
         return ReadResult(data, next_offset)
@@ -255,11 +255,11 @@ class _SegmentRead:
         start = self.start
         if start >= 0:
             size = min(max_size + HEADER_SIZE, file_end - start)
-            return start, 0, _bytes(read, start, self._read_size(size, HEADER_SIZE))
+            return start, 0, _read_or_raise(read, start, self._read_size(size, HEADER_SIZE))
         start, bound = self._start()
         bound = bound if bound >= 0 else start + _SLACK_BYTES
         size = min(bound + max_size + HEADER_SIZE, file_end) - start
-        data = _bytes(read, start, self._read_size(size, _SLACK_BYTES))
+        data = _read_or_raise(read, start, self._read_size(size, _SLACK_BYTES))
         at = 0
         while True:
             if at + HEADER_SIZE > len(data):
@@ -267,7 +267,7 @@ class _SegmentRead:
                     return start, -1, data
                 start, at = start + at, 0
                 size = min(max_size + _SLACK_BYTES, file_end - start)
-                data = _bytes(read, start, self._read_size(size, _SLACK_BYTES))
+                data = _read_or_raise(read, start, self._read_size(size, _SLACK_BYTES))
                 if len(data) < HEADER_SIZE:
                     raise BadBatch(start, f"incomplete batch header ({len(data)} bytes)")
             base, length = _base_and_length(data, at)
@@ -281,10 +281,10 @@ class _SegmentRead:
         """Look up the range of file positions in which the requested batch starts."""
         if self.file_end <= _SLACK_BYTES:
             return 0, -1  # Reading a small file is cheaper than loading its index.
-        if self.copy is None:
+        if self.index_copy is None:
             return self.segment.start_position(self.offset, _MAX_INLINE_INDEX_BYTES)
         try:
-            return self.copy.position_for(self.offset)
+            return self.index_copy.position_for(self.offset)
         except CorruptIndex as error:  # The event loop rebuilds the index on its next use.
             _logger.warning(
                 "Scanning %s from the start because its index is corrupt: %s", self.segment.data.path, error
@@ -297,9 +297,9 @@ class _SegmentRead:
         all_of_file = limit == self.file_end
         if all_of_file and self.end_offset <= self.upper:
             return limit, self.end_offset
-        upper, copy = self.upper, self.copy
+        upper, index_copy = self.upper, self.index_copy
         index, nonblocking_bytes = (
-            (copy, None) if copy is not None else (self.segment.offset_index, _MAX_INLINE_INDEX_BYTES)
+            (index_copy, None) if index_copy is not None else (self.segment.offset_index, _MAX_INLINE_INDEX_BYTES)
         )
         at, next_offset = position, -1
         try:  # Start scanning at the lower of the index entries for the size limit and the offset limit.
@@ -314,7 +314,11 @@ class _SegmentRead:
         while at < limit:
             data_position = at - start
             if data_position + HEADER_SIZE > len(data):
-                start, data_position, data = at, 0, _bytes(self._read, at, min(_SLACK_BYTES, self.file_end - at))
+                start, data_position, data = (
+                    at,
+                    0,
+                    _read_or_raise(self._read, at, min(_SLACK_BYTES, self.file_end - at)),
+                )
                 if len(data) < HEADER_SIZE:
                     raise BadBatch(at, f"incomplete batch header ({len(data)} bytes)")
             base, length = _base_and_length(data, data_position)
@@ -328,7 +332,7 @@ class _SegmentRead:
         return at, next_offset
 
 
-def _bytes(read: _Read, position: int, size: int) -> Buffer:
+def _read_or_raise(read: _Read, position: int, size: int) -> Buffer:
     data = read(position, size)
     if data is None:
         raise WouldBlock

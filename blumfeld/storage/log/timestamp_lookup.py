@@ -108,11 +108,11 @@ def _search(
     end: int,
     timestamp: int,
     earliest: int,
-    admit: Callable[[HeaderFields], None],
+    check_batch: Callable[[HeaderFields], None],
 ) -> TimestampOffset | None:
     """Return the first record in a file range that is at or after both `timestamp` and the offset `earliest`.
 
-    `admit` is called before a batch is decoded, and can raise an exception to prevent it.
+    `check_batch` is called before a batch is decoded, and can raise an exception to prevent it.
     """
     from blumfeld.protocol.records import read_times
 
@@ -120,7 +120,7 @@ def _search(
         last_offset = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA]
         if (header[MAX_TIMESTAMP] < timestamp and not is_unset_in(header)) or last_offset < earliest:
             continue
-        admit(header)
+        check_batch(header)
         batch = RecordBatch(data)
         try:
             for offset, record_timestamp in read_times(batch, log.config.max_decompressed_bytes, MAX_DECODED_RECORDS):

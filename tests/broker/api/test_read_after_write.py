@@ -129,8 +129,8 @@ async def test_unrelated_concurrent_change_does_not_release_the_response(
 @pytest.mark.parametrize(
     ("handler", "comparison", "request_"),
     [
-        (create_acls, "create_acls.are_new", CreateAclsRequest(creations=[ANOTHER])),
-        (delete_acls, "delete_acls.are_gone", DeleteAclsRequest(filters=[OF_ALICE])),
+        (create_acls, "create_acls.any_missing", CreateAclsRequest(creations=[ANOTHER])),
+        (delete_acls, "delete_acls.all_deleted", DeleteAclsRequest(filters=[OF_ALICE])),
     ],
     ids=["create", "delete"],
 )

@@ -160,7 +160,7 @@ def test_clients_that_connect_to_other_brokers_are_not_logged(tmp_path: Path) ->
                 send_and_disconnect(server, "the last", FindCoordinatorRequest(coordinator_keys=["a"]))
             wait_until(has_warning(serving), "the last client is logged", TIMEOUT_S)
             assert serving.output.count(LINE) == 1
-            assert "client 'the last' at" in serving.output
+            assert "Client 'the last' at" in serving.output
 
 
 def has_warning(serving: RunningBroker) -> Callable[[], bool]:
@@ -213,7 +213,7 @@ def test_working_clients_and_cli_commands_are_not_logged(tmp_path: Path) -> None
             wait_until(
                 has_warning(serving), "the last client is logged", TIMEOUT_S
             )  # It is logged only if no earlier client was.
-            assert "client 'the last' at" in serving.output
+            assert "Client 'the last' at" in serving.output
 
 
 def send_and_disconnect(servers: str, client_id: str, request: Request | None = None) -> None:

@@ -291,7 +291,7 @@ class GroupHarness:
             group_id=group_id,
             members=[LeaveGroupRequest.Member(member_id=m, group_instance_id=i) for m, i in pairs],
         )
-        self.apply_decision(self.machine.remove(request, ticket, self.now_ms), ticket)
+        self.apply_decision(self.machine.leave(request, ticket, self.now_ms), ticket)
         return ticket
 
     def commit(

@@ -44,7 +44,7 @@ class Harness:
     def partition_for(self, group_id: str) -> int:
         return 0
 
-    def look(self, index: int, look: Callable[[Any], Any], refuse: Callable[[ErrorCode], Any]) -> Any:
+    def read(self, index: int, look: Callable[[Any], Any], refuse: Callable[[ErrorCode], Any]) -> Any:
         return look(self.world.machine)
 
     def request(self, index: int, decide: Callable[..., Any], refuse: Callable[[ErrorCode], Any]) -> Any:

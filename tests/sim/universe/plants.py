@@ -36,7 +36,7 @@ def acknowledge_before_replication(patch: Patcher) -> None:
 
 def respond_before_commit(patch: Patcher) -> None:
     """Let coordinators respond before their records are committed."""
-    patch.setattr(ReplicaLog, "high_watermark", property(lambda self: self._shard.log_end_offset))
+    patch.setattr(ReplicaLog, "high_watermark", property(lambda self: self._partition.log_end_offset))
 
 
 def coordinate_without_loading(patch: Patcher) -> None:

@@ -90,7 +90,7 @@ def test_externally_truncated_file_invalidates_the_slice(on_disk: LogHarness) ->
     assert isinstance(records, FileSlice)
     os.truncate(on_disk.log.active.data.path, 100_000)
     assert len(records.load(0, 100_000)) == 100_000
-    with pytest.raises(SliceLost, match="shorter"):
+    with pytest.raises(SliceLost, match="was truncated"):
         records.load(90_000, 20_000)
 
 

@@ -24,8 +24,10 @@ def delete_topics(state: ControllerState, request: DeleteTopicsRequest) -> Decis
     requested = [DeleteTopicsRequest.Topic(name=name, topic_id=ZERO_UUID) for name in request.topic_names]
     requested.extend(request.topics)
     if not state.settings.delete_topics_enabled:
-        refusal = _disabled(state.context.api_version)
-        return Decision([], DeleteTopicsResponse(responses=[_result(t.name, t.topic_id, refusal) for t in requested]))
+        disabled_error = _disabled(state.context.api_version)
+        return Decision(
+            [], DeleteTopicsResponse(responses=[_result(t.name, t.topic_id, disabled_error) for t in requested])
+        )
     resolver = _Resolver(state, requested)
     resolver.resolve()
     responses = resolver.errors

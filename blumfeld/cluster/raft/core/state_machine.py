@@ -102,7 +102,7 @@ class RaftCore:
         self.flushing = False
         self.installing: OffsetAndEpoch | None = None
         self.lost_elections = 0
-        self.wants_to_join = options.auto_join or options.joins_once
+        self.should_join = options.auto_join or options.joins_once
         """Whether this replica asks the leader to add it as a voter."""
         self.joins_rebuilt_quorum = options.joins_rebuilt_quorum and log.end_offset == 0
         has_history = persisted is not None and (vote_floor != START or persisted.voted is not None)

@@ -299,7 +299,7 @@ def next_voter_request(
     """
     log = core.log
     if core.is_voter and log.end_offset > 0:  # after a later removal, rejoin only if auto-join is enabled
-        core.wants_to_join, core.joins_rebuilt_quorum = core.options.auto_join, False
+        core.should_join, core.joins_rebuilt_quorum = core.options.auto_join, False
     if core.now < role.update_deadline or not core.endpoints:
         return None
     role.update_deadline = core.now + core.options.fetch_timeout_ms
@@ -309,8 +309,8 @@ def next_voter_request(
         return None if is_known else UpdateVoterRequest(core.epoch, own)
     if log.kraft_version == 0:
         return None
-    core.wants_to_join = core.wants_to_join or (core.options.replaces_lost_voter and known is not None)
-    if not core.wants_to_join and not (core.joins_rebuilt_quorum and is_rebuilt_since(0, core.epoch)):
+    core.should_join = core.should_join or (core.options.replaces_lost_voter and known is not None)
+    if not core.should_join and not (core.joins_rebuilt_quorum and is_rebuilt_since(0, core.epoch)):
         return None
     if known is not None:
         return RemoveVoterRequest(known.key)

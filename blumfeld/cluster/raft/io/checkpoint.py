@@ -131,7 +131,7 @@ class Checkpoint:
         header = SnapshotHeaderRecord.decode(record.value or b"", RECORD_VERSION)
         self._timestamp = header.last_contained_log_timestamp
         voters, kraft_version = voters_in(first)
-        self.found = SnapshotInfo(voters, kraft_version or 0)
+        self.info = SnapshotInfo(voters, kraft_version or 0)
 
     @property
     def id(self) -> OffsetAndEpoch:
@@ -193,7 +193,7 @@ def scan_snapshots(disk: Disk, directory: str) -> dict[OffsetAndEpoch, SnapshotI
         elif parsed is not None:
             disk.remove(paths.join(directory, name))
     for id_ in {OffsetAndEpoch(0, 0), max(found, default=OffsetAndEpoch(0, 0))} & found.keys():
-        found[id_] = Checkpoint(disk, paths.join(directory, file_name(id_)), id_).found
+        found[id_] = Checkpoint(disk, paths.join(directory, file_name(id_)), id_).info
     return found
 
 

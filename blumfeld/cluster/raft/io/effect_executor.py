@@ -186,7 +186,7 @@ class EffectExecutor:
             if snapshot is None:
                 self._post(SnapshotRejected(effect.id))
             else:
-                self._post(SnapshotInstalled(effect.id, *snapshot.found))
+                self._post(SnapshotInstalled(effect.id, *snapshot.info))
 
         self._in_thread(self._check_and_install, effect, then=installed)
 

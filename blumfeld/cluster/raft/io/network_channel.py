@@ -73,8 +73,8 @@ class NetworkChannel:
 
     async def fetch(self, endpoint: Endpoint, request: messages.FetchRequest) -> messages.FetchResponse:
         """Send a Fetch request that bypasses the Raft core. Raises LinkError or ProtocolError."""
-        wire = apis.write_request(request, self._cluster_id)
-        wire_response = await self._links.send(endpoint.host, endpoint.port, wire, timeout_ms=_FETCH_TIMEOUT_MS)
+        wire_request = apis.write_request(request, self._cluster_id)
+        wire_response = await self._links.send(endpoint.host, endpoint.port, wire_request, timeout_ms=_FETCH_TIMEOUT_MS)
         return read_fetch_response(wire_response, self._listener)
 
     async def _send_request(self, effect: Send) -> None:

@@ -36,11 +36,11 @@ def read_request(request: Request, cluster_id: str) -> core.Request | ErrorCode:
     request_cluster_id: str | None = getattr(request, "cluster_id", None)
     if request_cluster_id is not None and request_cluster_id != cluster_id:
         return ErrorCode.INCONSISTENT_CLUSTER_ID
-    kind = _codec_for(request)
-    partition = kind.partition(request)
+    codec = _codec_for(request)
+    partition = codec.partition(request)
     if partition is None:
         return ErrorCode.INVALID_REQUEST
-    return kind.read(request, partition)
+    return codec.read(request, partition)
 
 
 def error_response(request: Request, error: ErrorCode) -> Response:
@@ -80,26 +80,26 @@ def read_response(response: Response, listener: str) -> core.Response:
 
 
 def _codec_for(request: Request) -> _ApiCodec:
-    kind = _CODECS.get(type(request))
-    if kind is None:
+    codec = _CODECS.get(type(request))
+    if codec is None:
         from blumfeld.cluster.raft.rpc.add_remove_voter import read_request
 
         response_class: Any = type(request).RESPONSE
-        kind = _ApiCodec(
+        codec = _ApiCodec(
             lambda request: request,
             read_request,
             lambda response, _: response_class(error_code=response.error, error_message=response.message),
             lambda error: response_class(error_code=error, error_message=error.text),
         )
-    return kind
+    return codec
 
 
-def _election(read: Callable[[Any, Any], core.Request], kind: type[elections.Response]) -> _ApiCodec:
+def _election(read: Callable[[Any, Any], core.Request], response_type: type[elections.Response]) -> _ApiCodec:
     return _ApiCodec(
         lambda request: elections.metadata_partition(request.topics),
         read,
-        lambda response, version: elections.write_response(kind, response, with_endpoints=version >= 1),
-        lambda error: kind(error_code=error, topics=[]),
+        lambda response, version: elections.write_response(response_type, response, with_endpoints=version >= 1),
+        lambda error: response_type(error_code=error, topics=[]),
     )
 
 

@@ -206,7 +206,7 @@ class ClassicMembers:
 
     # --- LeaveGroup ------------------------------------------------------------------------------------------------
 
-    def remove(self, request: LeaveGroupRequest, group: ConsumerGroup, ticket: Ticket, now_ms: int) -> Decision:
+    def leave(self, request: LeaveGroupRequest, group: ConsumerGroup, ticket: Ticket, now_ms: int) -> Decision:
         """Remove members of either protocol. Administrators use this request to remove static members."""
         response = LeaveGroupResponse(error_code=ErrorCode.NONE)
         leaving: dict[str, ConsumerMember] = {}

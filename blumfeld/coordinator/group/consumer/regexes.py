@@ -51,10 +51,10 @@ class Regexes:
         self._in_progress: dict[str, _Resolution | None] = {}
         self._topic_filters: dict[str, Callable[[str], bool]] = {}
 
-    def set_topic_filter(self, group_id: str, sees_topic: Callable[[str], bool]) -> None:
+    def set_topic_filter(self, group_id: str, is_visible: Callable[[str], bool]) -> None:
         """Limit the pending resolution to the topics that the requesting member is authorized to describe."""
         if group_id in self._in_progress and self._in_progress[group_id] is None:
-            self._topic_filters[group_id] = sees_topic
+            self._topic_filters[group_id] = is_visible
 
     def topics_changed(self) -> None:
         """Mark all resolved expressions as stale, so that each group refreshes them on a later heartbeat."""

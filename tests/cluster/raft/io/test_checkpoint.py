@@ -51,7 +51,7 @@ def test_snapshot_round_trip(disk: MemoryDisk) -> None:
     snapshot = checkpoint.Checkpoint(disk, write(disk, ID, records), ID)
     assert snapshot.id == ID
     assert snapshot.last_contained_log_timestamp == 555
-    assert snapshot.found == SnapshotInfo(voters_of(1, 2), 1)
+    assert snapshot.info == SnapshotInfo(voters_of(1, 2), 1)
     read = [list(batch) for batch in snapshot.batches()]
     assert [len(batch) for batch in read] == [1_024, 1_024, 452]
     assert [record for batch in read for record in batch] == records
@@ -80,7 +80,7 @@ def test_batches_start_at_offset_0_and_have_the_snapshot_epoch(disk: MemoryDisk)
 
 def test_snapshot_has_no_voters_before_kraft_version_1(disk: MemoryDisk) -> None:
     snapshot = checkpoint.Checkpoint(disk, write(disk, ID, [b"a"], kraft_version=0), ID)
-    assert snapshot.found == SnapshotInfo(None, 0)
+    assert snapshot.info == SnapshotInfo(None, 0)
 
 
 def test_the_bootstrap_checkpoint_holds_the_voters(disk: MemoryDisk) -> None:
