@@ -91,7 +91,7 @@ def test_topic_recreated_during_a_round_gets_no_cleaned_files(office: LogManager
             fill(made[0], 1, clock=office.clock)
 
     steps = CompactionRound(due, office.clock.time_ms(), CompactionLimits(throttle=recreate)).steps()
-    with pytest.raises(CompactionAborted, match="changed"):
+    with pytest.raises(CompactionAborted, match="during compaction"):
         deque(step() for step in steps)
     assert made
     assert not [name for name in office.disk.list(made[0].directory) if name.endswith(".cleaned")]

@@ -75,7 +75,7 @@ TRANSACTIONAL: Final = 0x10
 class _ProduceOperation:
     """The state of one in-progress Produce request: its appends and the commits and flushes that it waits for."""
 
-    __slots__ = ("appended", "verification", "flushes", "hints", "response", "uncommitted")
+    __slots__ = ("appended", "flushes", "hints", "response", "uncommitted", "verification")
 
     def __init__(self, response: ProduceResponse, verification: VerificationResult | None) -> None:
         self.response = response
