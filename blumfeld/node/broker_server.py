@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from functools import partial
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.api.describe_configs import current_config
@@ -340,7 +339,11 @@ class BrokerRole:
         """Bind a listener that queues its requests until serving starts. Raises StartError and ConfigError."""
         env = self.broker.env
         dispatcher = self._new_dispatcher(endpoint.name, config)
-        on_closed = partial(self._shares.connection_closed, endpoint.name)
+
+        def on_closed(connection_id: int) -> None:
+            self._shares.connection_closed(endpoint.name, connection_id)
+            self._groups.connection_closed(connection_id)
+
         listener = await listen(
             endpoint,
             env,

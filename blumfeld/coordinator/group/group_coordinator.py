@@ -16,6 +16,7 @@ from blumfeld.config.topics import internal_segment_bytes
 from blumfeld.coordinator.group.causes import RebalanceHistory
 from blumfeld.coordinator.group.cluster_metadata import ImageMetadata, changed_topics
 from blumfeld.coordinator.group.config import GroupConfig, GroupsResetFlag, settings_of
+from blumfeld.coordinator.group.heartbeat_tracker import HeartbeatTracker
 from blumfeld.coordinator.group.machine import GroupMachine
 from blumfeld.coordinator.group.offsets import commit_response
 from blumfeld.coordinator.group.overview import describe_error
@@ -23,6 +24,7 @@ from blumfeld.coordinator.group.rebalance import join_error, sync_error
 from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replication_of
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
+from blumfeld.env.clock import AdjustableClock
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_groups import DeleteGroupsResponse
@@ -84,6 +86,7 @@ class GroupCoordinator:
         disconnect_grace_ms: int | None = None,
     ) -> None:
         self._clock = env.clock
+        self._heartbeats = HeartbeatTracker(env.clock.monotonic) if isinstance(env.clock, AdjustableClock) else None
         self._replicas = replicas
         self._disconnect_grace_ms = disconnect_grace_ms
         self._settings = settings_of(config)
@@ -158,6 +161,8 @@ class GroupCoordinator:
 
     def connection_closed(self, connection_id: int) -> None:
         """Shorten the sessions of the classic members on a closed connection, if a grace period is configured."""
+        if self._heartbeats is not None:
+            self._heartbeats.on_connection_closed(connection_id)
         if self._disconnect_grace_ms is None:
             return
         for machine, _ in self.runtime.machines():
@@ -168,7 +173,7 @@ class GroupCoordinator:
 
     def clock_moved(self) -> None:
         """Handle a clock jump in a test, giving live members time to send their next heartbeat."""
-        self.runtime.clock_moved(lambda machine, key: machine.grace_period_ms(key))
+        self.runtime.clock_moved(lambda machine, key: machine.grace_period_ms(key, self._heartbeats))
 
     # --- Partitioning ---
 
@@ -195,6 +200,8 @@ class GroupCoordinator:
         """Handle SyncGroup. The response is delayed until the leader has sent the assignment."""
         if not request.group_id:
             return sync_error(ErrorCode.INVALID_GROUP_ID)
+        if self._heartbeats is not None:
+            self._heartbeats.on_sync(request)
         return self.submit(
             request.group_id,
             lambda machine, ticket, now_ms: machine.sync(request, ticket, now_ms),
@@ -208,7 +215,10 @@ class GroupCoordinator:
         index = self.topic.partition_for(request.group_id)
         machine = self.runtime.machine(index)
         if machine is not None:
-            return machine.heartbeat(request)
+            result = machine.heartbeat(request)
+            if self._heartbeats is not None and result is ErrorCode.NONE:
+                self._heartbeats.on_heartbeat(request)
+            return result
         error = self.runtime.inactive_error(index)
         return ErrorCode.NONE if error is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS else error
 

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.config import GroupConfig
     from blumfeld.coordinator.group.consumer.group import ConsumerGroup
     from blumfeld.coordinator.group.consumer.groups import ConsumerGroups
+    from blumfeld.coordinator.group.heartbeat_tracker import HeartbeatTracker
     from blumfeld.coordinator.group.member import Client, Member
     from blumfeld.coordinator.group.modern.group import ModernGroup
     from blumfeld.coordinator.group.share.groups import ShareGroups
@@ -262,15 +263,21 @@ class GroupMachine:
 
     # --- Timers ---
 
-    def grace_period_ms(self, key: tuple[str, ...]) -> int:
+    def grace_period_ms(self, key: tuple[str, ...], tracker: HeartbeatTracker | None) -> int:
         """Return the time that a live member needs for its next heartbeat, or 0 if `key` is not a session timer."""
+
+        def classic_ms(session_timeout_ms: int, connection_id: int = -1) -> int:
+            next_ms = tracker.next_heartbeat_ms(key[-2], key[-1], session_timeout_ms, connection_id) if tracker else 0
+            return max(next_ms, CLASSIC_HEARTBEAT_MS + HEARTBEAT_SLACK_MS)
+
         if key[0] == "session":
-            return CLASSIC_HEARTBEAT_MS + HEARTBEAT_SLACK_MS
+            found = self.groups[key[1]].members.get(key[2]) if key[1] in self.groups else None
+            return classic_ms(0) if found is None else classic_ms(found.session_timeout_ms, found.connection_id)
         if key[0] not in self._kinds or key[1] != "session":
             return 0
         member = self.modern[key[2]].members.get(key[3]) if key[2] in self.modern else None
-        if getattr(member, "classic", None) is not None:
-            return CLASSIC_HEARTBEAT_MS + HEARTBEAT_SLACK_MS
+        if (classic := getattr(member, "classic", None)) is not None:
+            return classic_ms(classic.session_timeout_ms)
         return self._shard.setting(key[2], f"{key[0]}.heartbeat.interval.ms") + HEARTBEAT_SLACK_MS
 
     def on_loaded(self, now_ms: int) -> Decision:

@@ -44,6 +44,7 @@ _STALL_MS = 500
 _GRACE_MS = 100
 _SHORT_DELAY_MS = 500
 _POSTPONED_MS = 86_400_000
+_MAX_GRACE_PERIOD_MS = 3_600_000
 
 
 class CoordinatorRuntime(Generic[M]):
@@ -313,21 +314,23 @@ class CoordinatorRuntime(Generic[M]):
     def clock_moved(self, grace_period_ms: Callable[[M, tuple[str, ...]], int] | None = None) -> None:
         """Recheck the deadlines after a test has advanced, held or released the clock.
 
-        `grace_period_ms` returns how long, in real time, an overdue deadline is postponed.
+        `grace_period_ms` returns the real time that must pass before a deadline may expire.
         """
         now, loop = self._now(), asyncio.get_running_loop()
-        for entry in self._deadlines.overdue(now) if grace_period_ms is not None else ():
+        for entry in self._deadlines.overdue(now + _MAX_GRACE_PERIOD_MS) if grace_period_ms is not None else ():
             assert isinstance(entry, tuple)
             shard, key = entry
-            if grace_period_ms is not None and (wait_ms := grace_period_ms(shard.machine, key)):
+            due = self._deadlines.due(entry) or now
+            wait_ms = 0 if grace_period_ms is None else grace_period_ms(shard.machine, key)
+            if wait_ms and due < now + wait_ms:
                 self._deadlines.schedule(entry, now + _POSTPONED_MS)
-                loop.call_later(wait_ms / 1000, self._end_grace_period, entry, now + _POSTPONED_MS)
+                loop.call_later(wait_ms / 1000, self._end_grace_period, entry, now + _POSTPONED_MS, due)
         if self._deadlines.next_due() is not None:
             self._set_timer(now)
 
-    def _end_grace_period(self, entry: tuple[Shard[M], tuple[str, ...]], due: int) -> None:
-        if self._deadlines.due(entry) == due:
-            self._deadlines.schedule(entry, self._now())
+    def _end_grace_period(self, entry: tuple[Shard[M], tuple[str, ...]], postponed: int, due: int) -> None:
+        if self._deadlines.due(entry) == postponed:
+            self._deadlines.schedule(entry, max(due, self._now()))
             self._set_timer(self._now())
 
     def _arm(self) -> None:
