@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
+from blumfeld.client.consumer.tail import last_records
 from blumfeld.client.errors import RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.protocol.errors import ErrorCode
@@ -35,8 +37,26 @@ async def assigned(cluster: ClusterClient, group: str, members: int) -> Observat
 
 
 async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping[int, int]) -> Observation:
-    """Check whether the group has committed at least the given end offsets of a topic."""
+    """Check whether the group has committed past the last record before each of the given end offsets."""
     committed = {p: offset for (name, p), offset in (await Groups(cluster).committed(group)).items() if name == topic}
-    return Observation(
-        all(committed.get(p, 0) >= end for p, end in ends.items()), f"the group has committed {committed or 'nothing'}"
-    )
+    observed = f"the group has committed {committed or 'nothing'}"
+    for partition, end in ends.items():
+        if not await is_past_last_record(cluster, topic, partition, committed.get(partition, 0), end):
+            return Observation(False, observed)
+    return Observation(True, observed)
+
+
+async def is_past_last_record(cluster: ClusterClient, topic: str, partition: int, position: int, end: int) -> bool:
+    """Return whether only transaction markers and aborted records lie between `position` and `end`.
+
+    A consumer that commits the offset after its last record never reaches the end offset of a transactional topic. The
+    records of an open transaction, and records that were deleted before they were consumed, count as not consumed.
+    """
+    if position >= end:
+        return True
+    consumer = Consumer(cluster, read_committed=True)
+    if (await consumer.offsets(topic, [partition], LATEST))[partition] < end:
+        return False
+    if (await consumer.offsets(topic, [partition], EARLIEST))[partition] > position:
+        return False
+    return not await last_records(cluster, topic, partition, 1, start=position, end=end)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.client.admin.acls import list_acls
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
+from blumfeld.client.consumer.tail import last_records
 from blumfeld.client.errors import RequestFailed, check
 from blumfeld.client.producing import Message
 from blumfeld.client.record_json import to_fields
@@ -46,14 +47,13 @@ async def export_seed(cluster: ClusterClient, topics: Collection[str], records: 
         check(topic.error_code, f"topic {topic.name}", "no such topic" if missing else None)
     counts = {topic.name or "": len(topic.partitions) for topic in metadata.topics if topics or not topic.is_internal}
     names = sorted(counts)
-    seed = Seed()
+    seed = Seed(refresh_timestamps=True)
     for start in range(0, len(names), TOPICS_PER_REQUEST):
         for name, config in (await _configs(cluster, names[start : start + TOPICS_PER_REQUEST])).items():
             seed.topics.append(SeedTopic(name, counts[name], config=config))
     if records:
-        consumer = Consumer(cluster, read_committed=True)
         for found in seed.topics:
-            found.records = await _latest_records(consumer, found.name, records)
+            found.records = await _latest_records(cluster, found.name, records)
     everything = AclFilter(ResourceType.ANY, None, PatternType.ANY, None, None, Operation.ANY, Permission.ANY)
     try:
         rules = await list_acls(cluster, everything)
@@ -86,12 +86,13 @@ async def _configs(cluster: ClusterClient, names: Iterable[str]) -> dict[str, di
     return found
 
 
-async def _latest_records(consumer: Consumer, topic: str, count: int) -> list[Message]:
+async def _latest_records(cluster: ClusterClient, topic: str, count: int) -> list[Message]:
+    consumer = Consumer(cluster, read_committed=True)
     starts, ends = await consumer.offsets(topic, None, EARLIEST), await consumer.offsets(topic, None, LATEST)
-    positions = {partition: max(start, ends[partition] - count) for partition, start in starts.items()}
     return [
         Message(record.value, record.key, record.headers, record.timestamp, record.partition)
-        async for record in consumer.records(topic, positions, stop_at=ends)
+        for partition, start in starts.items()
+        for record in await last_records(cluster, topic, partition, count, start=start, end=ends[partition])
     ]
 
 
@@ -107,6 +108,7 @@ def as_fields(seed: Seed) -> dict[str, Any]:
             for topic in seed.topics
         },
         "acls": seed.acls,
+        "refresh_timestamps": seed.refresh_timestamps,
     }
 
 

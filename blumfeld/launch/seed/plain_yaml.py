@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, ClassVar
 
 import yaml
 
+from blumfeld.launch.seed.json_values import UnquotedScalar
+
 _IMPLICIT_TAGS = {"tag:yaml.org,2002:null", "tag:yaml.org,2002:merge"}
+_JSON_TAG = "!json-scalar"
+_JSON_SCALAR = re.compile(r"(true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?)$")
 
 
 class InvalidYamlError(ValueError):
@@ -30,6 +35,10 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type anno
                 )
             seen.add(key.value)
         return super().construct_mapping(node, deep=deep)
+
+
+_Loader.add_implicit_resolver(_JSON_TAG, _JSON_SCALAR, list("tf-0123456789"))
+_Loader.add_constructor(_JSON_TAG, lambda loader, node: UnquotedScalar(loader.construct_scalar(node)))
 
 
 def parse(text: str) -> Any:

@@ -1,7 +1,7 @@
 """Parsing and loading of seed files, which define the initial topics, records, users and ACLs of a cluster.
 
 A seed file is YAML, JSON or TOML. Unquoted YAML scalars such as `no`, `1.10` and `12:30` stay strings, and are
-converted to numbers only where a number is expected. An error names its line or its key path.
+converted to numbers only where a number is expected or inside a JSON value. An error names its line or its key path.
 
 Invariant: existing data is never changed. A topic that already exists receives no seed records.
 """
@@ -11,13 +11,14 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from blumfeld.client.producing import Message
+from blumfeld.launch.seed.json_values import to_json
 from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
@@ -54,6 +55,8 @@ class Seed:
     topics: list[SeedTopic] = field(default_factory=list)
     users: dict[str, str] = field(default_factory=dict)
     acls: list[str] = field(default_factory=list)
+    refresh_timestamps: bool = False
+    """Whether a topic's records get the current time if their own timestamps would make them expire soon."""
 
     def users_with(self, security: ClusterSecurity, users: dict[str, str], *, is_new: bool) -> dict[str, str]:
         """Return `users` plus the seed's users and, for a new cluster, the superuser that loads the seed."""
@@ -134,8 +137,11 @@ def _flattened(given: Any, location: str) -> dict[str, Any]:
 
 
 def _seed(given: Any, location: str) -> Seed:
-    found = _mapping(given, location, ("topics", "users", "acls"))
-    seed = Seed()
+    found = _mapping(given, location, ("topics", "users", "acls", "refresh_timestamps"))
+    refresh = _text(found.get("refresh_timestamps", False), f"{location}: refresh_timestamps")
+    if refresh not in ("true", "false"):
+        raise SeedError(f"{location}: refresh_timestamps: expected true or false, not {_describe(refresh)}")
+    seed = Seed(refresh_timestamps=refresh == "true")
     topics = found.get("topics") or {}
     if isinstance(topics, list):
         named = [entry if isinstance(entry, Mapping) else {"name": entry} for entry in topics]
@@ -210,9 +216,16 @@ def _topic(name: str, given: Any, location: str) -> SeedTopic:
 def _record(given: Any, location: str) -> Message:
     from blumfeld.client.record_json import InvalidRecordJson, from_fields
 
+    if isinstance(given, list):
+        given = {"value": given}
     if not isinstance(given, Mapping):
         return Message(None if given is None else _text(given, location).encode("utf-8", "surrogateescape"))
     fields = dict(given)
+    if not isinstance(fields.get("value"), str | None):
+        try:
+            fields["value"] = to_json(fields["value"])
+        except ValueError as error:
+            raise SeedError(f"{location}.value: cannot be encoded as JSON: {error}") from None
     if ".toml: " in location.lower() and isinstance(fields.get("headers"), Mapping):
         fields["headers"] = _flattened(fields["headers"], f"{location}.headers")
     for name in ("partition", "timestamp"):
@@ -305,8 +318,11 @@ async def apply_seed_at(bootstrap_servers: str, seed: Seed, properties: dict[str
         await cluster.close()
 
 
-async def apply_seed(cluster: ClusterClient, seed: Seed) -> list[str]:
-    """Create the seed's missing topics with their records, and return their names. Raises ClientError and LinkError."""
+async def apply_seed(cluster: ClusterClient, seed: Seed, now_ms: int | None = None) -> list[str]:
+    """Create the seed's missing topics with their records, and return their names. Raises ClientError and LinkError.
+
+    `now_ms` is the brokers' time, if it differs from the local time.
+    """
     from blumfeld.client.producing import IdempotentProducer
 
     existing = {topic.name for topic in (await cluster.metadata()).topics}
@@ -315,10 +331,29 @@ async def apply_seed(cluster: ClusterClient, seed: Seed) -> list[str]:
     try:
         for topic in missing:
             await cluster.create_topic(topic.name, topic.partitions, topic.replication_factor, topic.config)
-            deliveries = [await producer.post(topic.name, record) for record in topic.records]
+            records = topic.records
+            if seed.refresh_timestamps and await _expires_soon(cluster, topic, now_ms or cluster.env.clock.time_ms()):
+                records = [replace(record, timestamp=None) for record in records]
+            if now_ms is not None:
+                records = [replace(item, timestamp=now_ms) if item.timestamp is None else item for item in records]
+            deliveries = [await producer.post(topic.name, record) for record in records]
             await producer.flush()
             for delivery in deliveries:
                 (await delivery).partition_and_offset()
     finally:
         await producer.close()
     return [topic.name for topic in missing]
+
+
+async def _expires_soon(cluster: ClusterClient, topic: SeedTopic, now_ms: int) -> bool:
+    """Return whether the oldest record of a newly created topic is older than half of the topic's retention time."""
+    from blumfeld.client.admin.configs import ConfigResourceType, Configs
+
+    timestamps = [record.timestamp for record in topic.records if record.timestamp is not None]
+    if not timestamps:
+        return False
+    config = {
+        entry.name: entry.value for entry in await Configs(cluster).describe(ConfigResourceType.TOPIC, topic.name)
+    }
+    retention_ms = int(config.get("retention.ms") or -1)
+    return "delete" in (config.get("cleanup.policy") or "") and 0 <= retention_ms < 2 * (now_ms - min(timestamps))

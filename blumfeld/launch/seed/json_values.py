@@ -1,0 +1,45 @@
+"""Encode the structured record values of a seed, such as `value: {table: 4}`, as JSON text."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from datetime import date, time
+from typing import Any, Final
+
+MAX_ITEMS: Final = 1_000_000
+MAX_CHARS: Final = 64 << 20
+"""With MAX_ITEMS, the limit of one value. Nested YAML aliases can make a small file expand exponentially."""
+
+
+class UnquotedScalar(str):
+    """An unquoted YAML scalar that is a JSON number or boolean. It is a string except inside a JSON value."""
+
+    __slots__ = ()
+
+
+def to_json(value: Any) -> str:
+    """Return a value as JSON text. Raises ValueError if it is too large or has no JSON form."""
+    items = chars = 0
+
+    def convert(item: Any) -> Any:
+        nonlocal items, chars
+        items += 1
+        chars += len(item) if isinstance(item, str) else 0
+        if items > MAX_ITEMS or chars > MAX_CHARS:
+            raise ValueError("it is too large")
+        if isinstance(item, Mapping):
+            chars += sum(len(str(name)) for name in item)
+            return {name: convert(member) for name, member in item.items()}
+        if isinstance(item, list | tuple):
+            return [convert(member) for member in item]
+        if isinstance(item, date | time):
+            return item.isoformat()
+        return json.loads(item) if isinstance(item, UnquotedScalar) else item
+
+    try:
+        return json.dumps(convert(value), allow_nan=False)
+    except RecursionError:
+        raise ValueError("it is nested too deeply") from None
+    except TypeError as error:
+        raise ValueError(str(error)) from None

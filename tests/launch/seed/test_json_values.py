@@ -1,0 +1,42 @@
+"""Tests structured record values in seeds."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from blumfeld.launch.seed.seed_file import SeedError, read_seed
+
+EXPECTED = {"table": 4, "price": 1.5, "paid": True, "code": "4", "answer": "no", "items": ["tea", -1]}
+FILES = {
+    "yaml": "topics:\n  t:\n    records:\n      - value: "
+    '{table: 4, price: 1.5, paid: true, code: "4", answer: no, items: [tea, -1]}',
+    "json": json.dumps({"topics": {"t": {"records": [{"value": EXPECTED}]}}}),
+    "toml": "[[topics.t.records]]\n"
+    'value = {table = 4, price = 1.5, paid = true, code = "4", answer = "no", items = ["tea", -1]}',
+}
+
+
+@pytest.mark.parametrize("suffix", FILES)
+def test_structured_value_becomes_json(suffix: str, tmp_path: Path) -> None:
+    file = tmp_path / f"seed.{suffix}"
+    file.write_text(FILES[suffix])
+    assert read_seed(file).topics[0].records[0].value == json.dumps(EXPECTED).encode()
+
+
+@pytest.mark.parametrize(
+    ("value", "reason"),
+    [
+        ("&a [*a]", "nested too deeply"),
+        (f"[&a0 [{'x' * 10_000}], " + ", ".join(f"&a{n + 1} [*a{n}, *a{n}]" for n in range(60)) + "]", "too large"),
+        ("[!!binary AA==]", "not JSON serializable"),
+    ],
+    ids=["cycle", "aliases", "bytes"],
+)
+def test_value_without_a_json_form(value: str, reason: str, tmp_path: Path) -> None:
+    file = tmp_path / "seed.yaml"
+    file.write_text(f"topics:\n  t:\n    records:\n      - value: {value}\n")
+    with pytest.raises(SeedError, match=rf"records\[0\].value: cannot be encoded as JSON: .*{reason}"):
+        read_seed(file)
