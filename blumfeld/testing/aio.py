@@ -7,11 +7,13 @@ therefore with pytest-asyncio and anyio, but requires neither plugin.
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.kafka import Kafka
 
 
@@ -33,6 +35,39 @@ class Aio:
 
     def __dir__(self) -> list[str]:
         return [name for name in dir(self._kafka) if not name.startswith("_")]
+
+
+async def start_cluster(cluster: Cluster) -> None:
+    """Start a cluster without blocking the event loop. If the caller is cancelled, no broker is left running."""
+    lock, is_abandoned = threading.Lock(), False
+
+    def start() -> None:
+        with lock:
+            if not is_abandoned:
+                cluster.start()
+
+    try:
+        await _in_thread(start)
+    except BaseException:
+        is_abandoned = True
+        with lock:  # a cancelled task cannot rely on another await, so this blocks until the start has finished
+            cluster.stop()
+        raise
+
+
+async def stop_cluster(cluster: Cluster) -> None:
+    """Stop a cluster without blocking the event loop, even if the caller is cancelled."""
+    lock = threading.Lock()
+
+    def stop() -> None:
+        with lock:
+            cluster.stop()
+
+    try:
+        await _in_thread(stop)
+    except BaseException:
+        stop()
+        raise
 
 
 async def _in_thread(call: Callable[[], Any]) -> Any:

@@ -61,6 +61,8 @@ class Clients:
             from ssl import create_default_context
 
             found["ssl_context"] = create_default_context(cafile=authority)
+            if "ssl_certfile" in found:
+                found["ssl_context"].load_cert_chain(found.pop("ssl_certfile"), found.pop("ssl_keyfile"))
         tokens = found.get("sasl_oauth_token_provider")
         if tokens is not None:
             found["sasl_oauth_token_provider"] = _async_tokens(tokens.token)

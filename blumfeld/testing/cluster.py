@@ -205,7 +205,8 @@ class Brokers(dict[int, BrokerHandle]):
 class Cluster:
     """A cluster of broker processes for a test.
 
-    Use it as a context manager, as in `with Cluster(brokers=3) as cluster:`, or call `start` and `stop`.
+    Use it as a context manager, as in `with Cluster(brokers=3) as cluster:`, or call `start` and `stop`. In a
+    coroutine, `async with` does the same without blocking the event loop.
 
     The methods that inject faults return a context manager with an `undo` method. The fault is removed at the end of
     its `with` block, or otherwise at the end of the pytest test.
@@ -222,6 +223,7 @@ class Cluster:
         sasl: The SASL mechanism: `SCRAM-SHA-512`, `SCRAM-SHA-256`, `PLAIN` or `OAUTHBEARER`. With `OAUTHBEARER`, `user`
             has no password and `clients.token(name)` creates tokens.
         tls: True to require TLS, or `"expired"` or `"wrong host"` to serve a certificate that clients should reject.
+            With `config={"ssl.client.auth": "required"}`, `clients` also includes a client certificate.
         requests: Whether to log client requests from the start, for `requests()`.
         seed: The initial content, as a seed file or a mapping such as `{"topics": {"orders": {"records": ["a"]}}}`.
         as_version: An Apache Kafka release such as `"3.9"`. Clients are offered only its API versions and features.
@@ -377,6 +379,10 @@ class Cluster:
             acls=() if seed is None else seed.acls,
             seed=seed,
         )
+        if guard.is_encrypted:
+            from blumfeld.testing.mutual_tls import set_up_mutual_tls
+
+            set_up_mutual_tls(guard, self._plan)
         return guard
 
     def _apply_seed(self, seed: Seed) -> None:
@@ -433,6 +439,17 @@ class Cluster:
 
     def __exit__(self, *exc: object) -> None:
         self.stop()
+
+    async def __aenter__(self) -> Cluster:
+        from blumfeld.testing.aio import start_cluster
+
+        await start_cluster(self)
+        return self
+
+    async def __aexit__(self, *exc: object) -> None:
+        from blumfeld.testing.aio import stop_cluster
+
+        await stop_cluster(self)
 
     def kill(self) -> None:
         """Kill every broker, as SIGKILL does. Use `brokers[node_id].kill()` to kill only one."""

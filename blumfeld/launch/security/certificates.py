@@ -24,6 +24,8 @@ Fault: TypeAlias = Literal["expired", "wrong host"]
 CA: Final = "ca.pem"
 CA_KEY: Final = "ca-key.pem"
 SERVER: Final = "server.pem"
+CLIENT: Final = "client.pem"
+CLIENT_NAME: Final = "client"
 _LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 _WRONG_HOSTS: Final = ("wrong.host.invalid",)
 
@@ -47,6 +49,18 @@ def enable_tls(security: ClusterSecurity, advertised: Iterable[str] = (), fault:
     security.java |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": security.path(CA).replace("\\", "\\\\")}
     security.librdkafka["ssl.ca.location"] = security.path(CA)
     security.python["ssl_cafile"] = repr(security.path(CA))
+
+
+def enable_client_certificate(security: ClusterSecurity) -> None:
+    """Issue a certificate for `CN=client`, add it to the client settings. Call `enable_tls` first."""
+    from blumfeld.launch.security.certificate_authority import Authority
+
+    issued = Authority.kept(security.files[CA_KEY], security.files[CA]).issue(CLIENT_NAME)
+    security.files[CLIENT] = issued.key + issued.chain
+    path = security.path(CLIENT)
+    security.java |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": path.replace("\\", "\\\\")}
+    security.librdkafka |= {"ssl.certificate.location": path, "ssl.key.location": path}
+    security.python |= {"ssl_certfile": repr(path), "ssl_keyfile": repr(path)}
 
 
 def _names() -> tuple[str, ...]:
