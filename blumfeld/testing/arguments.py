@@ -1,16 +1,17 @@
 """Validate the arguments of the test API and convert them to their wire types.
 
-An unsupported type raises a TypeError that lists the accepted types. Text is encoded as UTF-8. Numbers and dictionaries
-are not serialized implicitly, because only the test knows which encoding its application uses.
+An unsupported type raises a TypeError that lists the accepted types. Text is encoded as UTF-8, and a record value that
+is a dict or a list as JSON. Numbers are not serialized implicitly, because they have many encodings.
 """
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from blumfeld.client.producing import Message as WireMessage
 
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 Data: TypeAlias = bytes | bytearray | memoryview | str | None
 """A record key, value or header value. None is Kafka's null."""
+Value: TypeAlias = Data | Mapping[str, Any] | list[Any]
+"""A record value. A dict or a list is encoded as JSON."""
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
 Timestamp: TypeAlias = int | datetime
 """Unix milliseconds or a datetime. A naive datetime is interpreted as local time."""
@@ -37,14 +40,14 @@ class Message:
     """A record to produce with `Kafka.produce_messages`.
 
     Args:
-        value: The value as bytes or text, or None for a tombstone.
+        value: The value as bytes or text, a dict or list to encode as JSON, or None for a tombstone.
         key: The key as bytes or text, or None for no key.
         headers: A mapping or a sequence of (name, value) pairs.
         timestamp: Unix milliseconds or a datetime. The default is the current time.
         partition: The partition. By default it is chosen from the key, as the Java producer does.
     """
 
-    value: Data
+    value: Value
     key: Data = None
     headers: Headers = ()
     timestamp: Timestamp | None = None
@@ -66,10 +69,25 @@ def data(label: str, argument: object) -> bytes | None:
     )
 
 
+def value(label: str, argument: object) -> bytes | None:
+    """Convert a record value like `data`, but encode a dict or a list as JSON."""
+    if not isinstance(argument, Mapping | list):
+        return data(label, argument)
+    try:
+        return json.dumps(dict(argument) if isinstance(argument, Mapping) else argument, allow_nan=False).encode()
+    except (TypeError, ValueError) as error:
+        raise TypeError(f"{label}: cannot encode {_describe(argument)} as JSON: {error}") from None
+
+
 def headers(argument: object) -> tuple[tuple[str, bytes | None], ...]:
     """Convert headers to a tuple of (name, bytes) pairs, keeping their order and duplicate names."""
+    return tuple((name, data(f"header {name}", content)) for name, content in header_pairs(argument))
+
+
+def header_pairs(argument: object) -> list[tuple[str, object]]:
+    """Convert headers to (name, value) pairs without converting the values."""
     if argument is None:
-        return ()
+        return []
     if isinstance(argument, Mapping):
         argument = argument.items()
     if isinstance(argument, str | bytes) or not isinstance(argument, Iterable):
@@ -78,9 +96,8 @@ def headers(argument: object) -> tuple[tuple[str, bytes | None], ...]:
     for pair in argument:
         if not isinstance(pair, tuple | list) or len(pair) != 2:
             raise TypeError(f"headers: expected a (name, value) pair, got {_describe(pair)}")
-        name, value = pair
-        found.append((text("header name", name), data(f"header {name}", value)))
-    return tuple(found)
+        found.append((text("header name", pair[0]), pair[1]))
+    return found
 
 
 def text(label: str, argument: object) -> str:
@@ -95,6 +112,13 @@ def number(label: str, argument: object) -> int:
     if isinstance(argument, int) and not isinstance(argument, bool):
         return argument
     raise TypeError(f"{label}: expected int, got {_describe(argument)}")
+
+
+def count(label: str, argument: object) -> int:
+    """Return an integer argument like `number`, and raise ValueError if it is negative."""
+    if (found := number(label, argument)) < 0:
+        raise ValueError(f"{label}: expected at least 0, got {found}")
+    return found
 
 
 def timestamp(argument: object) -> int:
@@ -171,7 +195,7 @@ def to_wire_message(message: Message | WireMessage) -> WireMessage:
     if not isinstance(message, Message | WireMessage):
         raise TypeError(f"messages: expected blumfeld.testing.Message objects, got {message!r:.60}")
     return WireMessage(
-        data("value", message.value),
+        value("value", message.value),
         data("key", message.key),
         headers(message.headers),
         None if message.timestamp is None else timestamp(message.timestamp),

@@ -1,100 +1,121 @@
 """Assertions about produced records and committed offsets, with failure messages that show the actual state.
 
 A service may be slightly late, so an assertion waits for missing records or commits. It fails immediately if there are
-too many records or the committed offset is too high.
+too many records or the committed offset is too high. An assertion that records are absent watches for the whole period.
 """
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Sequence
-from types import EllipsisType
-from typing import TYPE_CHECKING, Final, TypeAlias
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
 
+from blumfeld.client import waiting
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Data
+from blumfeld.testing.matching import Matcher, format_record
+from blumfeld.testing.polling import poll
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
     from blumfeld.testing.kafka import Kafka
 
-Expected: TypeAlias = "Data | Callable[[bytes | None], object] | EllipsisType"
-"""An exact key or value, a predicate that receives the bytes, or `...` to match anything."""
-POLL_S: Final = 0.02
 MAX_SHOWN_RECORDS: Final = 10
-MAX_SHOWN_CHARS: Final = 100
+
+
+class _Search:
+    """The matching records of a topic, as of the last read."""
+
+    def __init__(self, kafka: Kafka, topic: str, matcher: Matcher, read_committed: bool) -> None:
+        self._kafka = kafka
+        self._topic = topic
+        self._matcher = matcher
+        self._read_committed = read_committed
+        self._records: Sequence[Consumed] = ()
+        self.found: list[Consumed] = []
+        self.missing_topic: RequestFailed | None = None
+
+    def count(self) -> int:
+        """Read the topic again and return the number of matching records."""
+        try:
+            self._records = self._kafka.consume(self._topic, read_committed=self._read_committed)
+            self.missing_topic = None
+        except RequestFailed as error:
+            if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                raise
+            self._records, self.missing_topic = (), error
+        self.found = list(filter(self._matcher, self._records))
+        return len(self.found)
+
+    def failure(self, times: int | None) -> AssertionError:
+        """Return the error that describes the difference from `times` matching records."""
+        if self.missing_topic is not None:
+            return AssertionError(str(self.missing_topic))
+        found, records = len(self.found), self._records
+        count = "no record" if not found else "one record" if found == 1 else f"{found} records"
+        expected = "" if times is None else f" (expected {times})"
+        if times is not None and found > times and len(records) > MAX_SHOWN_RECORDS:
+            contents = f"the matching records {_listing(self.found)}"
+        elif records:
+            contents = f"the topic contains {_listing(records)}"
+        else:
+            contents = "the topic has no committed records" if self._read_committed else "the topic is empty"
+        return AssertionError(f"{self._topic} has {count} with {self._matcher}{expected}; {contents}")
+
+
+def _listing(records: Sequence[Consumed]) -> str:
+    total = len(records)
+    extent = f"the last {MAX_SHOWN_RECORDS} of {total}" if total > MAX_SHOWN_RECORDS else f"all {total}"
+    return "\n  ".join([f"({extent}):", *map(format_record, records[-MAX_SHOWN_RECORDS:])])
 
 
 def assert_produced(
     kafka: Kafka,
     topic: str,
-    value: Expected,
-    key: Expected,
+    matcher: Matcher,
+    *,
     times: int | None,
     timeout_s: float,
-    *,
+    quiet_s: float,
     read_committed: bool,
 ) -> list[Consumed]:
-    """Return the matching records. Raises AssertionError if there are none, or not exactly `times` if it is given."""
+    """Return the matching records. Raises AssertionError if there are none, or not exactly `times` for `quiet_s`."""
     __tracebackhide__ = True  # pytest's traceback should end in the test
-    criteria = {
-        name: expected if callable(expected) else arguments.data(name, expected)
-        for name, expected in (("value", value), ("key", key))
-        if expected is not ...
-    }
-    found: list[Consumed] = []
-    records: Sequence[Consumed] = ()
-    missing: RequestFailed | None = None
+    search = _Search(kafka, topic, matcher, read_committed)
+    poll(lambda: search.count() >= (1 if times is None else times), timeout_s)
+    if quiet_s and len(search.found) == times:
+        poll(lambda: search.count() != times, quiet_s)
+    if (times is None and search.found) or len(search.found) == times:
+        return search.found
+    raise search.failure(times)
 
-    def matches(record: Consumed) -> bool:
-        pairs = ((getattr(record, name), expected) for name, expected in criteria.items())
-        return all(expected(value) if callable(expected) else value == expected for value, expected in pairs)
 
-    def is_satisfied() -> bool:
-        nonlocal records, missing
-        try:
-            records, missing = kafka.consume(topic, read_committed=read_committed), None
-        except RequestFailed as error:
-            if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                raise
-            missing = error
-        found[:] = filter(matches, records)
-        return len(found) >= (1 if times is None else times)
-
-    _wait(is_satisfied, timeout_s)
-    if (times is None and found) or len(found) == times:
-        return found
-    if missing is not None:
-        raise AssertionError(str(missing)) from missing
-    description = " and ".join(f"{name} {_brief(expected)}" for name, expected in criteria.items()) or "any value"
-    count = "no record" if not found else "one record" if len(found) == 1 else f"{len(found)} records"
-    expected = "" if times is None else f" (expected {times})"
-    shown = "\n".join(f"  {format_record(record)}" for record in records[-MAX_SHOWN_RECORDS:])
-    last = (
-        f"the last {MAX_SHOWN_RECORDS} of {len(records)}" if len(records) > MAX_SHOWN_RECORDS else f"all {len(records)}"
-    )
-    contents = f"the topic contains ({last}):\n{shown}" if records else "the topic is empty"
-    raise AssertionError(f"{topic} has {count} with {description}{expected}; {contents}")
+def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s: float, read_committed: bool) -> None:
+    """Raise AssertionError if a record matches within `timeout_s`, or if the topic then does not exist."""
+    __tracebackhide__ = True
+    search = _Search(kafka, topic, matcher, read_committed)
+    if poll(search.count, timeout_s) or search.missing_topic is not None:
+        raise search.failure(0)
 
 
 def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, partition: int, timeout_s: float) -> int:
-    """Return a group's committed offset. Raises AssertionError unless it is `offset`, by default the end offset."""
+    """Return a group's committed offset. Raises AssertionError unless it is `offset`, or follows the last record."""
     __tracebackhide__ = True
     offsets: dict[tuple[str, int], int] = {}
     end = kafka.offsets(topic).get(partition) if offset is None else offset
     if end is None:
         raise AssertionError(f"{topic} has no partition {partition}")
 
-    def is_satisfied() -> bool:
+    def is_reached() -> bool:
         offsets.clear()
         offsets.update(kafka.committed(group))
-        return offsets.get((topic, partition), -1) >= end
+        position = offsets.get((topic, partition))
+        if position is None or offset is not None:
+            return position is not None and position >= end
+        return kafka._run(waiting.is_past_last_record(kafka._cluster, topic, partition, position, end))
 
-    _wait(is_satisfied, timeout_s)
+    has_reached = poll(is_reached, timeout_s)
     found = offsets.get((topic, partition))
-    if found == end:
+    if has_reached and found is not None and found <= end:
         return found
     expected = f"{end}{' (the end offset)' if offset is None else ''}"
     others = ", ".join(f"{name}-{index}: {position}" for (name, index), position in sorted(offsets.items()))
@@ -104,19 +125,18 @@ def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, p
     )
 
 
-def _wait(is_satisfied: Callable[[], bool], timeout_s: float) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not is_satisfied() and time.monotonic() < deadline:
-        time.sleep(POLL_S)
+def assert_consumed(kafka: Kafka, group: str, topic: str, timeout_s: float) -> None:
+    """Raise AssertionError unless a group has committed past the last record of every partition of a topic."""
+    __tracebackhide__ = True
+    ends = kafka.offsets(topic)
+    status = waiting.Observation(False, "")
 
+    def is_consumed() -> bool:
+        nonlocal status
+        status = kafka._run(waiting.consumed(kafka._cluster, group, topic, ends))
+        return status.is_met
 
-def format_record(record: Consumed) -> str:
-    """Format a record as one line with its partition, offset, key and value."""
-    return f"{record.partition}:{record.offset}  key {_brief(record.key)}  value {_brief(record.value)}"
-
-
-def _brief(value: object) -> str:
-    if callable(value):
-        return f"matching {getattr(value, '__name__', value)}"
-    text = repr(value)
-    return text if len(text) <= MAX_SHOWN_CHARS else f"{text[:MAX_SHOWN_CHARS]}…"
+    if not poll(is_consumed, timeout_s):
+        raise AssertionError(f"expected group {group} to consume {topic} up to offsets {ends}, but {status.observed}")
+    if not any(ends.values()):
+        raise AssertionError(f"expected group {group} to consume {topic}, but the topic is empty")

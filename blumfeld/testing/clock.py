@@ -15,6 +15,23 @@ if TYPE_CHECKING:
     from blumfeld.testing.arguments import Seconds
     from blumfeld.testing.cluster import Cluster
 
+READ_TIMEOUT_S = 2.0
+
+
+def adjusted_time_ms(cluster: Cluster) -> int | None:
+    """Return the brokers' time if their clock is frozen or advanced, or None if it is the real time or is unknown.
+
+    The brokers are asked every time, because the clock can also be changed through the control port.
+    """
+    for broker in cluster.brokers.values():
+        if broker.is_running and not broker.is_paused:
+            with suppress(ControlError, RuntimeError):  # no control port, or the broker is starting or stopping
+                control = broker.control
+                control.timeout_s = READ_TIMEOUT_S
+                clock = control.call("clock")
+                return int(clock["time_ms"]) if clock["frozen"] or clock["ahead_ms"] else None
+    return None
+
 
 class Clock:
     """The clock of all brokers in a cluster, available as `Cluster.clock`.

@@ -29,6 +29,7 @@ class Control:
 
     def __init__(self, url: str | None, who: str = "the node", is_paused: Callable[[], bool] = lambda: False) -> None:
         self.url = url
+        self.timeout_s = TIMEOUT_S
         self._name = who
         self._is_paused = is_paused
 
@@ -66,7 +67,7 @@ class Control:
 
     def _request(self, verb: str, arguments: dict[str, Any], *, wait_for_response: bool) -> Any:
         url = urlsplit(endpoint_url(self._name, self.url, verb))
-        connection = HTTPConnection(url.hostname or "", url.port, timeout=TIMEOUT_S)
+        connection = HTTPConnection(url.hostname or "", url.port, timeout=self.timeout_s)
         try:
             body = json.dumps(arguments).encode()
             connection.request("POST", url.path, body, {"Content-Type": "application/json"})

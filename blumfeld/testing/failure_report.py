@@ -1,26 +1,32 @@
-"""Describe a cluster's recent records, groups and client requests for the report of a failed test."""
+"""Describe a cluster's records, groups, open transactions and client requests for the report of a failed test."""
 
 from __future__ import annotations
 
-import time
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
-from blumfeld.testing.assertions import format_record
+from blumfeld.env.clock import real_time
+from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.control_client import ControlError
+from blumfeld.testing.matching import format_record
 
 if TYPE_CHECKING:
+    from blumfeld.client.admin.transactions import Transaction
     from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.kafka import Kafka
+    from blumfeld.testing.requests import Request
 
 TIME_LIMIT_S: Final = 3.0
 """The time limit for collecting the report, because the cluster itself may be the cause of the failure."""
 MAX_TOPICS: Final = 10
 MAX_RECORDS: Final = 5
 MAX_GROUPS: Final = 10
+MAX_TRANSACTIONS: Final = 10
 MAX_REQUESTS: Final = 20
+_POLLING_APIS: Final = ("FETCH", "SHARE_FETCH", "GET_TELEMETRY_SUBSCRIPTIONS", "PUSH_TELEMETRY")
 
 
 def describe(kafka: Kafka, cluster: Cluster | None) -> str:
@@ -29,15 +35,15 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
     for broker in cluster.brokers.values() if cluster else ():
         if not broker.is_running:
             lines += [f"broker {broker.id} is not running; its last log lines:", broker.process.tail(5)]
-    deadline = time.monotonic() + TIME_LIMIT_S
+    deadline = real_time.monotonic() + TIME_LIMIT_S
     with kafka.with_timeout(timeout_s=TIME_LIMIT_S / 4) as client:
         try:
             names = client.topics()
             topics = names if cluster else kafka.created_topics()  # an external cluster may have unrelated topics
-            for part in (_records(client, topics), _groups(client)):
+            for part in (_transactions(client), _records(client, topics), _groups(client)):
                 for line in part:
                     lines.append(line)
-                    if time.monotonic() > deadline:
+                    if real_time.monotonic() > deadline:
                         raise TimeoutError("report truncated at its time limit")
         except (ClientError, TimeoutError) as error:
             lines.append(f"… {error}")
@@ -60,6 +66,22 @@ def _records(kafka: Kafka, topics: list[str]) -> Iterator[str]:
         yield f"and {len(topics) - MAX_TOPICS} more topics"
 
 
+def _transactions(kafka: Kafka) -> Iterator[str]:
+    try:
+        found = [transaction for transaction in kafka.transactions() if transaction.is_open]
+    except (ClientError, UnsupportedByPeer):  # the rest of the report is still useful
+        return
+    yield from map(format_transaction, found[:MAX_TRANSACTIONS])
+    if len(found) > MAX_TRANSACTIONS:
+        yield f"and {len(found) - MAX_TRANSACTIONS} more open transactions"
+
+
+def format_transaction(transaction: Transaction) -> str:
+    """Format an open transaction as one line."""
+    partitions = ", ".join(f"{topic}-{index}" for topic, index in transaction.partitions) or "no partition"
+    return f"open transaction {transaction.name} ({transaction.state}) blocks read_committed consumers of {partitions}"
+
+
 def _groups(kafka: Kafka) -> Iterator[str]:
     found = sorted(kafka.groups(), key=lambda group: -group.members)
     for group in found[:MAX_GROUPS]:
@@ -75,9 +97,21 @@ def _requests(cluster: Cluster) -> Iterable[str]:
         return [f"requests: {error}"]
     if not found:
         return ["no client requests, apart from the test kit's own"]
+    routine = Counter(f"{request.api} by {request.client_id}" for request in found if _is_routine(request))
+    found = [request for request in found if not _is_routine(request)]
     lines = []
     for request in found[-MAX_REQUESTS:]:
         summary = f"{request.api} {request.topics or ''}".rstrip()
         outcome = ", ".join(request.errors) or ("no response yet" if request.took_ms is None else "ok")
         lines.append(f"  {request.at:%H:%M:%S.%f} {request.client_id} → {request.broker}: {summary}: {outcome}")
-    return [f"the last {len(lines)} of {len(found)} requests:", *lines]
+    if lines:
+        lines.insert(0, f"the last {len(lines)} of {len(found)} requests:")
+    if routine:
+        counts = ", ".join(f"{count} {name}" for name, count in routine.most_common(MAX_REQUESTS))
+        lines.append(f"routine requests without errors, not listed: {counts}")
+    return lines
+
+
+def _is_routine(request: Request) -> bool:
+    """Return whether a request is one that an idle client repeats, and that did not fail."""
+    return not request.errors and (request.api in _POLLING_APIS or request.api.endswith("HEARTBEAT"))

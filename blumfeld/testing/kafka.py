@@ -10,7 +10,6 @@ import asyncio
 import inspect
 import os
 import threading
-import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -23,20 +22,22 @@ from blumfeld.client.groups import Groups
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
 from blumfeld.env.environment import Env
+from blumfeld.env.event_loop import RealTimeEventLoop
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.rpc.node_client import LinkError
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Configs, Data, Headers, Message, Seconds, Timestamp
+from blumfeld.testing.arguments import Configs, Data, Headers, Message, Seconds, Timestamp, Value
 from blumfeld.testing.names import unique_name
+from blumfeld.testing.polling import POLL_S, poll
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.transactions import Transaction
     from blumfeld.client.groups import Summary
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
     from blumfeld.testing.aio import Aio
-    from blumfeld.testing.assertions import Expected
     from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.matching import Expected, ExpectedHeaders
     from blumfeld.testing.transactions import OpenTransaction
 
 T = TypeVar("T")
@@ -44,7 +45,7 @@ T = TypeVar("T")
 DEFAULT_TIMEOUT_S = 15.0
 UNKNOWN_TOPIC_S = 1.0
 """How long to wait for an unknown topic to appear, because a new topic's metadata takes time to propagate."""
-POLL_S = 0.02
+ASSERTION_TIMEOUT_S = 5.0
 
 
 class Kafka:
@@ -52,9 +53,10 @@ class Kafka:
 
     Get one from the `kafka` fixture or `Cluster.kafka`, or create one for any cluster and close it after use.
 
-    Keys, values and headers are bytes or text. `produce` creates a missing topic if the cluster allows automatic topic
-    creation. Other methods raise `RequestFailed` for a missing topic and suggest similar names. Any request can raise
-    `NoBroker` if the cluster is unreachable, or `RequestFailed` if it returns an error.
+    Keys, values and headers are bytes or text. A value can also be a dict or a list, which is encoded as JSON.
+    `produce` creates a missing topic if the cluster allows automatic topic creation. Other methods raise
+    `RequestFailed` for a missing topic and suggest similar names. Any request can raise `NoBroker` if the cluster is
+    unreachable, or `RequestFailed` if it returns an error.
 
     Args:
         bootstrap_servers: A comma-separated list of `host:port` addresses.
@@ -93,7 +95,7 @@ class Kafka:
             access=access,
         )
         self._producer = Producer(self._cluster)
-        self._loop = asyncio.new_event_loop()
+        self._loop = RealTimeEventLoop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="blumfeld-testing", daemon=True)
         self._thread.start()
 
@@ -115,7 +117,9 @@ class Kafka:
         Returns:
             The new client, which the caller must close.
         """
-        return Kafka(self.bootstrap_servers, timeout_s=timeout_s, security=self._security)
+        client = Kafka(self.bootstrap_servers, timeout_s=timeout_s, security=self._security)
+        client._controlled = self._controlled
+        return client
 
     @property
     def cluster(self) -> Cluster:
@@ -201,7 +205,7 @@ class Kafka:
         seed = given if isinstance(given, Seed) else read_seed(given)
         if seed is not given and (seed.users or seed.acls):
             raise ValueError("seed: users and ACLs can only be seeded when a cluster is created: use Cluster(seed=...)")
-        created = self._run(apply_seed(self._cluster, seed))
+        created = self._run(apply_seed(self._cluster, seed, self._now_ms()))
         self._created.update(created)
         return created
 
@@ -283,7 +287,7 @@ class Kafka:
     def produce(
         self,
         topic: str,
-        *values: Data,
+        *values: Value,
         key: Data = None,
         headers: Headers | None = None,
         partition: int | None = None,
@@ -294,18 +298,18 @@ class Kafka:
 
         Args:
             topic: The topic's name.
-            *values: The record values as bytes or text, or None for a tombstone.
+            *values: The record values as bytes or text, dicts or lists to encode as JSON, or None for a tombstone.
             key: The key as bytes or text.
             headers: A mapping or a sequence of (name, value) pairs.
             partition: The partition. By default it is chosen from the key, as the Java producer does.
-            timestamp: Unix milliseconds or a datetime. The default is the current time.
+            timestamp: Unix milliseconds or a datetime. The default is the current time on the brokers' clock.
             acks: `"all"` or -1 to wait for all in-sync replicas, 1 for the leader, or 0 not to wait.
 
         Returns:
             The (partition, offset) of each record.
 
         Raises:
-            TypeError: If a key, value or header is not bytes, text or None.
+            TypeError: If a key, value or header has an unsupported type.
             RequestFailed: If the broker rejects the records.
         """
         pairs = arguments.headers(headers)
@@ -326,16 +330,24 @@ class Kafka:
             The (partition, offset) of each record.
 
         Raises:
-            TypeError: If a key, value or header is not bytes, text or None.
+            TypeError: If a key, value or header has an unsupported type.
             RequestFailed: If the broker rejects the records.
         """
         topic = arguments.text("topic", topic)
         wire = [arguments.to_wire_message(message) for message in messages]
-        return self._run(self._produce(topic, wire, arguments.acks(acks)))
+        return self._run(self._produce(topic, wire, arguments.acks(acks), self._now_ms()))
 
-    async def _produce(self, topic: str, messages: Sequence[WireMessage], acks: int) -> list[tuple[int, int]]:
+    async def _produce(
+        self, topic: str, messages: Sequence[WireMessage], acks: int, now_ms: int
+    ) -> list[tuple[int, int]]:
         await self._track_creation(topic)
-        return await self._producer.send(topic, messages, now_ms=self._env.clock.time_ms(), acks=acks)
+        return await self._producer.send(topic, messages, now_ms=now_ms, acks=acks)
+
+    def _now_ms(self) -> int:
+        """Return the default timestamp of records, which follows the brokers' clock if a test has changed it."""
+        from blumfeld.testing.clock import adjusted_time_ms
+
+        return (adjusted_time_ms(self._controlled) if self._controlled else None) or self._env.clock.time_ms()
 
     async def _track_creation(self, topic: str) -> None:
         """Record a topic as created by this client if it does not exist before the first produce request."""
@@ -362,7 +374,7 @@ class Kafka:
         timeout_ms = round(arguments.seconds("timeout", timeout) * 1000)
         producer = TransactionalProducer(self._cluster, name, timeout_ms=timeout_ms)
         return OpenTransaction(
-            producer, self._env.clock, self._run, self._track_creation, Transactions(self._cluster).wait_until_complete
+            producer, self._now_ms, self._run, self._track_creation, Transactions(self._cluster).wait_until_complete
         )
 
     def transactions(self) -> list[Transaction]:
@@ -378,24 +390,61 @@ class Kafka:
         partition: int | None = None,
         offset: int | None = None,
         read_committed: bool = False,
+        count: int | None = None,
+        timeout: Seconds | None = None,
     ) -> list[Consumed]:
-        """Read a topic up to its current end without joining a group.
+        """Read a topic without joining a group, by default up to its current end.
 
         Args:
             topic: The topic's name.
             partition: The partition to read. The default is all partitions.
             offset: The offset to start from in each partition. The default is the earliest offset.
             read_committed: Whether to omit the records of open and aborted transactions.
+            count: Wait until the topic exists and has this many records, and return the first `count` of them.
+            timeout: How long to wait for `count` records. The default is the client's `timeout_s`. Without `count`,
+                wait for the whole time and then return all records.
 
         Returns:
             The records, in offset order within each partition.
 
         Raises:
-            RequestFailed: If the topic does not exist.
+            RequestFailed: If the topic does not exist and `count` is not given.
+            TimeoutError: If there are fewer than `count` records after the timeout.
         """
+        __tracebackhide__ = True
         partition = None if partition is None else arguments.number("partition", partition)
         offset = None if offset is None else arguments.number("offset", offset)
-        return self._run(self._with_topic(topic, self._consume(topic, partition, offset, read_committed)))
+
+        def read() -> list[Consumed]:
+            return self._run(self._with_topic(topic, self._consume(topic, partition, offset, read_committed)))
+
+        if count is not None:
+            return self._wait_for_records(topic, read, arguments.count("count", count), timeout)
+        if timeout is not None:
+            poll(lambda: False, arguments.seconds("timeout", timeout))
+        return read()
+
+    def _wait_for_records(
+        self, topic: str, read: Callable[[], list[Consumed]], count: int, timeout: Seconds | None
+    ) -> list[Consumed]:
+        __tracebackhide__ = True
+        records: list[Consumed] = []
+        details = ""
+
+        def has_enough() -> bool:
+            nonlocal records, details
+            try:
+                records = read()
+            except RequestFailed as error:
+                if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                    raise
+                details = str(error)
+                return False
+            details = f"it has {len(records)}"
+            return len(records) >= count
+
+        self._wait(has_enough, f"{topic} has {count} record(s)", timeout, lambda: details)
+        return records[:count]
 
     async def _consume(
         self, topic: str, partition: int | None, offset: int | None, read_committed: bool
@@ -430,32 +479,79 @@ class Kafka:
         value: Expected = ...,
         *,
         key: Expected = ...,
+        headers: ExpectedHeaders | None = None,
         times: int | None = None,
         read_committed: bool = False,
-        timeout: Seconds = 5,
+        timeout: Seconds | None = None,
+        quiet: Seconds = 0,
     ) -> list[Consumed]:
-        """Assert that a topic contains records with the given value and key, waiting for them if necessary.
+        """Assert that a topic has matching records in any of its partitions, waiting for them if necessary.
 
         Args:
             topic: The topic's name.
-            value: The expected bytes or text, None for a tombstone, or a predicate on the bytes. By default any value
-                matches.
+            value: The expected bytes or text, a dict or list to compare as JSON, None for a tombstone, or a predicate
+                on the bytes. By default any value matches.
             key: The expected key, in the same forms as `value`.
+            headers: The headers that a record must have, with values in the same forms. It may have others too.
             times: The exact number of matching records. The default is at least one.
             read_committed: Whether to ignore the records of open and aborted transactions.
-            timeout: How long to wait for missing records, in seconds or as a timedelta.
+            timeout: How long to wait for missing records, in seconds or as a timedelta. The default is 5 seconds.
+                With `times=0`, it is how long to watch for a matching record, and the default is a single check.
+            quiet: How long to keep watching for late duplicates once `times` records match.
 
         Returns:
             The matching records.
 
         Raises:
             AssertionError: If too few or too many records match. The message shows the topic's last records.
+            ValueError: If `quiet` is given without `times`.
         """
         __tracebackhide__ = True
         from blumfeld.testing.assertions import assert_produced
+        from blumfeld.testing.matching import Matcher
+
+        times = None if times is None else arguments.count("times", times)
+        timeout_s = ASSERTION_TIMEOUT_S if timeout is None else arguments.seconds("timeout", timeout)
+        quiet_s = arguments.seconds("quiet", quiet)
+        if quiet_s and times is None:
+            raise ValueError("quiet: duplicates can only be detected with an exact count: add times=1")
+        if times == 0 and timeout is not None:
+            quiet_s = max(quiet_s, timeout_s)
+        matcher = Matcher(value, key, headers)
+        return assert_produced(
+            self, topic, matcher, times=times, timeout_s=timeout_s, quiet_s=quiet_s, read_committed=read_committed
+        )
+
+    def assert_not_produced(
+        self,
+        topic: str,
+        value: Expected = ...,
+        *,
+        key: Expected = ...,
+        headers: ExpectedHeaders | None = None,
+        read_committed: bool = False,
+        timeout: Seconds = 1,
+    ) -> None:
+        """Assert that a topic has no matching record and receives none for a period of time.
+
+        Args:
+            topic: The topic's name. The topic must exist, so that a misspelled name cannot make the test pass.
+            value: The unwanted value, in the forms of `assert_produced`. By default any value matches.
+            key: The unwanted key, in the same forms as `value`.
+            headers: The headers of the unwanted record.
+            read_committed: Whether to ignore the records of open and aborted transactions.
+            timeout: How long to watch the topic, in seconds or as a timedelta.
+
+        Raises:
+            AssertionError: If a record matches, or the topic does not exist at the end of the period.
+        """
+        __tracebackhide__ = True
+        from blumfeld.testing.assertions import assert_not_produced
+        from blumfeld.testing.matching import Matcher
 
         timeout_s = arguments.seconds("timeout", timeout)
-        return assert_produced(self, topic, value, key, times, timeout_s, read_committed=read_committed)
+        matcher = Matcher(value, key, headers)
+        assert_not_produced(self, topic, matcher, timeout_s=timeout_s, read_committed=read_committed)
 
     # --- Groups ---
 
@@ -467,8 +563,8 @@ class Kafka:
         Args:
             group: The group ID.
             topic: The topic's name.
-            offset: The expected committed offset. The default is the partition's current end offset.
-            partition: The partition's index.
+            offset: The expected committed offset. By default, it must follow the partition's last committed record.
+            partition: The partition's index. Use `assert_consumed` to check all partitions.
             timeout: How long to wait for the commit, in seconds or as a timedelta.
 
         Returns:
@@ -481,6 +577,25 @@ class Kafka:
         from blumfeld.testing.assertions import assert_committed
 
         return assert_committed(self, group, topic, offset, partition, arguments.seconds("timeout", timeout))
+
+    def assert_consumed(self, group: str, topic: str, *, timeout: Seconds = ASSERTION_TIMEOUT_S) -> None:
+        """Assert that a group has committed all records in all partitions of a topic, waiting if necessary.
+
+        Transaction markers and aborted records are ignored.
+
+        Args:
+            group: The group ID.
+            topic: The topic's name.
+            timeout: How long to wait for the commits, in seconds or as a timedelta.
+
+        Raises:
+            AssertionError: If a record is not consumed, or if the topic is empty, so that nothing would be checked.
+            RequestFailed: If the topic does not exist.
+        """
+        __tracebackhide__ = True
+        from blumfeld.testing.assertions import assert_consumed
+
+        assert_consumed(self, group, topic, arguments.seconds("timeout", timeout))
 
     def groups(self) -> list[Summary]:
         """Return a summary of every group, with the attributes `group_id`, `state`, `members` and `lag`."""
@@ -515,7 +630,9 @@ class Kafka:
         self._wait_for_status(lambda: waiting.assigned(self._cluster, group, members), description, timeout)
 
     def wait_until_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
-        """Wait until a group has committed the end offsets that a topic has at the time of the call.
+        """Wait until a group has committed all records that a topic has at the time of the call.
+
+        The group does not have to commit past trailing transaction markers and aborted records.
 
         Args:
             group: The group ID.
@@ -565,16 +682,9 @@ class Kafka:
     ) -> None:
         __tracebackhide__ = True
         limit = self._timeout_s if timeout is None else arguments.seconds("timeout", timeout)
-        deadline = time.monotonic() + limit
-        while not (found := condition()):
-            if time.monotonic() > deadline:
-                parts = [
-                    f"Timed out after {limit:g} s waiting until {description}",
-                    get_details(),
-                    _blocked_loop_hint(),
-                ]
-                raise TimeoutError("; ".join(filter(None, parts)))
-            time.sleep(POLL_S)
+        if not (found := poll(condition, limit)):
+            parts = [f"Timed out after {limit:g} s waiting until {description}", get_details(), _blocked_loop_hint()]
+            raise TimeoutError("; ".join(filter(None, parts)))
         if inspect.iscoroutine(found):
             found.close()
             raise TypeError(f"wait_until: expected a regular function, got the coroutine function {condition!r}")

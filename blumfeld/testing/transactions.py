@@ -8,13 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.errors import ClientError
 from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Data, Headers, Message, Timestamp, to_wire_message
+from blumfeld.testing.arguments import Data, Headers, Message, Timestamp, Value, to_wire_message
 
 if TYPE_CHECKING:
     from types import TracebackType
 
     from blumfeld.client.producer.transactional import TransactionalProducer
-    from blumfeld.env.clock import Clock
 
 
 class OpenTransaction:
@@ -30,14 +29,14 @@ class OpenTransaction:
     def __init__(
         self,
         producer: TransactionalProducer,
-        clock: Clock,
+        now_ms: Callable[[], int],
         run: Callable[[Coroutine[Any, Any, Any]], Any],
         note: Callable[[str], Awaitable[None]],
         ended: Callable[[str], Awaitable[None]],
     ) -> None:
         self.transactional_id = producer.transactional_id
         self._producer = producer
-        self._clock = clock
+        self._now_ms = now_ms
         self._run = run
         self._track_creation = note
         self._wait_for_end = ended
@@ -58,7 +57,7 @@ class OpenTransaction:
     def produce(
         self,
         topic: str,
-        *values: Data,
+        *values: Value,
         key: Data = None,
         headers: Headers | None = None,
         partition: int | None = None,
@@ -75,10 +74,11 @@ class OpenTransaction:
         topic = arguments.text("topic", topic)
         pairs = arguments.headers(headers)
         messages = [to_wire_message(Message(value, key, pairs, timestamp, partition)) for value in values]
+        now_ms = self._now_ms()
 
         async def send() -> list[tuple[int, int]]:
             await self._track_creation(topic)
-            return await self._producer.send(topic, messages, now_ms=self._clock.time_ms())
+            return await self._producer.send(topic, messages, now_ms=now_ms)
 
         positions: list[tuple[int, int]] = self._run(send())
         return positions

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
 from kafka import KafkaConsumer, TopicPartition
 
-from blumfeld.testing.kafka import Kafka
+from blumfeld.testing import Kafka, unique_name
 
 
 def test_produced(kafka: Kafka) -> None:
@@ -72,3 +74,125 @@ def test_committed(kafka: Kafka, kafka_group: str) -> None:
 def test_a_topic_that_is_not_there(kafka: Kafka) -> None:
     with pytest.raises(AssertionError, match="no such topic"):
         kafka.assert_produced("nowhere", "tea", timeout=0)
+
+
+@contextmanager
+def later(action: Callable[[], object]) -> Iterator[None]:
+    """Run an action in another thread shortly after the block has started."""
+    timer = threading.Timer(0.2, action)
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.join()
+
+
+def commit(kafka: Kafka, group: str, topic: str, offsets: dict[int, int]) -> None:
+    with kafka.transaction() as transaction:
+        transaction.commit_offsets(group, {(topic, partition): offset for partition, offset in offsets.items()})
+
+
+def test_times_zero_watches_for_an_explicit_timeout(kafka: Kafka, kafka_topic: str) -> None:
+    kafka.assert_produced(kafka_topic, times=0, timeout=0.05)
+    with later(lambda: kafka.produce(kafka_topic, "tea")), pytest.raises(AssertionError, match=r"\(expected 0\)"):
+        kafka.assert_produced(kafka_topic, times=0, timeout=60)
+
+
+def test_not_produced(kafka: Kafka) -> None:
+    orders = kafka.topic(partitions=2)
+    with kafka.transaction() as transaction:
+        transaction.produce(orders, "soup")
+        transaction.abort()
+    kafka.assert_not_produced(orders, "tea", timeout=0.05)
+    kafka.assert_not_produced(orders, read_committed=True, timeout=0)
+    with pytest.raises(AssertionError, match="has one record with value b'soup'"):
+        kafka.assert_not_produced(orders, "soup")
+    with later(lambda: kafka.produce(orders, "tea", partition=1)), pytest.raises(AssertionError, match=r"1:\d  key"):
+        kafka.assert_not_produced(orders, "tea", timeout=60)
+    with pytest.raises(AssertionError, match=f"no such topic; did you mean {orders}"):
+        kafka.assert_not_produced(f"{orders}s", timeout=0)
+
+
+def test_quiet_period_catches_a_late_duplicate(kafka: Kafka, kafka_topic: str) -> None:
+    kafka.produce(kafka_topic, "tea")
+    assert len(kafka.assert_produced(kafka_topic, "tea", times=1, quiet=0.05)) == 1
+    with later(lambda: kafka.produce(kafka_topic, "tea")), pytest.raises(AssertionError, match="has 2 records"):
+        kafka.assert_produced(kafka_topic, "tea", times=1, quiet=60)
+    with pytest.raises(ValueError, match="add times=1"):
+        kafka.assert_produced(kafka_topic, "tea", quiet=1)
+
+
+def test_aborted_records_do_not_satisfy_read_committed(kafka: Kafka, kafka_topic: str) -> None:
+    with kafka.transaction() as transaction:
+        transaction.produce(kafka_topic, "tea")
+        transaction.abort()
+    kafka.assert_produced(kafka_topic, "tea")
+    with pytest.raises(AssertionError, match="the topic has no committed records"):
+        kafka.assert_produced(kafka_topic, "tea", read_committed=True, timeout=0)
+
+
+def test_headers(kafka: Kafka, kafka_topic: str) -> None:
+    kafka.produce(kafka_topic, "tea", headers=[("waiter", "Ada"), ("waiter", "Bo"), ("note", None)])
+    for headers in ({"waiter": "Bo"}, [("waiter", b"Ada"), ("note", None)], {"note": ...}, {"waiter": bytes.istitle}):
+        kafka.assert_produced(kafka_topic, headers=headers)
+    for headers in ({"waiter": "Cy"}, {"table": None}, {"table": ...}, {"waiter": "Ada", "note": ""}):
+        with pytest.raises(AssertionError, match=r"(?s)no record with header .*headers waiter=b'Ada', waiter=b'Bo'"):
+            kafka.assert_produced(kafka_topic, headers=headers, timeout=0)
+
+
+def test_json_values(kafka: Kafka, kafka_topic: str) -> None:
+    kafka.produce(kafka_topic, {"table": 4, "paid": True}, [1, "é"], "not JSON", None)
+    assert [json.loads(r.value) for r in kafka.consume(kafka_topic)[:2]] == [{"table": 4, "paid": True}, [1, "é"]]
+    kafka.assert_produced(kafka_topic, {"paid": True, "table": 4}, times=1)
+    for wrong in ({"table": 4}, {"table": 4, "paid": 1}, ["é", 1]):
+        with pytest.raises(AssertionError, match="no record with JSON value"):
+            kafka.assert_produced(kafka_topic, wrong, timeout=0)
+    with pytest.raises(TypeError, match=r"value: cannot encode .* as JSON"):
+        kafka.produce(kafka_topic, {"tables": {4}})
+
+
+def test_consume_waits_for_a_count(kafka: Kafka) -> None:
+    orders = unique_name("orders")
+    with later(lambda: kafka.produce(orders, "a", "b", "c")):
+        assert [record.value for record in kafka.consume(orders, count=2, timeout=60)] == [b"a", b"b"]
+    with pytest.raises(TimeoutError, match=r"has 4 record\(s\); it has 3"):
+        kafka.consume(orders, count=4, timeout=0.05)
+    assert len(kafka.consume(orders, timeout=0.05)) == 3
+
+
+def test_consumed_covers_all_partitions(kafka: Kafka, kafka_group: str) -> None:
+    orders = kafka.topic(partitions=2)
+    with pytest.raises(AssertionError, match="the topic is empty"):
+        kafka.assert_consumed(kafka_group, orders)
+    for partition in (0, 1):
+        kafka.produce(orders, "tea", partition=partition)
+    commit(kafka, kafka_group, orders, {0: 1})
+    with pytest.raises(AssertionError, match=r"offsets \{0: 1, 1: 1\}, but the group has committed \{0: 1\}"):
+        kafka.assert_consumed(kafka_group, orders, timeout=0)
+    commit(kafka, kafka_group, orders, {1: 1})
+    kafka.assert_consumed(kafka_group, orders)
+
+
+def test_markers_and_aborted_records_need_no_commit(kafka: Kafka, kafka_topic: str, kafka_group: str) -> None:
+    def assert_not_consumed() -> None:
+        with pytest.raises(TimeoutError):
+            kafka.wait_until_consumed(kafka_group, kafka_topic, timeout=0)
+        for assertion in (kafka.assert_consumed, kafka.assert_committed):
+            with pytest.raises(AssertionError):
+                assertion(kafka_group, kafka_topic, timeout=0)
+
+    with kafka.transaction() as transaction:
+        transaction.produce(kafka_topic, "tea", "cake")
+    with kafka.transaction() as transaction:
+        transaction.produce(kafka_topic, *["soup"] * 30)
+        transaction.abort()
+    commit(kafka, kafka_group, kafka_topic, {0: 1})
+    assert_not_consumed()
+    commit(kafka, kafka_group, kafka_topic, {0: 2})
+    kafka.wait_until_consumed(kafka_group, kafka_topic)
+    kafka.assert_consumed(kafka_group, kafka_topic)
+    assert kafka.assert_committed(kafka_group, kafka_topic) == 2
+    kafka.cluster.control().call("wait/consumed", group=kafka_group, topic=kafka_topic)
+    with kafka.transaction() as transaction:
+        transaction.produce(kafka_topic, "not committed yet")
+        assert_not_consumed()

@@ -181,3 +181,34 @@ def test_the_clock_by_the_command_line(kafka_broker: Cluster) -> None:
     assert "+0.000 s" in run("resume")
     with pytest.raises(ControlRefused, match="must be between 0 and"):
         kafka_broker.clock.advance(-1)
+
+
+def test_new_records_get_the_time_of_the_test_clock(kafka: Kafka) -> None:
+    orders = kafka.topic(config={"retention.ms": timedelta(hours=1)})
+    kafka.cluster.clock.freeze()
+    by_http.post(kafka.cluster, "clock/advance", seconds=30 * 86_400)
+    kafka.produce(orders, "tea")
+    with kafka.transaction() as transaction:
+        transaction.produce(orders, "cake")
+    (seeded,) = kafka.seed({"topics": {f"{orders}-seeded": {"records": ["soup"]}}})
+    now_ms = round(kafka.cluster.clock.now.timestamp() * 1000)
+    kafka.cluster.clock.advance(1)
+    assert [record.timestamp for record in (*kafka.consume(orders), *kafka.consume(seeded))] == [now_ms] * 3
+
+
+@pytest.mark.parametrize("advance_s", [3600, pytest.param(43, marks=pytest.mark.full)])
+def test_live_member_with_a_long_heartbeat_interval_keeps_its_session(
+    kafka: Kafka, kafka_topic: str, kafka_group: str, advance_s: int
+) -> None:
+    settings = {"group.id": kafka_group, "client.id": "slow", "heartbeat.interval.ms": 10_000}
+    consumer = Consumer({"bootstrap.servers": kafka.bootstrap_servers, **settings})
+    consumer.subscribe([kafka_topic])
+    with repeated(lambda: consumer.poll(0.1)):
+        kafka.wait_for_assignment(kafka_group)
+        members = kafka.members(kafka_group)
+        kafka.wait_until(lambda: kafka.cluster.requests(client_id="slow", api="heartbeat"), timeout=60)
+        kafka.cluster.clear_requests()
+        kafka.cluster.clock.advance(advance_s)
+        kafka.wait_until(lambda: kafka.cluster.requests(client_id="slow", api="heartbeat"), timeout=60)
+        assert kafka.members(kafka_group) == members
+    consumer.close()

@@ -1,0 +1,26 @@
+"""The polling loop behind the test kit's waits and assertions."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from blumfeld.env.clock import real_time
+
+T = TypeVar("T")
+
+POLL_S: Final = 0.02
+
+
+def poll(condition: Callable[[], T], timeout_s: float) -> T:
+    """Call `condition` until its result is true or the timeout has passed, and return the last result.
+
+    The last call starts after the deadline, so that a slow call cannot miss an event from within the period.
+    """
+    deadline = real_time.monotonic() + timeout_s
+    while True:
+        is_last = real_time.monotonic() >= deadline
+        if (result := condition()) or is_last:
+            return result
+        time.sleep(POLL_S)
