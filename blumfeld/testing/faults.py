@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections import deque
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing import arguments
 from blumfeld.testing.control_client import ControlError
-from blumfeld.testing.undoing import UndoHandle
+from blumfeld.testing.undoing import UndoHandle, is_in_block
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle, Cluster
+
+_unchecked: deque[Fault] = deque(maxlen=1000)
+"""The faults that `take_unfired` has not judged yet. The limit matters only without pytest."""
 
 
 class Fault(UndoHandle):
@@ -21,9 +25,12 @@ class Fault(UndoHandle):
     The fault is removed by `undo`, at the end of its `with` block, or otherwise at the end of the pytest test.
     """
 
-    def __init__(self, what: str, fault_ids: Mapping[BrokerHandle, str]) -> None:
+    def __init__(self, what: str, cluster: Cluster, fault_ids: Mapping[BrokerHandle, str]) -> None:
+        self._cluster = cluster
         self._fault_ids = fault_ids
         self._counts: dict[str, int] = {}
+        self._confirmed: set[str] = set()
+        """The IDs whose count is up to date."""
         super().__init__(what, self._remove)
 
     @property
@@ -32,19 +39,32 @@ class Fault(UndoHandle):
 
         A broker that has stopped contributes only the count that was last read from it.
         """
-        for broker, name in self._fault_ids.items():
-            with suppress(ControlError):
-                self._update_counts(item for item in broker.control.call("faults") if item["id"] == name)
+        self._read_counts()
         return sum(self._counts.values())
 
+    def _has_never_fired(self) -> bool:
+        """Return whether every broker confirms a count of zero. A broker that stopped or is paused cannot confirm."""
+        if self._undo is not None:
+            self._read_counts()
+        return not any(self._counts.values()) and self._confirmed == set(self._fault_ids.values())
+
+    def _read_counts(self) -> None:
+        if self._undo is not None:
+            self._confirmed.clear()
+        for broker, name in self._fault_ids.items():
+            with suppress(ControlError):
+                self._update_counts([item for item in broker.control.call("faults") if item["id"] == name])
+
     def _remove(self) -> None:
+        self._confirmed.clear()
         for broker, name in self._fault_ids.items():
             if broker.is_running:
                 with suppress(ControlError):  # the broker has stopped, which removes its faults
                     self._update_counts(broker.control.send("faults/remove", id=name) or ())
 
-    def _update_counts(self, found: Iterable[Mapping[str, Any]]) -> None:
+    def _update_counts(self, found: Sequence[Mapping[str, Any]]) -> None:
         self._counts |= {fault["id"]: fault["done"] for fault in found}
+        self._confirmed.update(fault["id"] for fault in found)
 
 
 def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options: Mapping[str, Any]) -> Fault:
@@ -58,14 +78,23 @@ def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options:
         elif value is not None:
             settings[name] = getattr(value, "name", value) if name == "error" else value
     fault_ids: dict[BrokerHandle, str] = {}
-    fault = Fault(f"{settings.pop('api') or 'every request'}: {settings}", fault_ids)
+    fault = Fault(f"{settings.pop('api') or 'every request'}: {settings}", cluster, fault_ids)
     try:
         for item in running_brokers(cluster, broker):
             fault_ids[item] = item.control.call("faults/add", api=join_api_names(api), **settings)["id"]
     except BaseException:
         fault.undo()
         raise
+    _unchecked.append(fault)
     return fault
+
+
+def take_unfired() -> list[Fault]:
+    """Return the faults that never fired, each only once. A fault in an open `with` block waits for a later call."""
+    finished = [fault for fault in _unchecked if not is_in_block(fault)]
+    for fault in finished:
+        _unchecked.remove(fault)
+    return [fault for fault in finished if fault._has_never_fired()]
 
 
 def list_faults(cluster: Cluster) -> list[dict[str, Any]]:

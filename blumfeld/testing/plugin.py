@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from blumfeld.testing import chaos_plugin, kafka_names, run_notice
+from blumfeld.testing import chaos_plugin, kafka_names, marks, run_notice
+from blumfeld.testing.isolation import Isolation
+from blumfeld.testing.unfired_faults import UnfiredFaults
 
 if TYPE_CHECKING:
     from blumfeld.testing.clients import Clients
@@ -37,7 +39,6 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "-chaos": chaos_plugin.OPTION,
 }
 """The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
-MARKS = ("kafka", "blumfeld")
 INTERNAL_PACKAGES = frozenset({"blumfeld", "asyncio", "concurrent"})
 """The packages whose frames are trimmed from the traceback of a test kit error."""
 
@@ -46,6 +47,7 @@ USED = pytest.StashKey[tuple["Kafka", "Cluster | None"]]()
 """The stash key for the client and the cluster that the current test uses."""
 SHARED = pytest.StashKey[list["Cluster"]]()
 """The stash key for the clusters that are shared between tests."""
+ISOLATION = pytest.StashKey[Isolation]()
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
@@ -53,6 +55,11 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     _add_options(parser, kafka_names.LONG)
     if any(str(name).endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
         _add_options(parser, kafka_names.SHORT)  # the hook below does not run if a conftest loads this plugin
+    for prefix in marks.MARKS:
+        parser.addini(
+            f"{prefix}_isolation",
+            "topics (the default): delete each test's new topics; reset: restore the whole cluster before each test.",
+        )
     parser.getgroup("blumfeld").addoption(
         "--seeds",
         metavar="7|0-99",
@@ -89,12 +96,16 @@ def pytest_configure(config: pytest.Config) -> None:
     for hooks in (chaos_plugin, run_notice):
         hooks.configure(config, is_external=config.option.blumfeld != BUILTIN)
     kafka_names.register(config, sys.modules[__name__])
-    for mark in MARKS:
+    isolation = config.stash[ISOLATION] = Isolation(config)
+    config.pluginmanager.register(isolation, "blumfeld-isolation")
+    config.pluginmanager.register(UnfiredFaults(isolation), "blumfeld-unfired-faults")
+    for mark in marks.MARKS:
         config.addinivalue_line(
             "markers",
             f"{mark}(brokers=3, config={{...}}, user='name:password', sasl='SCRAM-SHA-512', tls=True): Give "
             f"the `{mark}` and `{mark}_clients` fixtures a cluster created with these "
-            "blumfeld.testing.Cluster arguments. Tests with the same arguments share one cluster.",
+            "blumfeld.testing.Cluster arguments. Tests with the same arguments share one cluster. "
+            "isolation='reset' restores the cluster before the test.",
         )
 
 
@@ -223,25 +234,26 @@ def blumfeld_bootstrap_servers(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture(scope="session")
-def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[pytest.Mark], Cluster]]:
+def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[dict[str, Any]], Cluster]]:
     """Yield a function that returns the cluster for a mark, starting it for the first test that has the mark."""
     clusters: dict[str, Cluster] = {}
 
-    def cluster(mark: pytest.Mark) -> Cluster:
+    def cluster(arguments: dict[str, Any]) -> Cluster:
         from blumfeld.testing.cluster import Cluster
 
         if request.config.option.blumfeld != BUILTIN:
             pytest.skip(
                 "this test's mark configures its own cluster, so it cannot use the external cluster given by --kafka"
             )
-        if mark.args:
+        if marks.POSITIONAL in arguments:
             pytest.fail(
-                f"@pytest.mark.{mark.name} accepts only keyword arguments, which are passed to blumfeld.testing.Cluster"
+                "@pytest.mark.kafka accepts only keyword arguments, which are passed to blumfeld.testing.Cluster"
             )
-        description = repr(sorted(mark.kwargs.items()))
+        description = marks.cluster_key(arguments)
         if description not in clusters:
-            clusters[description] = Cluster(**{"requests": True, **mark.kwargs}).start()
+            clusters[description] = Cluster(**{"requests": True, **arguments}).start()
             request.config.stash.setdefault(SHARED, []).append(clusters[description])
+            request.config.stash[ISOLATION].register(description, clusters[description], request)
         return clusters[description]
 
     yield cluster
@@ -252,9 +264,9 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[pytest.
 @pytest.fixture
 def _kafka_of_mark(request: pytest.FixtureRequest) -> Cluster | None:
     """Return the cluster that the test's mark configures, or None if there is no mark with arguments."""
-    marks = (mark for name in MARKS for mark in request.node.iter_markers(name) if mark.args or mark.kwargs)
-    mark = next(marks, None)
-    return None if mark is None else request.getfixturevalue("_kafka_made_so")(mark)
+    request.config.stash[ISOLATION].prepare(request.node)  # for a test that requests the fixtures dynamically
+    arguments = marks.cluster_arguments(request.node)
+    return None if arguments is None else request.getfixturevalue("_kafka_made_so")(arguments)
 
 
 @pytest.fixture

@@ -46,6 +46,11 @@ class UndoHandle:
         return f"<{self.what}{'' if self._undo else ', undone'}>"
 
 
+def is_in_block(handle: UndoHandle) -> bool:
+    """Return whether a change is owned by a `with` block that has not ended."""
+    return handle._undo is not None and handle not in _pending
+
+
 def undo_all() -> None:
     """Undo all changes that no `with` block owns, newest first. An error is raised only after all have been tried."""
     with ExitStack() as stack:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaError
 
@@ -277,3 +277,18 @@ def test_what_is_answered_by_http(kafka_broker: Cluster) -> None:
 def test_what_makes_no_fault_is_refused_with_the_cure(kafka_broker: Cluster, asked: dict[str, Any], words: str) -> None:
     with pytest.raises((ControlRefused, ValueError), match=words):
         kafka_broker.fault(**asked)
+
+
+def test_group_filter_spares_other_groups(kafka: Kafka, kafka_topic: str, kafka_group: str) -> None:
+    def commit(group: str) -> None:
+        consumer = Consumer({"bootstrap.servers": kafka.bootstrap_servers, "group.id": group})
+        try:
+            consumer.commit(offsets=[TopicPartition(kafka_topic, 0, 0)], asynchronous=False)
+        finally:
+            consumer.close()
+
+    with kafka.cluster.fault("offset_commit", error="GROUP_AUTHORIZATION_FAILED", group=kafka_group) as fault:
+        commit(f"{kafka_group}-other")
+        assert fault.times == 0
+        with pytest.raises(KafkaException, match="GROUP_AUTHORIZATION_FAILED"):
+            commit(kafka_group)

@@ -1,0 +1,139 @@
+"""Isolate pytest tests that share a cluster, or report the state that leaked between them.
+
+With `kafka_isolation = reset`, the cluster is restored before each test to a snapshot from just after its start.
+Otherwise its leftovers are noted before each test, and shown if the test fails.
+
+Invariant: only a `Cluster` that this process started is reset. An external cluster is never registered here.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Generator
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+import pytest
+
+from blumfeld.testing import kafka_names, marks
+
+if TYPE_CHECKING:
+    from blumfeld.testing.cluster import Cluster
+
+SNAPSHOT: Final = "pytest-baseline"
+_SHARING_FIXTURES: Final = frozenset(
+    prefix + suffix
+    for prefix in (kafka_names.SHORT, kafka_names.LONG)
+    for suffix in ("", "_broker", "_bootstrap_servers", "_clients", "_topic")
+)
+_LEFTOVERS: Final = pytest.StashKey[list[str]]()
+"""The stash key for the leftovers at the start of a test. It is present once the test has been prepared."""
+_ADVICE: Final = (
+    "Earlier tests or wider-scoped fixtures left this state behind. To start every test with a clean cluster, set\n"
+    '`kafka_isolation = reset` in the pytest configuration, or add @pytest.mark.kafka(isolation="reset").'
+)
+
+
+class _SharedCluster:
+    """A cluster that outlives a test, and its initial state."""
+
+    def __init__(self, cluster: Cluster, *, needs_snapshot: bool) -> None:
+        from blumfeld.testing.leftovers import end_offsets
+
+        self.cluster = cluster
+        self.is_used = False
+        self.initial_offsets = end_offsets(cluster)
+        if needs_snapshot:
+            self._save()
+
+    def _save(self) -> None:
+        from blumfeld.testing.control_client import ControlError
+
+        with suppress(ControlError):  # `reset` then starts the cluster again
+            self.cluster.snapshot(SNAPSHOT)
+
+    def reset(self) -> None:
+        """Restore the initial state. A broker that was restarted has lost its snapshot, so the cluster is replaced."""
+        from blumfeld.testing.control_client import ControlError
+
+        cluster = self.cluster.start()
+        try:
+            cluster.restore(SNAPSHOT)
+        except ControlError as error:
+            if not cluster._plan.is_temporary:
+                pytest.fail(
+                    f"cannot reset the cluster: {error}. Its data directory is never deleted: remove data=, or use "
+                    "the kafka_cluster fixture in tests that restart brokers",
+                    pytrace=False,
+                )
+            client, cluster._kafka = cluster._kafka, None  # fixtures may hold the client, so it stays open
+            cluster.stop()
+            cluster._kafka = client
+            cluster.start()
+            self._save()
+
+
+class Isolation:
+    """The pytest plugin that prepares the shared clusters for each test."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        if (level := marks.default_isolation(config)) not in (marks.TOPICS, marks.RESET):
+            raise pytest.UsageError(f"kafka_isolation: expected {marks.TOPICS} or {marks.RESET}, got {level!r}")
+        self._clusters: dict[str, _SharedCluster] = {}
+        self._session_broker: Cluster | None = None
+
+    def is_session_broker(self, cluster: Cluster) -> bool:
+        """Return whether a cluster is the value of the `kafka_broker` fixture."""
+        return cluster is self._session_broker
+
+    def register(self, key: str, cluster: Cluster, request: pytest.FixtureRequest) -> None:
+        """Take a cluster's current state as its initial state, until the fixture of `request` is torn down."""
+        needs_snapshot = any(marks.isolation(item) == marks.RESET for item in request.session.items)
+        self._clusters[key] = _SharedCluster(cluster, needs_snapshot=needs_snapshot)
+        request.addfinalizer(lambda: self._clusters.pop(key, None))
+
+    def prepare(self, item: pytest.Item) -> None:
+        """Reset the test's clusters or note their leftovers. Later calls for the same test do nothing."""
+        if _LEFTOVERS in item.stash:
+            return
+        item.stash[_LEFTOVERS] = []
+        level = marks.isolation(item)
+        if level not in (marks.TOPICS, marks.RESET):
+            pytest.fail(f"isolation: expected {marks.TOPICS!r} or {marks.RESET!r}, got {level!r}", pytrace=False)
+        own_key = marks.cluster_key(marks.cluster_arguments(item))
+        for key, shared in self._clusters.items():
+            if shared.is_used and level == marks.RESET and key in ("", own_key):
+                shared.reset()
+            elif shared.is_used and key == own_key:
+                from blumfeld.testing.leftovers import find_leftovers
+
+                item.stash[_LEFTOVERS] = find_leftovers(shared.cluster, shared.initial_offsets)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
+        """Register the session's broker, also if a conftest overrides its fixture."""
+        outcome = yield
+        is_alias = getattr(fixturedef.func, "__module__", None) == kafka_names.__name__
+        if outcome.excinfo is None and fixturedef.argname in ("kafka_broker", "blumfeld_broker") and not is_alias:
+            module = sys.modules.get("blumfeld.testing.cluster")
+            if module is not None and isinstance(outcome.get_result(), module.Cluster):
+                self._session_broker = outcome.get_result()
+                if fixturedef.scope != "function":
+                    self.register("", outcome.get_result(), request)
+
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        """Prepare the clusters before pytest's own hook sets up the test's fixtures."""
+        if not _SHARING_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+            self.prepare(item)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
+        """Add the leftovers to the report of a failed test."""
+        outcome = yield
+        if call.when == "teardown":
+            for shared in self._clusters.values():
+                shared.is_used = True
+            if _LEFTOVERS in item.stash:
+                del item.stash[_LEFTOVERS]  # another plugin may run the test again
+        elif outcome.excinfo is None and outcome.get_result().failed and (lines := item.stash.get(_LEFTOVERS, [])):
+            outcome.get_result().sections.append(("Kafka leftovers from earlier tests", "\n".join([*lines, _ADVICE])))

@@ -1,0 +1,45 @@
+"""Read the `kafka` mark of a test and the `kafka_isolation` option."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+import pytest
+
+MARKS: Final = ("kafka", "blumfeld")
+ISOLATION: Final = "isolation"
+POSITIONAL: Final = "*"
+"""The key under which `cluster_arguments` returns positional arguments, which are invalid."""
+TOPICS: Final = "topics"
+RESET: Final = "reset"
+
+
+def cluster_arguments(item: pytest.Item) -> dict[str, Any] | None:
+    """Return the `Cluster` arguments of the test's closest mark that has any, or None."""
+    for mark in _marks(item):
+        if mark.args:  # reported only when the cluster is needed, because the mark may belong to another plugin
+            return {POSITIONAL: mark.args}
+        if found := {name: value for name, value in mark.kwargs.items() if name != ISOLATION}:
+            return found
+    return None
+
+
+def cluster_key(arguments: dict[str, Any] | None) -> str:
+    """Return a key that is equal for tests that share a cluster. It is empty for the session's broker."""
+    return repr(sorted(arguments.items())) if arguments else ""
+
+
+def isolation(item: pytest.Item) -> object:
+    """Return the isolation level that the test's closest mark or the ini file sets. A mark's value is not validated."""
+    levels = (mark.kwargs[ISOLATION] for mark in _marks(item) if ISOLATION in mark.kwargs)
+    return next(levels, default_isolation(item.config))
+
+
+def default_isolation(config: pytest.Config) -> str:
+    """Return the isolation level that the ini file sets."""
+    return str(config.getini("blumfeld_isolation") or config.getini("kafka_isolation") or TOPICS)
+
+
+def _marks(item: pytest.Item) -> Iterator[pytest.Mark]:
+    return (mark for mark in item.iter_markers() if mark.name in MARKS)

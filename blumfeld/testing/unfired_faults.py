@@ -1,0 +1,76 @@
+"""Report the request faults that never fired, because a test with such a fault may pass without testing anything.
+
+A fault on the session's broker, in a test whose mark selects another cluster, causes a warning. Other faults are listed
+only in the terminal summary, so that they do not fail a suite that runs with `-W error`.
+"""
+
+from __future__ import annotations
+
+import sys
+import warnings
+from collections.abc import Generator
+from typing import TYPE_CHECKING, Any, Final
+
+import pytest
+
+from blumfeld.testing import marks
+
+if TYPE_CHECKING:
+    from blumfeld.testing.faults import Fault
+    from blumfeld.testing.isolation import Isolation
+
+_REPORT_ATTRIBUTE: Final = "blumfeld_unfired_faults"
+"""The attribute of a test report that carries the faults, also from a pytest-xdist worker to the terminal."""
+
+
+class UnfiredFaults:
+    """The pytest plugin that checks each fault once it can no longer fire."""
+
+    def __init__(self, isolation: Isolation) -> None:
+        self._isolation = isolation
+        self._unreported: list[str] = []
+        self._summary: list[str] = []
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> None:
+        """Check the faults of a test that passed, so that `-W error` makes the test itself fail."""
+        __tracebackhide__ = True
+        self._check(item)
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_runtest_teardown(self, item: pytest.Item) -> None:
+        """Check the faults of a test that failed, and those of the fixtures that were just torn down."""
+        __tracebackhide__ = True
+        self._check(item)
+
+    def _check(self, item: pytest.Item) -> None:
+        __tracebackhide__ = True
+        module = sys.modules.get("blumfeld.testing.faults")
+        unfired: list[Fault] = [] if module is None else module.take_unfired()
+        self._unreported += [f"{item.nodeid}: {fault.what}" for fault in unfired]
+        misplaced = [fault.what for fault in unfired if self._isolation.is_session_broker(fault._cluster)]
+        if misplaced and marks.cluster_arguments(item) is not None:
+            message = (
+                f"the fault on kafka_broker never fired ({'; '.join(misplaced)}): this test's kafka mark gives it a "
+                "different cluster. Use kafka.cluster.fault(...), which always acts on the test's cluster"
+            )
+            warnings.warn_explicit(pytest.PytestWarning(message), None, str(item.path), (item.location[1] or 0) + 1)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
+        """Attach the faults that were found since the previous report."""
+        outcome = yield
+        if self._unreported and outcome.excinfo is None:
+            setattr(outcome.get_result(), _REPORT_ATTRIBUTE, self._unreported)
+            self._unreported = []
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Collect the faults of a report."""
+        self._summary += getattr(report, _REPORT_ATTRIBUTE, ())
+
+    def pytest_terminal_summary(self, terminalreporter: Any) -> None:
+        """List the faults that never fired."""
+        if self._summary:
+            terminalreporter.section("Kafka faults that never fired", yellow=True)
+            for line in self._summary:
+                terminalreporter.line(line)
