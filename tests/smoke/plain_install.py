@@ -1,4 +1,4 @@
-"""Run by `make test-install` against an installation without extras; the development extras would hide these faults."""
+"""Tests for an installation without extras. The development extras would hide these faults."""
 
 import importlib.util
 import subprocess

@@ -1,0 +1,27 @@
+"""Imported at interpreter startup to remove the calls that are Linux-only or that some other platform lacks."""
+
+import os
+import resource
+import select
+import socket
+import sys
+
+REMOVED = {
+    os: "eventfd fdatasync fork memfd_create pidfd_open pipe2 posix_fadvise posix_fallocate preadv pwritev RWF_NOWAIT"
+    " sched_getaffinity sendfile splice",
+    resource: "prlimit RUSAGE_THREAD",
+    select: "epoll",
+    socket: "MSG_MORE SO_PEERCRED TCP_CORK TCP_INFO TCP_KEEPIDLE TCP_NOTSENT_LOWAT TCP_QUICKACK TCP_USER_TIMEOUT",
+}
+
+
+def hide_procfs(event, arguments):
+    if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith(("/proc/", "/sys/")):
+        raise FileNotFoundError(2, "No such file or directory", arguments[0])
+
+
+for module, names in REMOVED.items():
+    for name in names.split():
+        vars(module).pop(name, None)
+sys.modules["uvloop"] = None
+sys.addaudithook(hide_procfs)
