@@ -27,7 +27,6 @@ FREQUENT_CLEANUP = {
     "log.retention.check.interval.ms": 100,
     "log.cleaner.backoff.ms": 100,
     "log.segment.delete.delay.ms": 100,
-    "log.initial.task.delay.ms": 0,
 }
 
 
