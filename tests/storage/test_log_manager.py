@@ -62,6 +62,18 @@ def test_manager_works_with_its_default_executor(disk: Disk, clock: ManualClock,
 
 
 # Logs.
+def test_a_case_insensitive_disk_rejects_a_second_spelling_and_stays_online(office: LogManagerHarness) -> None:
+    fill(office.manager.create("t", 0, ID_A), 1, clock=office.clock)
+    office.manager.close()
+    office.disk.open(f"{office.roots[0]}/.LOCK", create=True).close()  # as if `.lock` matched this spelling
+    manager = office.open()
+    with pytest.raises(StorageError, match="T-0 beside t-0 on a case-insensitive"):
+        manager.create("T", 0, ID_B)
+    assert manager.offline_directory_ids() == []
+    manager.delete("t", 0)
+    fill(manager.create("T", 0, ID_B), 1, clock=office.clock)
+
+
 def test_create_get_and_reconfigure_a_log(office: LogManagerHarness) -> None:
     log = office.manager.create("topic-with-dash", 3, ID_A, {"retention.ms": "5"})
     assert log.topic_partition == "topic-with-dash-3"

@@ -129,9 +129,20 @@ class Child(Protocol):
 def python_child(environment: Mapping[str, str], inherited: socket | None = None) -> dict[str, Any]:
     """Return the `Popen` options for a child that runs `sys.executable` and does not receive the terminal's Ctrl-C.
 
-    The child can use the socket `inherited` under the same descriptor number.
+    To hand the socket `inherited` to the child, also call `send_socket` here and `receive_socket` there.
     """
     return {"env": environment, "start_new_session": True, "pass_fds": [inherited.fileno()] if inherited else []}
+
+
+def send_socket(child: Child, inherited: socket) -> None:
+    """Finish handing a socket to a child that has just started, and whose standard input is a pipe."""
+
+
+def receive_socket(descriptor: int) -> socket:
+    """Return the socket that the parent handed over. `descriptor` is its number in the parent."""
+    from socket import socket
+
+    return socket(fileno=descriptor)
 
 
 def suspend(child: Child) -> None:

@@ -17,6 +17,7 @@ import select
 import selectors
 import signal
 from collections.abc import Callable, Collection, Coroutine, Mapping
+from contextlib import suppress
 from functools import cache
 from typing import IO, TYPE_CHECKING, Any, Final, Protocol, TypeVar
 from weakref import WeakSet
@@ -105,10 +106,21 @@ def python_child(environment: Mapping[str, str], inherited: socket | None = None
         # The python.exe of a virtual environment only launches the interpreter, so suspending it would have no effect.
         # `multiprocessing` bypasses it in the same way.
         options |= {"executable": interpreter, "env": {**environment, "__PYVENV_LAUNCHER__": sys.executable}}
-    if inherited is not None:
-        inherited.set_inheritable(True)
-        options["startupinfo"] = subprocess.STARTUPINFO(lpAttributeList={"handle_list": [inherited.fileno()]})
     return options
+
+
+def send_socket(child: Child, inherited: socket) -> None:
+    """Write the socket's description to the child's standard input. Windows does not reliably inherit sockets."""
+    assert child.stdin is not None
+    with suppress(OSError, ValueError):  # the child has exited or is being stopped, which the caller notices
+        child.stdin.write(inherited.share(child.pid).hex().encode() + b"\n")
+        child.stdin.flush()
+
+
+def receive_socket(descriptor: int) -> socket:
+    from socket import fromshare
+
+    return fromshare(bytes.fromhex(sys.stdin.readline()))
 
 
 def suspend(child: Child) -> None:

@@ -56,6 +56,15 @@ def test_configs_are_stored_and_described_with_their_source(controller: Controll
     assert list(described) == sorted(described)
 
 
+@pytest.mark.parametrize("ignores_case", [False, True])
+def test_names_that_differ_in_case_collide_on_a_case_insensitive_disk(ignores_case: bool) -> None:
+    controller = Controller(disk_ignores_case=ignores_case).with_brokers(1)
+    controller.create("orders")
+    request = CreateTopicsRequest(topics=[new_topic(name, 1, 1) for name in ("Orders", "t", "T")])
+    second = ErrorCode.INVALID_TOPIC_EXCEPTION if ignores_case else ErrorCode.NONE
+    assert [topic.error_code for topic in controller.send(request).topics] == [second, ErrorCode.NONE, second]
+
+
 def test_validate_only_writes_nothing(controller: Controller) -> None:
     assert controller.create("orders", 1, 1, validate_only=True).error_code == ErrorCode.NONE
     assert controller.written == []
