@@ -9,7 +9,7 @@ FRAMES ?= 100000
 # Set CONSTRAINTS= to install the newest versions instead of the pinned ones.
 CONSTRAINTS ?= constraints.txt
 
-.PHONY: help constraints docs run test test-fast test-full test-install test-containers check accidents bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: help constraints docs run test test-fast test-full test-install test-containers smoke check check-platforms accidents bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed
 
@@ -47,10 +47,15 @@ test-fast: venv  ## run the unit tests: about a minute, without Java or a browse
 test-full: venv  ## run the test suite with its long variants
 	$(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal --full $(ARGS)
 
-test-install:  ## install without extras into a new environment and test it with Debian 12's pytest
-	set -e; scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; $(PYTHON) -m venv "$$scratch/venv"; \
-	"$$scratch/venv/bin/python" -m pip install --quiet --disable-pip-version-check . pytest==7.2.1 pluggy==1.0.0 confluent-kafka gevent; \
-	cp tests/plain_install.py "$$scratch/test_plain_install.py"; cd "$$scratch"; venv/bin/python -m pytest -q
+test-install:  ## test the built wheel with the lowest dependencies, as a regular user; needs Python 3.11
+	$(PYTHON) -m tests.smoke minimal
+
+smoke: check-platforms  ## test the built wheel in several environments; needs micromamba and Wine (ARGS="latest conda")
+	$(PYTHON) -m tests.smoke $(ARGS)
+
+check-platforms: venv  ## run mypy for macOS and Windows
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
+	$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32
 
 test-containers: venv  ## start the image with the Testcontainers modules; needs Docker or podman (ARGS="--engine podman java go")
 	$(BIN)/python -m tests.testcontainers_modules $(ARGS)

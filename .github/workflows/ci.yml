@@ -30,6 +30,8 @@ jobs:
       - run: make check
       - run: make test-fast
       - run: make test-install
+        if: matrix.python == '3.11' # the lowest dependencies have no wheels for newer versions
+      - run: make smoke ARGS=latest
 
   suite:
     runs-on: ubuntu-latest
