@@ -46,7 +46,11 @@ connected at once, some would wait a second for a TCP retransmission.
 """
 _BACKLOG_OPTION = "socket.listen.backlog.size"
 _RECEIVE_BUFFER_OPTION = "socket.receive.buffer.bytes"
-"""Applied only with TLS, where a full receive buffer makes the client's kernel coalesce small TLS records."""
+"""Applied only with TLS, where a full receive buffer makes the client's kernel coalesce small TLS records.
+
+Do not set it below 100 KiB: loopback packets can have 64 KiB, so a smaller window may reopen only at the client's next
+window probe, after 0.2 s.
+"""
 
 
 class Listener:

@@ -1,6 +1,7 @@
 """The TLS layer between a socket's transport and a `Connection`.
 
 It is a protocol to the event loop and a transport to the `Connection`, which is created when the handshake completes.
+The event loop's own TLS is not used because it runs handshakes, which take up to 9 ms, on the loop.
 
 Invariants:
 - No application data is sent unencrypted.
