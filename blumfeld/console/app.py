@@ -17,10 +17,10 @@ from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
-from blumfeld.console.auth import HEADERS
 from blumfeld.console.failures import Failure
 from blumfeld.console.templating import STATIC, url
 from blumfeld.console.visit import Visit
+from blumfeld.web.origin import HEADERS
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Message, Receive, Scope, Send

@@ -12,32 +12,20 @@ from __future__ import annotations
 import asyncio
 import hmac
 from hmac import compare_digest
-from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
+
+from blumfeld.web.origin import host_name, is_cross_site, is_rebinding_safe
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from blumfeld.env.environment import Env
 
-_POLICY: Final = (
-    b"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
-    b" base-uri 'none'; frame-ancestors 'none'"
-)
-HEADERS: Final = (
-    (b"content-security-policy", _POLICY),
-    (b"x-content-type-options", b"nosniff"),
-    (b"x-frame-options", b"DENY"),
-    (b"referrer-policy", b"same-origin"),  # with no-referrer, browsers would hide the origin of forms
-    (b"cross-origin-resource-policy", b"same-origin"),
-)
-"""The security headers that are added to every response."""
 SESSION_S: Final = 7 * 86_400
 FAILED_LOGIN_DELAY_S: Final = 1.0
 """The delay after a wrong password. Login attempts are serialized, so the next attempt waits too."""
 MAX_PENDING_LOGINS: Final = 10
 """The maximum number of login attempts that can be queued."""
-_SAFE_METHODS: Final = ("GET", "HEAD")
 
 
 class TooManyAttempts(Exception):
@@ -76,26 +64,13 @@ class Authenticator:
                 f"The host name {host!r} is not allowed. Open the console as localhost or by IP address, or "
                 "start it with a password to allow any host name."
             )
-        origin = headers.get("origin")
-        is_link = (
-            method in _SAFE_METHODS
-            and headers.get("sec-fetch-mode") == "navigate"
-            and headers.get("sec-fetch-dest") == "document"
-        )
-        is_cross_site = headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link
-        if is_cross_site or (origin is not None and origin.partition("://")[2] != host):
+        if is_cross_site(method, headers):
             return "Cross-site requests are not allowed. Open the console directly and try again."
         return ""
 
     def _is_allowed_host(self, host: str) -> bool:
-        name = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]
-        if self._password or name.lower() == "localhost":
-            return bool(name)
-        try:
-            ip_address(name)
-        except ValueError:
-            return False
-        return True
+        name = host_name(host)
+        return bool(name) if self._password else is_rebinding_safe(name)
 
     async def check_password(self, password: str) -> bool:
         """Return whether the password is correct. Attempts run one at a time; raises `TooManyAttempts` if too many

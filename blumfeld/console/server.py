@@ -1,90 +1,22 @@
-"""The console's HTTP server, which runs uvicorn on an existing listening socket."""
+"""The console's HTTP server."""
 
 from __future__ import annotations
 
-import asyncio
-import logging
-from collections.abc import Generator
-from contextlib import contextmanager
-from socket import socket
-from typing import TYPE_CHECKING, Final
-
-import uvicorn
-from uvicorn.protocols.http.h11_impl import H11Protocol
+from typing import TYPE_CHECKING
 
 from blumfeld.console.app import make_app
+from blumfeld.web.server import serve_app
 
 if TYPE_CHECKING:
+    import asyncio
+    from socket import socket
+
     from blumfeld.console.console import Console
-
-MAX_CONNECTIONS: Final = 200
-REQUEST_TIMEOUT_S: Final = 10.0
-"""How long a client may take to send a request. Idle clients would otherwise use up the connection limit."""
-SHUTDOWN_TIMEOUT_S: Final = 1
-"""How long in-flight requests may take to finish at shutdown."""
-
-
-class _Connection(H11Protocol):
-    """An HTTP connection that closes if a request does not arrive in time. Uvicorn's timeout covers only keep-alive."""
-
-    _timeout: asyncio.TimerHandle | None = None
-
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        super().connection_made(transport)
-        self._timeout = self.loop.call_later(REQUEST_TIMEOUT_S, transport.close)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._cancel_timeout()
-        super().connection_lost(exc)
-
-    def data_received(self, data: bytes) -> None:
-        super().data_received(data)
-        if self.cycle is not None and not self.cycle.response_complete:  # type: ignore[redundant-expr]  # None at first
-            self._cancel_timeout()
-        elif self._timeout is None:
-            self._timeout = self.loop.call_later(REQUEST_TIMEOUT_S, self.transport.close)
-
-    def _cancel_timeout(self) -> None:
-        if self._timeout is not None:
-            self._timeout.cancel()
-            self._timeout = None
-
-
-class _Server(uvicorn.Server):
-    """A uvicorn server that installs no signal handlers and waits for an event instead of polling."""
-
-    def __init__(self, config: uvicorn.Config, stopping: asyncio.Event) -> None:
-        super().__init__(config)
-        self._stopping = stopping
-
-    async def main_loop(self) -> None:
-        await self._stopping.wait()
-
-    @contextmanager
-    def capture_signals(self) -> Generator[None, None, None]:
-        yield
 
 
 async def serve(console: Console, listening: socket, stopping: asyncio.Event) -> None:
     """Serve HTTP requests until `stopping` is set, then close the console."""
-    logging.getLogger("uvicorn.error").setLevel(
-        logging.CRITICAL
-    )  # malformed requests are routine, and `app` logs real errors
-    config = uvicorn.Config(
-        make_app(console),
-        http=_Connection,
-        ws="none",
-        lifespan="off",
-        interface="asgi3",
-        log_config=None,
-        access_log=False,
-        proxy_headers=False,
-        server_header=False,
-        date_header=False,
-        limit_concurrency=MAX_CONNECTIONS,
-        timeout_graceful_shutdown=SHUTDOWN_TIMEOUT_S,
-    )
     try:
-        await _Server(config, stopping).serve(sockets=[listening])
+        await serve_app(make_app(console), listening, stopping)
     finally:
         await console.close()

@@ -9,7 +9,7 @@ import pytest
 from httpx import AsyncClient
 
 from blumfeld.console import auth as door_module
-from blumfeld.console import server
+from blumfeld.web import server
 from blumfeld.console.auth import SESSION_S, Authenticator, TooManyAttempts
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.entropy import SystemEntropy

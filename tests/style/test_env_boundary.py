@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 _PACKAGE = Path(__file__).parents[2] / "blumfeld"
-_EXEMPT = {"env", "console", "registry", "schemas", "launch", "node", "testing", "cli", "__main__.py"}
+_EXEMPT = {"env", "console", "registry", "schemas", "web", "launch", "node", "testing", "cli", "__main__.py"}
 """The exempt packages: `env` itself, and those that run above the broker or in another process."""
 
 _PURE = {
