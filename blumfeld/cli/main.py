@@ -24,6 +24,7 @@ COMMAND_GROUPS = {
         "run": ("blumfeld.cli.commands.run", "Run a command with a temporary broker."),
         "clone": ("blumfeld.cli.commands.clone", "Start a broker with another cluster's topics and records."),
         "console": ("blumfeld.cli.commands.console", "Serve the web console for a cluster."),
+        "registry": ("blumfeld.cli.commands.registry", "Serve a schema registry for a cluster."),
         "config": ("blumfeld.cli.commands.config", "Show broker properties and their effective values."),
         "format": ("blumfeld.cli.commands.format", "Format log directories before the first start."),
     },

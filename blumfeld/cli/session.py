@@ -110,7 +110,7 @@ bootstrap_option = click.option(
 )
 
 
-def _client_properties(path: str, context: click.Context | None) -> dict[str, str]:
+def client_properties(path: str, context: click.Context | None = None) -> dict[str, str]:
     """Read a client file once per command, because it may be a pipe."""
     context = context or click.get_current_context(silent=True)
     files: dict[str, dict[str, str]] = {} if context is None else context.meta.setdefault(_CLIENT_FILES, {})
@@ -123,12 +123,12 @@ def read_bootstrap_servers(path: str | None, context: click.Context | None = Non
     """Return `bootstrap.servers` of a `--command-config` file, if it is set. Raises ValueError."""
     if path is None:
         return None
-    return bootstrap_servers_in(_client_properties(path, context), path)
+    return bootstrap_servers_in(client_properties(path, context), path)
 
 
 def read_client_security(path: str | None) -> ClientSecurity:
     """Return the TLS and SASL settings of a `--command-config` file or a token. Raises ValueError."""
-    return build_client_security({} if path is None else _client_properties(path, None), path)
+    return build_client_security({} if path is None else client_properties(path), path)
 
 
 def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:

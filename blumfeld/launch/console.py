@@ -51,13 +51,16 @@ def is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
-def open_socket(host: str, port: int | None) -> socket.socket:
-    """Return a listening socket. If `port` is None, use `PORT`, or a free port if that is taken. Raises StartError."""
+def open_socket(host: str, port: int | None, *, name: str = "console", default_port: int = PORT) -> socket.socket:
+    """Return a listening socket for the server called `name`. Raises StartError.
+
+    If `port` is None, use `default_port`, or a free port if that is taken.
+    """
     try:
         family = socket.getaddrinfo(host, port or 0, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0][0]
     except OSError as error:
-        raise StartError(f"Cannot start the console on {host}: {error.strerror or error}") from error
-    for candidate in (PORT, 0) if port is None else (port,):
+        raise StartError(f"Cannot start the {name} on {host}: {error.strerror or error}") from error
+    for candidate in (default_port, 0) if port is None else (port,):
         opened = socket.socket(family, socket.SOCK_STREAM)
         system.allow_rebinding(opened)
         try:
@@ -66,8 +69,9 @@ def open_socket(host: str, port: int | None) -> socket.socket:
         except OSError as error:
             opened.close()
             if port is not None or candidate == 0:
-                reason = explain_bind_error(host, candidate, error).replace("`listeners`", "--host")
-                raise StartError(f"Cannot start the console: {reason}") from error
+                reason = explain_bind_error(host, candidate, error).replace(" or `listeners`", "")
+                reason = reason.replace("`listeners`", "--host")
+                raise StartError(f"Cannot start the {name}: {reason}") from error
         else:
             return opened
     raise AssertionError("unreachable: the last iteration returns or raises")

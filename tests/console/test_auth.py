@@ -9,13 +9,13 @@ import pytest
 from httpx import AsyncClient
 
 from blumfeld.console import auth as door_module
-from blumfeld.web import server
 from blumfeld.console.auth import SESSION_S, Authenticator, TooManyAttempts
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.entropy import SystemEntropy
 from blumfeld.env.environment import Env
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.env.net import RealNetwork
+from blumfeld.web import server
 from tests.console.surfer import site_of
 
 HOST = "127.0.0.1:9080"

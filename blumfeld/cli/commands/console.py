@@ -11,6 +11,7 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.broker_options import Integer
+from blumfeld.cli.server_files import read_password, read_ready_files
 from blumfeld.cli.session import (
     UNKNOWN_TOPIC_TIMEOUT_S,
     bootstrap_option,
@@ -19,11 +20,10 @@ from blumfeld.cli.session import (
     read_client_security,
 )
 from blumfeld.client.cluster import ClusterClient, parse_servers
+from blumfeld.env.platform import system
 from blumfeld.launch.console import HOST, PASSWORD, is_loopback, open_socket, url_of
 from blumfeld.launch.healthcheck import READY_FILE
-from blumfeld.launch.text_files import read_text_file
 from blumfeld.node.errors import StartError
-from blumfeld.node.ready_file import Ready
 
 if TYPE_CHECKING:
     from blumfeld.security.client_security import ClientSecurity
@@ -111,8 +111,8 @@ def command(
             or read_bootstrap_servers(command_config)
         )
         if password_file is not None:
-            password = _read_password(password_file)
-        nodes = [] if has_explicit_servers else _read_ready_files(ready_files)
+            password = read_password(password_file)
+        nodes = [] if has_explicit_servers else read_ready_files(ready_files)
         if command_config is None:
             command_config = next((node.clients["java"] for node in nodes if "java" in node.clients), None)
         bootstrap_servers = ",".join(node.bootstrap_servers for node in nodes if node.brokers) or servers or bootstrap
@@ -129,14 +129,6 @@ def command(
         raise click.ClickException(str(error)) from error
 
 
-def _read_password(file: str) -> str:
-    """Return the password in the first line of `file`. Raises StartError if the line is empty."""
-    password = read_text_file(file).partition("\n")[0]
-    if not password:
-        raise StartError(f"The first line of the password file {file} is empty.")
-    return password
-
-
 def _check_password_required(host: str, password: str, *, has_credentials: bool, no_password: bool) -> None:
     """Raise StartError if a password is required but missing. Console users act with the console's credentials."""
     if password:
@@ -151,20 +143,9 @@ def _check_password_required(host: str, password: str, *, has_credentials: bool,
         )
 
 
-def _read_ready_files(files: Sequence[str]) -> list[Ready]:
-    """Read the ready files and skip those of nodes that are not running. Raises ValueError."""
-    found = []
-    for file in files:
-        try:
-            found.append(Ready.read(file))
-        except (OSError, ValueError, KeyError, TypeError) as error:
-            raise ValueError(f"Cannot read the ready file {file}: {error}") from error
-    return [ready for ready in found if ready is not None]
-
-
 def _control_ports(files: Sequence[str]) -> Mapping[int, str]:
     """Return the current control port URL of each node, read from the ready files."""
-    return {int(node): url for ready in _read_ready_files(files) for node, url in ready.control.items()}
+    return {int(node): url for ready in read_ready_files(files) for node, url in ready.control.items()}
 
 
 def _run(
@@ -213,8 +194,4 @@ def _run(
         console = Console(connect, authenticator, is_read_only=read_only, controls=controls, schemas=Schemas(schemas))
         await serve(console, server_socket, stopping)
 
-    try:
-        from uvloop import run
-    except ImportError:
-        from asyncio import run
-    run(main())
+    system.run_server(main())

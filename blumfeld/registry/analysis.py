@@ -1,0 +1,184 @@
+"""The work on schemas that is too slow for the event loop: parsing, matching and compatibility checks.
+
+Queries and decisions are synchronous, so each sees one consistent state. When one needs a job whose result is not known
+yet, `Results.get` raises `Pending`. The caller runs the job in a thread and calls the function again.
+
+Invariant: a job holds all of its input and never reads the state, so its result stays valid when the state changes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final, Generic, NamedTuple, TypeVar
+
+from blumfeld.registry.errors import Code, RegistryError
+from blumfeld.schemas.limits import MAX_MESSAGES
+from blumfeld.schemas.parsing import InvalidSchemaError, MissingDependencyError, Schema, parse
+
+T = TypeVar("T")
+
+MAX_CACHED_DIGESTS: Final = 20_000
+
+
+class Source(NamedTuple):
+    """A schema's text with the (name, text) of all its references, dependencies first."""
+
+    schema_type: str
+    text: str
+    references: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def size(self) -> int:
+        """The total number of characters."""
+        return len(self.text) + sum(len(text) for _, text in self.references)
+
+
+_NO_SOURCE: Final = Source("", "")
+
+
+class Parser:
+    """The parser of one job.
+
+    Args:
+        digests: A cache of the digests of canonical texts, which all jobs share.
+        is_abandoned: Returns whether the request has ended. The job then stops before its next schema.
+    """
+
+    def __init__(self, digests: dict[bytes, bytes | None], is_abandoned: Callable[[], bool] = bool) -> None:
+        self._digests = digests
+        self._is_abandoned = is_abandoned
+
+    def parse(self, source: Source, *, normalize: bool = False) -> Schema:
+        """Parse a schema. Raises InvalidSchemaError, or RegistryError if the registry cannot do the work."""
+        if self._is_abandoned():
+            raise RegistryError(Code.TIMEOUT, "The request ended before its schemas were parsed.")
+        try:
+            return parse(source.schema_type, source.text, dict(source.references), normalize=normalize)
+        except MissingDependencyError as error:
+            raise RegistryError(Code.INVALID_SCHEMA, f"The registry cannot parse this format. {error}") from None
+
+    def canonical_digest(self, source: Source, *, normalize: bool) -> bytes | None:
+        """Return the digest of a schema's canonical text, or None if the schema is invalid."""
+        key = _digest(repr((source, normalize)))
+        try:
+            return self._digests[key]
+        except KeyError:
+            pass
+        try:
+            digest = _digest(self.parse(source, normalize=normalize).text)
+        except InvalidSchemaError:
+            digest = None
+        if len(self._digests) >= MAX_CACHED_DIGESTS:
+            self._digests.clear()
+        self._digests[key] = digest
+        return digest
+
+
+def _digest(text: str) -> bytes:
+    return hashlib.sha256(text.encode(errors="surrogatepass")).digest()
+
+
+@dataclass(frozen=True)
+class Job(ABC, Generic[T]):
+    """A computation on a submitted schema, on numbered stored schemas, or on both."""
+
+    source: Source = _NO_SOURCE
+    stored: tuple[tuple[int, Source], ...] = ()
+
+    @property
+    def size(self) -> int:
+        """The number of characters to parse."""
+        return self.source.size + sum(source.size for _, source in self.stored)
+
+    @abstractmethod
+    def run(self, parser: Parser) -> T:
+        """Compute the result. Raises InvalidSchemaError if `source` is invalid."""
+
+
+@dataclass(frozen=True)
+class Canonicalize(Job[str]):
+    """The job that validates a schema and returns its canonical text."""
+
+    normalize: bool = False
+
+    def run(self, parser: Parser) -> str:
+        return parser.parse(self.source, normalize=self.normalize).text
+
+
+@dataclass(frozen=True)
+class Serialize(Job[dict[int, str]]):
+    """The job that returns the base64 descriptor of each stored Protobuf schema."""
+
+    def run(self, parser: Parser) -> dict[int, str]:
+        return {number: parser.parse(source).render("serialized") for number, source in self.stored}
+
+
+@dataclass(frozen=True)
+class Match(Job[list[int]]):
+    """The job that finds the stored versions whose canonical text is `source.text`.
+
+    A stored text is not always canonical: another registry may have written it, or `normalize` may have been off.
+    """
+
+    normalize: bool = False
+
+    def run(self, parser: Parser) -> list[int]:
+        wanted = _digest(self.source.text)
+        return [n for n, source in self.stored if parser.canonical_digest(source, normalize=self.normalize) == wanted]
+
+
+@dataclass(frozen=True)
+class Compare(Job[list[str]]):
+    """The job that returns the incompatibilities with the newest stored version that has any."""
+
+    level: str = "BACKWARD"
+
+    def run(self, parser: Parser) -> list[str]:
+        new = parser.parse(self.source)
+        for number, source in reversed(self.stored):
+            try:
+                old = parser.parse(source)
+            except InvalidSchemaError as error:
+                return [f"Version {number} cannot be compared because it is invalid: {error}"]
+            messages = []
+            if not self.level.startswith("FORWARD"):
+                messages += [f"The new schema cannot read version {number}: {m}" for m in new.incompatibilities(old)]
+            if not self.level.startswith("BACKWARD"):
+                messages += [f"Version {number} cannot read the new schema: {m}" for m in old.incompatibilities(new)]
+            if messages:
+                return messages[:MAX_MESSAGES]
+        return []
+
+
+class Pending(Exception):
+    """A query or decision needs the result of a job that has not run."""
+
+    def __init__(self, job: Job[Any]) -> None:
+        super().__init__()
+        self.job = job
+
+
+class Results:
+    """The results of the jobs of one request."""
+
+    def __init__(self) -> None:
+        self._results: dict[Job[Any], Any] = {}
+
+    def get(self, job: Job[T]) -> T:
+        """Return a job's result. Raises Pending if it has not run, and InvalidSchemaError if it failed."""
+        if job not in self._results:
+            raise Pending(job)
+        result: T | InvalidSchemaError = self._results[job]
+        if isinstance(result, InvalidSchemaError):
+            raise result
+        return result
+
+    def compute(self, job: Job[Any], parser: Parser) -> None:
+        """Run a job and keep its result."""
+        try:
+            self._results[job] = job.run(parser)
+        except InvalidSchemaError as error:
+            self._results[job] = error

@@ -1,0 +1,200 @@
+"""The operations that change the registry. Each returns the records to append and does not change the state.
+
+They do no I/O, and raise RegistryError, InvalidSchemaError or `analysis.Pending`.
+
+Invariants:
+- A new ID exceeds every ID that its context has used. A decision that removes a schema also stores the highest ID.
+- A version that a live version references is not deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from blumfeld.registry import queries, records
+from blumfeld.registry.errors import Code, RegistryError
+from blumfeld.registry.model import LATEST, MAX_INT, Content, Version
+from blumfeld.registry.records import Key, Record
+from blumfeld.registry.references import require_live
+from blumfeld.registry.subjects import DEFAULT_CONTEXT, check_name, context_of
+
+if TYPE_CHECKING:
+    from blumfeld.registry.analysis import Results
+    from blumfeld.registry.state import State
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Decision(Generic[T]):
+    """The records to append atomically, and the result that holds once they are committed."""
+
+    records: Sequence[Record]
+    result: T
+
+
+def register(
+    state: State,
+    results: Results,
+    candidate: queries.Candidate,
+    schema_id: int | None = None,
+    number: int | None = None,
+) -> Decision[Version]:
+    """Register a schema, or return its live version. `schema_id` and `number` are the requested ID and version."""
+    subject, context = candidate.subject, context_of(candidate.subject)
+    check_name(subject)
+    content, matches = queries.identify(state, results, candidate)
+    for match in reversed(matches):
+        if not match.deleted and schema_id in (None, match.id) and number in (None, match.version):
+            return Decision((), match)
+    _require_writable(state, subject)
+    require_live(state, subject, content)
+    next_number = max(state.subjects.get(subject, ()), default=0) + 1
+    if state.mode(subject) == "IMPORT":
+        new = _imported_version(state, candidate, content, schema_id, number or next_number)
+    else:
+        if schema_id is not None:
+            raise _not_permitted(f"Subject '{subject}' is not in IMPORT mode, so the request must not set an ID.")
+        if number not in (None, next_number):
+            raise RegistryError(Code.INVALID_SCHEMA, f"The next version of '{subject}' is {next_number}, not {number}.")
+        _require_compatible(state, results, subject, content)
+        same = matches[-1] if matches else state.by_content.first((context, content))
+        if same is None:
+            new = Version(subject, next_number, state.highest_ids.get(context, 0) + 1, content.guid(), content)
+        else:
+            new = Version(subject, next_number, same.id, same.guid, same.content)
+    if max(new.id, new.version) > MAX_INT:
+        raise _not_permitted(f"IDs or versions have reached the limit of {MAX_INT}. Use another context.")
+    return Decision(_registration_records(state, new, matches), new)
+
+
+def _imported_version(
+    state: State, candidate: queries.Candidate, content: Content, schema_id: int | None, number: int
+) -> Version:
+    subject = candidate.subject
+    if schema_id is None:
+        raise _not_permitted(f"Subject '{subject}' is in IMPORT mode, so the request must set an ID.")
+    owner = state.by_id.first((context_of(subject), schema_id))
+    if owner is not None and owner.content not in (content, candidate.content):
+        raise _not_permitted(f"ID {schema_id} belongs to another schema. Import into an empty context instead.")
+    existing = state.subjects.get(subject, {}).get(number)
+    if existing is not None and existing.id != schema_id:
+        raise _not_permitted(f"Version {number} of '{subject}' has another schema. Delete it permanently first.")
+    if owner is not None:
+        return Version(subject, number, schema_id, owner.guid, owner.content)
+    return Version(subject, number, schema_id, content.guid(), content)
+
+
+def _require_compatible(state: State, results: Results, subject: str, content: Content) -> None:
+    if messages := queries.incompatibilities(state, results, subject, content, state.versions(subject)):
+        level = state.config(subject)["compatibilityLevel"]
+        raise RegistryError(
+            Code.INCOMPATIBLE_SCHEMA,
+            f"The schema is incompatible with an earlier schema of subject '{subject}', whose compatibility level is"
+            f" {level}. {' '.join(messages)}",
+        )
+
+
+def _registration_records(state: State, new: Version, matches: Sequence[Version]) -> list[Record]:
+    """Return the record of a new version, and tombstones for the soft-deleted versions that it replaces."""
+    context = context_of(new.subject)
+    appended = [] if context in (DEFAULT_CONTEXT, *state.contexts) else [records.context_record(context)]
+    appended.append(records.schema_record(new))
+    for old in matches:
+        is_replaced = old.deleted and old.id == new.id and old.version < new.version
+        if is_replaced and state.by_reference.first((old.subject, old.version)) is None:
+            appended += state.tombstones(records.key_of(old))
+    return appended
+
+
+def delete_version(state: State, subject: str, number: int, *, permanent: bool) -> Decision[int]:
+    """Soft-delete a version, or permanently delete a soft-deleted one, and return its number."""
+    found = queries.version(state, subject, number, deleted=permanent or number != LATEST)
+    _require_writable(state, subject)
+    name = f"Version {found.version} of subject '{subject}'"
+    if found.deleted and not permanent:
+        raise RegistryError(Code.VERSION_SOFT_DELETED, f"{name} is soft-deleted. Set permanent=true to remove it.")
+    if permanent and not found.deleted:
+        raise RegistryError(Code.VERSION_NOT_SOFT_DELETED, f"{name} must be soft-deleted before a permanent delete.")
+    _require_unreferenced(state, [found])
+    appended = _removal_records(state, [found]) if permanent else [records.schema_record(found._replace(deleted=True))]
+    return Decision(appended, found.version)
+
+
+def delete_subject(state: State, subject: str, *, permanent: bool) -> Decision[list[int]]:
+    """Soft-delete a subject, or permanently delete a soft-deleted one with its settings, and return its versions."""
+    stored, live = queries.versions(state, subject, deleted=True), state.versions(subject)
+    _require_writable(state, subject)
+    name = f"Subject '{subject}'"
+    if not live and not permanent:
+        raise RegistryError(Code.SUBJECT_SOFT_DELETED, f"{name} is soft-deleted. Set permanent=true to remove it.")
+    if live and permanent:
+        raise RegistryError(Code.SUBJECT_NOT_SOFT_DELETED, f"{name} must be soft-deleted before a permanent delete.")
+    _require_unreferenced(state, stored)
+    if not permanent:
+        record = records.subject_record(records.DELETE_SUBJECT, subject, {"version": stored[-1].version})
+        return Decision([record], [found.version for found in live])
+    appended = _removal_records(state, stored)
+    for keytype in (records.DELETE_SUBJECT, records.CONFIG, records.MODE):
+        appended += state.tombstones(Key(keytype, subject))
+    return Decision(appended, [found.version for found in stored])
+
+
+def _removal_records(state: State, versions: Sequence[Version]) -> list[Record]:
+    context = context_of(versions[0].subject)
+    tombstones = [record for found in versions for record in state.tombstones(records.key_of(found))]
+    return [records.highest_id_record(context, state.highest_ids[context]), *tombstones]
+
+
+def _require_unreferenced(state: State, versions: Sequence[Version]) -> None:
+    """Raise RegistryError if a live version outside `versions` references one of them."""
+    deleted_together = {records.key_of(found) for found in versions}
+    for found in versions:
+        for referrer in queries.referrers(state, found):
+            if records.key_of(referrer) not in deleted_together:
+                raise RegistryError(
+                    Code.REFERENCE_EXISTS,
+                    f"Version {found.version} of subject '{found.subject}' is referenced by version {referrer.version}"
+                    f" of subject '{referrer.subject}'. Delete that version first.",
+                )
+
+
+def update_config(state: State, scope: str, changes: Mapping[str, Any]) -> Decision[None]:
+    """Merge fields into the config of a subject, a context or the registry."""
+    check_name(scope, allow_scope=True)
+    _require_writable(state, scope)
+    config = {**state.configs.get(scope, {}), **changes}
+    return Decision([records.subject_record(records.CONFIG, scope, config)] if config else [], None)
+
+
+def delete_config(state: State, scope: str) -> Decision[dict[str, Any]]:
+    """Delete a config and return it."""
+    config = queries.own_config(state, scope)
+    _require_writable(state, scope)
+    return Decision(state.tombstones(Key(records.CONFIG, scope)), config)
+
+
+def set_mode(state: State, scope: str, mode: str, *, force: bool) -> Decision[None]:
+    """Set the mode of a subject, a context or the registry."""
+    check_name(scope, allow_scope=True)
+    is_starting_import = mode == "IMPORT" and state.mode(scope) != "IMPORT"
+    if is_starting_import and not force and any(map(state.versions, state.subjects_in(scope))):
+        raise _not_permitted("IMPORT mode requires that no schemas exist in its scope. Set force=true to override.")
+    return Decision([records.subject_record(records.MODE, scope, {"mode": mode})], None)
+
+
+def delete_mode(state: State, scope: str) -> Decision[str]:
+    """Delete a mode and return it."""
+    return Decision(state.tombstones(Key(records.MODE, scope)), queries.own_mode(state, scope))
+
+
+def _require_writable(state: State, scope: str) -> None:
+    if state.mode(scope).startswith("READONLY"):
+        name = f"Subject '{scope}'" if scope else "The registry"
+        raise _not_permitted(f"{name} is in read-only mode. Set the mode to READWRITE to change it.")
+
+
+def _not_permitted(message: str) -> RegistryError:
+    return RegistryError(Code.OPERATION_NOT_PERMITTED, message)

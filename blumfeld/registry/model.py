@@ -1,0 +1,141 @@
+"""The immutable values of the registry, and their JSON form in requests, responses and records."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+from uuid import UUID
+
+LATEST: Final = -1
+MAX_INT: Final = 2**31 - 1
+"""The highest ID and version. Records carry the ID in four bytes."""
+COMPATIBILITY_LEVELS: Final = (
+    "NONE",
+    "BACKWARD",
+    "BACKWARD_TRANSITIVE",
+    "FORWARD",
+    "FORWARD_TRANSITIVE",
+    "FULL",
+    "FULL_TRANSITIVE",
+)
+MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
+
+
+class Reference(NamedTuple):
+    """A reference to a version of another subject. `name` is an Avro full name, an import path or a `$ref`."""
+
+    name: str
+    subject: str
+    version: int
+
+
+class Content(NamedTuple):
+    """The fields that identify a schema. `metadata` and `rule_set` are JSON texts with sorted keys, or empty."""
+
+    schema_type: str
+    text: str
+    references: tuple[Reference, ...] = ()
+    metadata: str = ""
+    rule_set: str = ""
+
+    @classmethod
+    def from_json(cls, body: Mapping[str, Any]) -> Content:
+        """Read the schema fields of a request or a record. Raises ValueError if one has the wrong type."""
+        text = field_of(body, "schema", str)
+        if text is None:
+            raise ValueError('the field "schema" is missing')
+        references = tuple(map(_reference, field_of(body, "references", list) or ()))
+        metadata = field_of(body, "metadata", dict) or {}
+        field_of(metadata, "properties", dict)
+        schema_type = field_of(body, "schemaType", str) or "AVRO"
+        return cls(schema_type, text, references, _sorted_json(metadata), _sorted_json(field_of(body, "ruleSet", dict)))
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the schema fields of a response or a record."""
+        body: dict[str, Any] = {"schemaType": self.schema_type}
+        if self.references:
+            body["references"] = [reference._asdict() for reference in self.references]
+        if self.metadata:
+            body["metadata"] = json.loads(self.metadata)
+        if self.rule_set:
+            body["ruleSet"] = json.loads(self.rule_set)
+        body["schema"] = self.text
+        return body
+
+    @property
+    def properties(self) -> Mapping[str, Any]:
+        """The `properties` of the metadata."""
+        return json.loads(self.metadata).get("properties", {}) if self.metadata else {}
+
+    def guid(self) -> str:
+        """Compute the GUID, which is an MD5 digest of the text, the references, the metadata and the rule set."""
+        parts = [_utf8(self.text)]
+        for name, subject, version in self.references:
+            parts += [_utf8(name), _utf8(subject), version.to_bytes(4, "big", signed=True)]
+        if self.metadata:
+            metadata = json.loads(self.metadata)
+            parts += [_utf8(text) for key in ("tags", "properties", "sensitive") for text in _texts(metadata.get(key))]
+        parts.append(_utf8(self.rule_set))
+        return str(UUID(bytes=hashlib.md5(b"".join(parts), usedforsecurity=False).digest()))
+
+
+class Version(NamedTuple):
+    """One version of a subject."""
+
+    subject: str
+    version: int
+    id: int
+    guid: str
+    content: Content
+    deleted: bool = False
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the version as the REST API shows it."""
+        entry = {"subject": self.subject, "version": self.version, "id": self.id, "guid": self.guid}
+        return entry | self.content.to_json() | ({"deleted": True} if self.deleted else {})
+
+
+_JSON_TYPES: Final = {str: "a string", int: "an integer", bool: "a boolean", list: "an array", dict: "an object"}
+
+
+def field_of(body: Mapping[str, Any], name: str, expected: type) -> Any:
+    """Return a field of a JSON object, or None if it is null or missing. Raises ValueError for another type."""
+    value = body.get(name)
+    if value is not None and type(value) is not expected:
+        raise ValueError(f'the field "{name}" must be {_JSON_TYPES[expected]}')
+    if isinstance(value, int) and abs(value) > MAX_INT:
+        raise ValueError(f'the field "{name}" must not exceed {MAX_INT}')
+    return value
+
+
+def _reference(item: object) -> Reference:
+    if isinstance(item, dict):
+        fields = field_of(item, "name", str), field_of(item, "subject", str), field_of(item, "version", int)
+        if None not in fields:
+            return Reference(*fields)
+    raise ValueError("each reference needs a name, a subject and a version")
+
+
+def _sorted_json(value: Mapping[str, Any] | None) -> str:
+    """Serialize an object without its empty fields, which clients send in different ways."""
+    present = {name: item for name, item in (value or {}).items() if item not in (None, [], {})}
+    return json.dumps(present, sort_keys=True, separators=(",", ":"), allow_nan=False) if present else ""
+
+
+def _texts(value: object) -> Iterator[str]:
+    """Yield the keys and scalars of a JSON value in order."""
+    if isinstance(value, dict):
+        for name, item in value.items():
+            yield name
+            yield from _texts(item)
+    elif isinstance(value, list):
+        for item in value:
+            yield from _texts(item)
+    elif value is not None:
+        yield str(value)
+
+
+def _utf8(text: str) -> bytes:
+    return text.encode(errors="replace")

@@ -1,0 +1,196 @@
+"""The read-only operations. They do no I/O, and raise RegistryError, InvalidSchemaError or `analysis.Pending`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from blumfeld.registry.analysis import Canonicalize, Compare, Match, Results, Serialize, Source
+from blumfeld.registry.errors import Code, RegistryError
+from blumfeld.registry.model import LATEST, Content, Version
+from blumfeld.registry.references import pin, require_live, resolve
+from blumfeld.registry.subjects import DEFAULT_CONTEXT, GLOBAL, context_of, has_prefix, qualify, split
+from blumfeld.schemas.errors import InvalidSchemaError
+
+if TYPE_CHECKING:
+    from blumfeld.registry.state import State
+
+
+class Candidate(NamedTuple):
+    """A schema that a client submits for a subject. `normalize` is the query parameter."""
+
+    subject: str
+    content: Content
+    normalize: bool = False
+
+
+def subjects(state: State, prefix: str, *, deleted: bool = False) -> list[str]:
+    """Return the sorted subjects that match a prefix. `deleted` includes the soft-deleted ones."""
+    return sorted(
+        subject
+        for subject, versions in state.subjects.items()
+        if has_prefix(subject, prefix) and (deleted or not all(version.deleted for version in versions.values()))
+    )
+
+
+def contexts(state: State) -> list[str]:
+    """Return the sorted names of all contexts."""
+    return sorted({DEFAULT_CONTEXT, *state.contexts, *map(context_of, state.subjects)})
+
+
+def versions(state: State, subject: str, *, deleted: bool = False) -> list[Version]:
+    """Return the versions of a subject that must exist."""
+    found = state.versions(subject, deleted=deleted)
+    if not found:
+        raise RegistryError(Code.SUBJECT_NOT_FOUND, f"Subject '{subject}' not found.")
+    return found
+
+
+def version(state: State, subject: str, number: int, *, deleted: bool = False) -> Version:
+    """Return one version of a subject. `number` may be LATEST."""
+    found = state.subjects.get(subject, {}).get(number)
+    if found is not None and (deleted or not found.deleted):
+        return found
+    existing = versions(state, subject, deleted=deleted)
+    if number != LATEST:
+        raise RegistryError(Code.VERSION_NOT_FOUND, f"Version {number} of subject '{subject}' not found.")
+    return existing[-1]
+
+
+def by_id(state: State, schema_id: int, hint: str) -> Version:
+    """Return a version with this ID in the context of the subject `hint`.
+
+    If the default context lacks the ID, an unqualified hint also matches a subject of that name in another context.
+    """
+    context, name = split(hint)
+    found = state.by_id.first((context, schema_id))
+    if found is not None:
+        return found
+    if name and context == DEFAULT_CONTEXT:
+        for other in sorted(state.highest_ids):
+            for user in state.by_id.get((other, schema_id)):
+                if user.subject == qualify(name, other):
+                    return user
+    raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {schema_id} not found.")
+
+
+def users_of_id(state: State, schema_id: int, hint: str, *, deleted: bool) -> list[Version]:
+    """Return all versions with this ID, sorted by subject and version."""
+    context = context_of(by_id(state, schema_id, hint).subject)
+    return sorted(user for user in state.by_id.get((context, schema_id)) if deleted or not user.deleted)
+
+
+def by_guid(state: State, guid: str) -> Version:
+    """Return a version with this GUID in any context."""
+    found = state.by_guid.first(guid.lower())
+    if found is None:
+        raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {guid} not found.")
+    return found
+
+
+def by_metadata(state: State, subject: str, properties: Mapping[str, str], *, deleted: bool) -> Version:
+    """Return the latest version whose metadata has all of these properties."""
+    for found in reversed(versions(state, subject, deleted=deleted)):
+        if properties.items() <= found.content.properties.items():
+            return found
+    raise RegistryError(Code.SCHEMA_NOT_FOUND, f"No version of subject '{subject}' has these metadata properties.")
+
+
+def referrers(state: State, target: Version) -> list[Version]:
+    """Return the live versions that reference a version."""
+    return [found for found in state.by_reference.get((target.subject, target.version)) if not found.deleted]
+
+
+def formatted(state: State, results: Results, found: Sequence[Version], format_name: str) -> Sequence[Version]:
+    """Return versions with their texts in the requested format. Only Protobuf has a second format."""
+    if format_name.lower() != "serialized":
+        return found
+    sources = tuple(
+        (index, resolve(state, item.subject, item.content))
+        for index, item in enumerate(found)
+        if item.content.schema_type == "PROTOBUF"
+    )
+    texts = results.get(Serialize(stored=sources)) if sources else {}
+    return [
+        item._replace(content=item.content._replace(text=texts.get(index, item.content.text)))
+        for index, item in enumerate(found)
+    ]
+
+
+def look_up(state: State, results: Results, candidate: Candidate, *, deleted: bool) -> Version:
+    """Return the version under which a schema is registered in a subject."""
+    versions(state, candidate.subject, deleted=deleted)
+    found = [match for match in identify(state, results, candidate)[1] if deleted or not match.deleted]
+    if not found:
+        raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema not found in subject '{candidate.subject}'.")
+    return max(found, key=lambda match: (not match.deleted, match.version))
+
+
+def identify(state: State, results: Results, candidate: Candidate) -> tuple[Content, list[Version]]:
+    """Return a candidate's canonical content, and the versions of its subject, soft-deleted or not, that equal it."""
+    subject = candidate.subject
+    content = pin(state, subject, candidate.content)
+    stored = state.versions(subject, deleted=True)
+    # Only the text can differ between equal schemas.
+    similar = [found for found in stored if found.content._replace(text=content.text) == content]
+    matches = [found for found in similar if found.content.text == content.text]
+    if any(not found.deleted for found in matches):
+        return content, matches
+    source = resolve(state, subject, content)
+    normalize = candidate.normalize or state.config(subject).get("normalize") is True
+    text = results.get(Canonicalize(source, normalize=normalize))
+    matches = [found for found in similar if found.content.text in (text, content.text)]
+    if similar and all(found.deleted for found in matches):
+        sources = tuple((found.version, source._replace(text=found.content.text)) for found in similar)
+        numbers = results.get(Match(source._replace(text=text), sources, normalize))
+        matches = [state.subjects[subject][number] for number in numbers]
+    return content._replace(text=text), matches
+
+
+def check_compatibility(state: State, results: Results, candidate: Candidate, number: int | None) -> list[str]:
+    """Return a schema's incompatibilities with one version or, if `number` is None, those that registering finds."""
+    subject = candidate.subject
+    earlier = state.versions(subject)
+    if earlier and number is not None:
+        earlier = [version(state, subject, number)]
+    try:
+        content, matches = identify(state, results, candidate)
+        if number is None and any(not found.deleted for found in matches):
+            return []
+        require_live(state, subject, content)
+        return incompatibilities(state, results, subject, content, earlier)
+    except InvalidSchemaError as error:
+        return [f"Invalid schema: {error}"]
+
+
+def incompatibilities(
+    state: State, results: Results, subject: str, content: Content, earlier: Sequence[Version]
+) -> list[str]:
+    """Return the violations of a subject's compatibility level by a new schema, given its earlier versions."""
+    config = state.config(subject)
+    level = config["compatibilityLevel"]
+    if group := config.get("compatibilityGroup"):
+        earlier = [found for found in earlier if found.content.properties.get(group) == content.properties.get(group)]
+    if level == "NONE" or not earlier:
+        return []
+    stored: list[tuple[int, Source]] = [
+        (found.version, resolve(state, subject, found.content))
+        for found in (earlier if level.endswith("_TRANSITIVE") else earlier[-1:])
+    ]
+    return results.get(Compare(resolve(state, subject, content), tuple(stored), level))
+
+
+def own_config(state: State, scope: str) -> dict[str, Any]:
+    """Return the config that is set on a subject or context itself, or the registry's effective config."""
+    if scope == GLOBAL:
+        return state.config(scope)
+    if scope not in state.configs:
+        raise RegistryError(Code.CONFIG_NOT_FOUND, f"Subject '{scope}' has no config of its own.")
+    return state.configs[scope]
+
+
+def own_mode(state: State, scope: str) -> str:
+    """Return the mode that is set on a subject or context itself, or the registry's effective mode."""
+    if scope != GLOBAL and scope not in state.modes:
+        raise RegistryError(Code.MODE_NOT_FOUND, f"Subject '{scope}' has no mode of its own.")
+    return state.modes.get(scope, "READWRITE")

@@ -1,0 +1,139 @@
+"""Run queries and decisions against the store, and their parsing jobs in threads.
+
+Invariants:
+- A change is acknowledged only after it is committed to the topic and applied.
+- An error such as "not found" is based on a state that was current when the request arrived. A successful read may use
+  an older state while the cluster is unavailable, so that serializers keep working.
+- No lock that other subjects need is held while a schema is parsed. Large jobs have their own thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+from weakref import WeakValueDictionary
+
+from blumfeld.client.errors import ClientError, LinkError
+from blumfeld.concurrency.executor import ThreadPool
+from blumfeld.protocol.errors import ProtocolError
+from blumfeld.registry.analysis import Job, Parser, Pending, Results
+from blumfeld.registry.errors import Code, RegistryError
+from blumfeld.schemas.errors import InvalidSchemaError
+
+if TYPE_CHECKING:
+    from blumfeld.env.environment import Env
+    from blumfeld.registry.decisions import Decision
+    from blumfeld.registry.state import State
+    from blumfeld.registry.store import Store
+
+T = TypeVar("T")
+
+REQUEST_TIMEOUT_S: Final = 30.0
+CATCH_UP_WAIT_S: Final = 3.0
+"""How long a read waits for the cluster before it tries the state in memory."""
+CACHED_WAIT_S: Final = 0.25
+"""The same for a lookup by ID or GUID, whose result only a permanent delete can change."""
+CACHED_MAX_AGE_S: Final = 1.0
+"""How long after the last read of the topic a lookup by ID or GUID does not contact the cluster."""
+LARGE_JOB_CHARS: Final = 64 << 10
+_STORE_ERRORS: Final = (ClientError, LinkError, ProtocolError)
+
+
+class Registry:
+    """One registry instance. Its methods raise only RegistryError."""
+
+    def __init__(self, env: Env, store: Store) -> None:
+        self._clock = env.clock
+        self._store = store
+        self._small_jobs = ThreadPool(env.threads, "schemas", 2)
+        self._large_jobs = ThreadPool(env.threads, "large-schemas")
+        self._digests: dict[bytes, bytes | None] = {}
+        self._append_lock = asyncio.Lock()
+        self._subject_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    async def close(self) -> None:
+        """Close the store and stop the threads."""
+        await self._store.close()
+        await self._small_jobs.close()
+        await self._large_jobs.close()
+
+    def peek(self, query: Callable[[State, Results], T]) -> T:
+        """Run a query that needs no job on the state in memory."""
+        return query(self._store.state, Results())
+
+    async def read(self, query: Callable[[State, Results], T], *, cached: bool = False) -> T:
+        """Run a query on the current state. With `cached`, a successful result may be `CACHED_MAX_AGE_S` old."""
+        async with self._request():
+            return await self._read(query, Results(), cached=cached)
+
+    async def write(self, subject: str, decide: Callable[[State, Results], Decision[T]]) -> T:
+        """Make a decision about a subject, append its records and return its result."""
+        results = Results()
+        async with self._request():
+            decision = await self._read(decide, results)
+            if not decision.records:
+                return decision.result
+            # Changes of one subject take turns, because each invalidates the compatibility checks of the others.
+            async with self._subject_locks.setdefault(subject, asyncio.Lock()):
+                while True:
+                    try:
+                        async with self._append_lock:
+                            decision = decide(self._store.state, results)
+                            if not decision.records or await self._store.append(decision.records):
+                                return decision.result
+                    except Pending as pending:
+                        await self._compute(pending.job, results)
+
+    @asynccontextmanager
+    async def _request(self) -> AsyncIterator[None]:
+        """Limit a request's duration and convert its exceptions."""
+        try:
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
+                yield
+        except InvalidSchemaError as error:
+            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {error}") from None
+        except _STORE_ERRORS as error:
+            raise RegistryError(Code.STORE_ERROR, f"Cannot use topic {self._store.topic}: {error}") from error
+        except TimeoutError:
+            raise RegistryError(
+                Code.TIMEOUT,
+                f"The request timed out after {REQUEST_TIMEOUT_S:.0f} s, and a change may still be applied. Check that"
+                f" topic {self._store.topic} has enough in-sync replicas, and retry.",
+            ) from None
+
+    async def _read(self, query: Callable[[State, Results], T], results: Results, *, cached: bool = False) -> T:
+        is_current = False
+        if not cached or self._clock.monotonic() - self._store.caught_up_at > CACHED_MAX_AGE_S:
+            is_current = await self._try_catch_up(CACHED_WAIT_S if cached else CATCH_UP_WAIT_S)
+        try:
+            return await self._evaluate(query, results)
+        except (RegistryError, InvalidSchemaError):
+            if is_current:
+                raise
+        await self._store.catch_up()
+        return await self._evaluate(query, results)
+
+    async def _try_catch_up(self, timeout_s: float) -> bool:
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self._store.catch_up()
+        except (TimeoutError, *_STORE_ERRORS):
+            return False
+        return True
+
+    async def _evaluate(self, query: Callable[[State, Results], T], results: Results) -> T:
+        while True:
+            try:
+                return query(self._store.state, results)
+            except Pending as pending:
+                await self._compute(pending.job, results)
+
+    async def _compute(self, job: Job[Any], results: Results) -> None:
+        pool = self._large_jobs if job.size > LARGE_JOB_CHARS else self._small_jobs
+        is_abandoned = False
+        try:
+            await pool.do(results.compute, job, Parser(self._digests, lambda: is_abandoned))
+        finally:
+            is_abandoned = True

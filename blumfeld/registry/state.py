@@ -1,0 +1,191 @@
+"""The registry's state, which results from applying the records of `_schemas` in order.
+
+Invariants:
+- Only `apply` changes the state. The same code runs for live records and on replay.
+- Applying a record parses no schema. After compaction, a schema can precede the versions that it references.
+- The highest ID of a context never decreases.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping
+from typing import Any, Generic, TypeVar
+
+from blumfeld.registry import records
+from blumfeld.registry.model import Content, Version, field_of
+from blumfeld.registry.records import Key, Record
+from blumfeld.registry.subjects import GLOBAL, context_of, qualify, scopes_of, split
+
+K = TypeVar("K", bound=Hashable)
+
+
+class Index(Generic[K]):
+    """The versions that share a value, such as an ID. Soft-deleted versions are included."""
+
+    def __init__(self) -> None:
+        self._versions: dict[K, dict[tuple[str, int], Version]] = {}
+
+    def get(self, value: K) -> list[Version]:
+        """Return all versions with this value."""
+        return list(self._versions.get(value, {}).values())
+
+    def first(self, value: K) -> Version | None:
+        """Return one version with this value, if there is any."""
+        return next(iter(self._versions.get(value, {}).values()), None)
+
+    def add(self, value: K, version: Version) -> None:
+        """Add a version under a value."""
+        self._versions.setdefault(value, {})[version.subject, version.version] = version
+
+    def remove(self, value: K, version: Version) -> None:
+        """Remove a version from a value."""
+        versions = self._versions.get(value, {})
+        versions.pop((version.subject, version.version), None)
+        if not versions:
+            self._versions.pop(value, None)
+
+
+class State:
+    """The subjects, configs and modes of a registry.
+
+    Args:
+        default_level: The compatibility level that applies if no config sets one.
+        highest_ids: The highest ID of each context in an earlier state. Clients cache IDs, so the IDs stay used even
+            if the topic was deleted or rewound.
+    """
+
+    def __init__(self, default_level: str = "BACKWARD", highest_ids: Mapping[str, int] | None = None) -> None:
+        self.default_level = default_level
+        self.highest_ids = dict(highest_ids or {})
+        self.subjects: dict[str, dict[int, Version]] = {}
+        self.configs: dict[str, dict[str, Any]] = {}
+        self.modes: dict[str, str] = {}
+        self.contexts: set[str] = set()
+        self.by_id: Index[tuple[str, int]] = Index()
+        self.by_content: Index[tuple[str, Content]] = Index()
+        """Like `by_id`, this index is keyed by context first."""
+        self.by_guid: Index[str] = Index()
+        self.by_reference: Index[tuple[str, int]] = Index()
+        """The versions that reference a (subject, version)."""
+        self._key_bytes: dict[Key, tuple[bytes, ...]] = {}
+
+    def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
+        """Return a subject's versions in ascending order. `deleted` includes the soft-deleted ones."""
+        found = self.subjects.get(subject, {})
+        return [found[number] for number in sorted(found) if deleted or not found[number].deleted]
+
+    def config(self, subject: str) -> dict[str, Any]:
+        """Return a subject's effective config. Each field comes from the most specific scope that sets it."""
+        config: dict[str, Any] = {"compatibilityLevel": self.default_level}
+        for scope in reversed(scopes_of(subject)):
+            config |= self.configs.get(scope, {})
+        return config
+
+    def mode(self, subject: str) -> str:
+        """Return a subject's effective mode."""
+        if self.modes.get(GLOBAL) == "READONLY_OVERRIDE":
+            return "READONLY_OVERRIDE"
+        return next((self.modes[scope] for scope in scopes_of(subject) if scope in self.modes), "READWRITE")
+
+    def tombstones(self, key: Key) -> list[Record]:
+        """Return a tombstone for each spelling of a stored key. Other registries order a key's fields differently."""
+        return [Record(data, None) for data in self._key_bytes.get(key, ())]
+
+    def apply(self, record: Record) -> None:
+        """Apply one record, ignoring unknown key types. Raises ValueError, without any change, if it is malformed."""
+        key = Key.decode(record.key)
+        value = records.decode_object(record.value) if record.value else None  # Karapace's tombstones are empty
+        if value is None:
+            self._delete(key)
+        else:
+            self._put(key, value)
+        spellings = tuple(data for data in self._key_bytes.pop(key, ()) if data != record.key)
+        if value is not None:
+            spellings += (record.key,)
+        if spellings:
+            self._key_bytes[key] = spellings
+
+    def _put(self, key: Key, value: dict[str, Any]) -> None:
+        subject = key.subject
+        match key.keytype:
+            case records.SCHEMA:
+                self._add(_decode_version(key, value))
+            case records.CONFIG:
+                for name in ("compatibilityLevel", "compatibilityGroup", "alias"):
+                    field_of(value, name, str)
+                self.configs[subject] = {k: v for k, v in value.items() if v is not None and k not in _NOT_CONFIGS}
+            case records.MODE:
+                self.modes[subject] = field_of(value, "mode", str) or "READWRITE"
+            case records.DELETE_SUBJECT:
+                last = field_of(value, "version", int) or 0
+                for version in self.versions(subject):
+                    if version.version <= last:
+                        self._add(version._replace(deleted=True))
+            case records.CLEAR_SUBJECT:
+                for name in self.subjects_in(subject):
+                    for version in self.versions(name, deleted=True):
+                        if version.deleted:
+                            self._remove(name, version.version)
+            case records.CONTEXT:
+                self.contexts.add(subject)
+            case records.NOOP if split(subject)[1] == records.HIGHEST_ID_SUBJECT:
+                self._use_id(context_of(subject), field_of(value, "highestId", int) or 0)
+
+    def _delete(self, key: Key) -> None:
+        match key.keytype:
+            case records.SCHEMA:
+                self._remove(key.subject, key.version)
+            case records.CONFIG:
+                self.configs.pop(key.subject, None)
+            case records.MODE:
+                self.modes.pop(key.subject, None)
+            case records.CONTEXT:
+                self.contexts.discard(key.subject)
+
+    def subjects_in(self, scope: str) -> list[str]:
+        """Return the stored subjects that a subject name, a context or the default context covers."""
+        context, name = split(scope)
+        if name:
+            return [scope] if scope in self.subjects else []
+        return [subject for subject in self.subjects if context_of(subject) == context]
+
+    def _use_id(self, context: str, schema_id: int) -> None:
+        self.highest_ids[context] = max(self.highest_ids.get(context, 0), schema_id)
+
+    def _add(self, version: Version) -> None:
+        self._remove(version.subject, version.version)
+        self.subjects.setdefault(version.subject, {})[version.version] = version
+        self._use_id(context_of(version.subject), version.id)
+        for index, value in self._index_entries(version):
+            index.add(value, version)
+
+    def _remove(self, subject: str, number: int) -> None:
+        version = self.subjects.get(subject, {}).pop(number, None)
+        if version is None:
+            return
+        if not self.subjects[subject]:
+            del self.subjects[subject]
+        for index, value in self._index_entries(version):
+            index.remove(value, version)
+
+    def _index_entries(self, version: Version) -> list[tuple[Index[Any], Hashable]]:
+        context = context_of(version.subject)
+        return [
+            (self.by_id, (context, version.id)),
+            (self.by_content, (context, version.content)),
+            (self.by_guid, version.guid),
+            *((self.by_reference, (qualify(r.subject, context), r.version)) for r in version.content.references),
+        ]
+
+
+_NOT_CONFIGS = ("subject", "offset", "ts")
+"""The fields of a CONFIG value that describe the record itself."""
+
+
+def _decode_version(key: Key, value: Mapping[str, Any]) -> Version:
+    schema_id = field_of(value, "id", int)
+    if schema_id is None or not key.subject or key.version < 1:
+        raise ValueError("a schema needs a subject, a version and an ID")
+    content = Content.from_json(value)
+    guid = field_of(value, "guid", str) or content.guid()
+    return Version(key.subject, key.version, schema_id, guid, content, bool(value.get("deleted")))
