@@ -159,6 +159,7 @@ class ConsoleProcess:
             except OSError as error:
                 _log.warning("Cannot start the console: %s", error)
             else:
+                system.send_socket(self._child, self._socket)
                 if self._stopping.is_set():  # `stop` was called while the child was starting
                     self._request_exit()
                 code = self._child.wait()

@@ -121,7 +121,7 @@ def command(
             host, password or "", has_credentials=access.login is not None, no_password=no_password
         )
         parse_servers(bootstrap_servers, access)
-        server_socket = open_socket(host, port) if descriptor is None else socket.socket(fileno=descriptor)
+        server_socket = open_socket(host, port) if descriptor is None else system.receive_socket(descriptor)
         click.echo(f"blumfeld console  {url_of(server_socket)}\n  cluster  {bootstrap_servers}")
         files = [] if has_explicit_servers else ready_files
         _run(bootstrap_servers, access, server_socket, password or "", schemas, read_only, files, stop_with_stdin)
