@@ -5,7 +5,9 @@ records it.
 
 Invariants:
 - A client sees only outcomes that Apache Kafka can produce, and no acknowledged record is lost.
-- Requests from other nodes, `blumfeld.testing` and the console are never affected, and neither are writes with acks=0.
+- Requests from other nodes, `blumfeld.testing` and the console are never affected.
+- Writes with acks=0 are never affected, and neither are transactional writes. The client library hides their retries
+  from the application, and librdkafka 2.16 hangs in `abort_transaction` if a write fails during the abort.
 """
 
 from __future__ import annotations
@@ -152,7 +154,7 @@ def _subject(broker: Broker, request: Any) -> tuple[str, int | None] | None:
         return request.transactional_id[:MAX_NAME_LENGTH], None
     if request.KEY in (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT):
         return request.group_id[:MAX_NAME_LENGTH], None
-    if request.KEY is ApiKey.PRODUCE and request.acks == 0:
+    if request.KEY is ApiKey.PRODUCE and (request.acks == 0 or request.transactional_id):
         return None
     first = next(iter(affected_partitions(broker, request) or ()), None)
     return first if first is not None and broker.image.topics.get(first[0]) is not None else None
@@ -175,8 +177,7 @@ async def _remove_member(broker: Broker, commit: Any) -> bool:
 def _safe_for_produce(effect: Effect, request: Any) -> Effect:
     """Replace an effect from which a correctly configured producer cannot recover."""
     if effect is Effect.LOST_RESPONSE:
-        # librdkafka can hang in send_offsets_to_transaction after it has lost the connection to its only broker.
-        return Effect.TIMEOUT_AFTER_WRITE if request.transactional_id else effect
+        return effect
     # A partition accepts any sequence number from a producer that it does not know. If only the first batch were
     # rejected, a pipelined second batch would be written, and the retry of the first would be out of order.
     batches = (partition.records for topic in request.topic_data for partition in topic.partition_data)

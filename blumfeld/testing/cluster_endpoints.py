@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
 READ_ONLY: Final = routes.READ_ONLY | {"brokers"}
 _BROKER: Final = inspect.Parameter("broker", inspect.Parameter.KEYWORD_ONLY, default=None, annotation="int | None")
+_MAX_WAIT_S: Final = 3700.0
+"""The time limit for a `wait/` request, which exceeds the longest timeout that a node accepts."""
 
 
 class ManagedBroker(Protocol):
@@ -41,7 +43,7 @@ class ManagedBroker(Protocol):
     def start(self) -> None:
         """Start the process without waiting for it."""
 
-    def wait_ready(self) -> None:
+    def wait_ready(self) -> object:
         """Wait until the broker serves clients. Raises StartFailed."""
 
     def stop(self) -> int:
@@ -54,7 +56,8 @@ class ManagedBroker(Protocol):
 class ClusterEndpoints:
     """The endpoints for one cluster."""
 
-    def __init__(self, brokers: Sequence[ManagedBroker]) -> None:
+    def __init__(self, brokers: Sequence[ManagedBroker], restart_problem: str | None) -> None:
+        self._restart_problem = restart_problem
         self._brokers = {broker.id: broker for broker in brokers}
         self._operation_lock = threading.RLock()
         self._start_lock = threading.Lock()
@@ -94,6 +97,8 @@ class ClusterEndpoints:
         """Validate the arguments and run an endpoint. Raises LookupError or `BadRequest`."""
         function, parameters = self._signature(name)
         arguments = routes.read_arguments(name, parameters, query, body)
+        if name.startswith("brokers/") and self._restart_problem is not None:
+            raise BadRequest(self._restart_problem)
         try:
             if name in self._forwarded:
                 return self._forwarded[name](name, arguments.pop("broker", None), arguments)
@@ -210,7 +215,10 @@ class ClusterEndpoints:
         return response
 
     def _call_any(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
-        return _control(self._ready(node_id)[0]).call(name, **arguments)
+        control = _control(self._ready(node_id)[0])
+        if name.startswith("wait/"):
+            control.timeout_s = _MAX_WAIT_S
+        return control.call(name, **arguments)
 
     def _call_one(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
         if node_id is None and len(self._brokers) > 1:

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.control.port import ControlServer, encode_json
 from blumfeld.env.environment import Env
+from blumfeld.env.event_loop import RealTimeEventLoop
 from blumfeld.testing.cluster_endpoints import READ_ONLY, ClusterEndpoints, ManagedBroker
 
 LOOPBACK: Final = "127.0.0.1"
@@ -30,19 +31,22 @@ class ClusterPort(ControlServer):
     Args:
         brokers: The cluster's brokers.
         node_urls: The URLs of the brokers' own control ports. If any of them has a secret, this port also gets one.
+        restart_problem: The error message for requests to stop or start brokers, if that is not possible.
     """
 
     read_only = READ_ONLY
 
-    def __init__(self, brokers: Sequence[ManagedBroker], node_urls: Iterable[str]) -> None:
+    def __init__(
+        self, brokers: Sequence[ManagedBroker], node_urls: Iterable[str], restart_problem: str | None = None
+    ) -> None:
         self.has_secret = any(urlsplit(url).path for url in node_urls)
         secret = os.urandom(16).hex() if self.has_secret else ""
         super().__init__(secret)
-        self._endpoints = ClusterEndpoints(brokers)
+        self._endpoints = ClusterEndpoints(brokers, restart_problem)
         self._workers = ThreadPool(Env.real().threads, "blumfeld-control", MAX_CONCURRENT_REQUESTS)
         listener = socket.create_server((LOOPBACK, 0))
         self.url = f"http://{LOOPBACK}:{listener.getsockname()[1]}" + (f"/{secret}" if secret else "")
-        self._loop = asyncio.new_event_loop()
+        self._loop = RealTimeEventLoop()
         self._closing = asyncio.Event()
         self._thread = threading.Thread(target=self._run, args=(listener,), name="blumfeld-control", daemon=True)
         self._thread.start()

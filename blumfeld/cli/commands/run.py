@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from types import FrameType
 from typing import TYPE_CHECKING, Final
 
@@ -23,8 +24,10 @@ from blumfeld.cli.commands import up
 from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.proxy_bypass import loopback_bypass
+from blumfeld.testing import chaos
 
 if TYPE_CHECKING:
+    from blumfeld.launch.process import BrokerProcess
     from blumfeld.node.ready_file import Ready
 
 START_TIMEOUT_S: Final = 90.0
@@ -35,7 +38,11 @@ _INTERNAL_OPTIONS: Final = frozenset(
     {"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile"}
 )
 """The options of `up` that `run` sets itself or does not offer."""
-_OTHER_CLUSTER_VARIABLES: Final = ("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL")
+_OTHER_CLUSTER_VARIABLES: Final = (
+    *("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL", "BLUMFELD_CLUSTER_CONTROL"),
+    chaos.SEED_VARIABLE,
+)
+_CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
 _DEFAULTS: Final = {
     "port": "a free port; with --config, as for `up`",
     "profile": "test; with --data or --config, as for `up`",
@@ -53,55 +60,167 @@ class _RunCommand(click.Command):
         for_up = given[: len(given) - len(words)]
         if for_up[-1:] == ["--"]:
             del for_up[-1]
+        for_up = _without_chaos(for_up)
+        has_free_port = ctx.params.get("port") == 0
         if ctx.params.get("config_file") is None:
             if ctx.params.get("port") is None:
                 for_up += ["--port", "0"]
+                has_free_port = True
             if ctx.params.get("profile") is None and ctx.params.get("data") is None:
                 for_up += ["--default-profile", "test"]
-        ctx.params = {"words": words, "for_up": for_up}
+        ctx.params = {"words": words, "for_up": for_up, "has_free_port": has_free_port, "seed": ctx.params.get("chaos")}
         return rest
 
 
-def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
+def _without_chaos(options: Sequence[str]) -> list[str]:
+    """Remove `--chaos` and its seed, which `up` does not accept."""
+    return [
+        option
+        for previous, option in zip(["", *options], options, strict=False)
+        if option.partition("=")[0] != "--chaos" and not (previous == "--chaos" and chaos.is_seed(option))
+    ]
+
+
+def _parse_seed(context: click.Context, parameter: click.Parameter, text: str | None) -> int | None:
+    try:
+        return None if text is None else chaos.parse_seed(text)
+    except ValueError as error:
+        raise click.BadParameter(f"{error}. Write --chaos=SEED, or put -- before the command.") from error
+
+
+def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed: int | None) -> None:
     """Start a broker, run CMD with $KAFKA_BOOTSTRAP_SERVERS set to its address, and then stop the broker.
 
     Accepts the options of `blumfeld up`. The exit code is that of CMD. If the cluster is secured,
-    $BLUMFELD_COMMAND_CONFIG is the path of a client properties file.
+    $BLUMFELD_COMMAND_CONFIG is the path of a client properties file. $BLUMFELD_CLUSTER_CONTROL is the URL of the
+    control port, which injects faults and kills and restarts brokers.
 
     \b
     Examples:
       blumfeld run -- pytest
       blumfeld run --brokers 3 -- npm test
+      blumfeld run --chaos -- go test ./...
       blumfeld run --user alice:secret -- blumfeld topics
     """
     if shutil.which(words[0]) is None:
         click.echo(f"Error: the command {words[0]!r} was not found or is not executable", err=True)
         sys.exit(NOT_FOUND)
-    from blumfeld.launch.process import BrokerProcess, StartFailed
+    from blumfeld.launch.process import StartFailed
 
     forwarder = _SignalForwarder()
-    temp_dir = tempfile.mkdtemp(prefix="blumfeld-")
-    ready_file = os.path.join(temp_dir, "ready.json")
-    broker = BrokerProcess(["up", *for_up], ready_file=ready_file, log_file=os.path.join(temp_dir, "log"))
-    try:
-        broker.start()
+    with ExitStack() as cleanup:
+        temp_dir = tempfile.mkdtemp(prefix="blumfeld-")
+        cleanup.callback(shutil.rmtree, temp_dir, ignore_errors=True)
+        up_process = _UpProcess(for_up, temp_dir, has_free_port=has_free_port, needs_control_port=seed is not None)
+        cleanup.callback(up_process.stop)
+        up_process.start()
         try:
-            ready = broker.wait_ready(START_TIMEOUT_S)
+            ready = up_process.wait_ready()
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
-        _show_saved_settings(broker.tail(SETTINGS_TAIL_LINES))
+        _show_saved_settings(up_process.process.tail(SETTINGS_TAIL_LINES))
         if ready.console:
             click.echo(f"console  {ready.console}", err=True)
-        code = forwarder.run(words, _environment(ready, ready_file))
-        if not broker.is_running:
-            click.echo(
-                f"Warning: the broker exited with code {broker.exit_code} before the command finished:", err=True
-            )
-            click.echo(broker.tail(), err=True)
-    finally:
-        broker.stop()
-        shutil.rmtree(temp_dir, ignore_errors=True)
+        environment = _environment(ready, up_process.ready_file)
+        control_url = ready.cluster_control or _open_control_port(up_process, ready, cleanup)
+        if control_url:
+            environment["BLUMFELD_CLUSTER_CONTROL"] = control_url
+        if seed is not None:
+            _start_chaos(control_url, seed)
+            environment[chaos.SEED_VARIABLE] = str(seed)
+        code = forwarder.run(words, environment)
+        if not up_process.process.is_running and not up_process.is_stopped_on_request:
+            exit_code = up_process.process.exit_code
+            click.echo(f"Warning: the broker exited with code {exit_code} before the command finished:", err=True)
+            click.echo(up_process.process.tail(), err=True)
+        if seed is not None:
+            _report_chaos(control_url, seed, has_failed=code != 0)
     sys.exit(code)
+
+
+class _UpProcess:
+    """The `blumfeld up` child process. If it is a single broker, the cluster's control port can restart it."""
+
+    is_paused = False
+
+    def __init__(self, options: Sequence[str], temp_dir: str, *, has_free_port: bool, needs_control_port: bool) -> None:
+        self._options = options
+        self._log_file = os.path.join(temp_dir, "log")
+        self._has_free_port = has_free_port
+        self._environment = {_CONTROL_PORT_VARIABLE: "0", **os.environ} if needs_control_port else None
+        self.ready_file = os.path.join(temp_dir, "ready.json")
+        self.id = -1
+        self.is_stopped_on_request = False
+        self.process = self._create_process()
+
+    def _create_process(self) -> BrokerProcess:
+        from blumfeld.launch.process import BrokerProcess
+
+        return BrokerProcess(["up", *self._options], ready_file=self.ready_file, log_file=self._log_file)
+
+    def start(self) -> None:
+        self.process.wait(0.0)  # release the resources of the previous process
+        self.process = self._create_process()
+        self.process.start(self._environment)
+        self.is_stopped_on_request = False
+
+    def wait_ready(self) -> Ready:
+        ready = self.process.wait_ready(START_TIMEOUT_S)
+        node = (*ready.brokers, *ready.controllers)[0]
+        self.id = node.id
+        if self._has_free_port:  # clients expect a restarted broker at the same address
+            self._options, self._has_free_port = [*self._options, "--port", str(node.port)], False
+        return ready
+
+    def stop(self) -> int:
+        self.is_stopped_on_request = True
+        return self.process.stop()
+
+    def kill(self) -> None:
+        self.is_stopped_on_request = True
+        self.process.kill()
+
+
+def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> str:
+    """Serve the cluster's control port for a single broker, and return its URL, or "" if the broker has no port."""
+    if not ready.control:
+        return ""
+    from blumfeld.testing.cluster_port import ClusterPort
+
+    restart_problem = (
+        "cannot stop or restart a single broker with TLS, authentication or a console, because its process also owns "
+        "the client files and the console: use --brokers 3"
+    )
+    port = ClusterPort([broker], ready.control.values(), restart_problem if ready.clients or ready.console else None)
+    cleanup.callback(port.shut_down)
+    return port.url
+
+
+def _start_chaos(control_url: str, seed: int) -> None:
+    from blumfeld.testing.control_client import Control, ControlError
+
+    try:
+        Control(control_url or None, "the cluster").call("chaos/start", seed=seed)
+    except ControlError as error:
+        raise click.ClickException(f"Cannot start chaos mode: {error}") from error
+    click.echo(f"chaos seed  {seed}", err=True)
+
+
+def _report_chaos(control_url: str, seed: int, *, has_failed: bool) -> None:
+    """Print the injected faults if the command failed, and otherwise only their number."""
+    from blumfeld.testing.control_client import Control, ControlError
+
+    try:
+        report = Control(control_url, "the cluster").call("chaos/stop")
+    except ControlError as error:
+        click.echo(f"Cannot list the faults of chaos seed {seed}: {error}", err=True)
+        return
+    if report is None:
+        click.echo(f"The command stopped chaos mode with seed {seed}.", err=True)
+    elif has_failed:
+        click.echo(f"{chaos.format_report(report, seed)}\nTo repeat the run, use --chaos={seed}", err=True)
+    else:
+        click.echo(f"Chaos seed {seed} injected {report['count']} fault(s).", err=True)
 
 
 def _show_saved_settings(output: str) -> None:
@@ -113,7 +232,7 @@ def _show_saved_settings(output: str) -> None:
         click.echo("\n".join(lines), err=True)
 
 
-def _environment(ready: Ready, ready_file: str) -> Mapping[str, str]:
+def _environment(ready: Ready, ready_file: str) -> dict[str, str]:
     """Return the command's environment, with the bootstrap servers, client configuration files and control port."""
     variables = {name: value for name, value in os.environ.items() if name not in _OTHER_CLUSTER_VARIABLES}
     variables |= {"KAFKA_BOOTSTRAP_SERVERS": ready.bootstrap_servers, READY_FILE: ready_file}
@@ -175,6 +294,15 @@ command = _RunCommand(
     context_settings={"allow_interspersed_args": False},
     params=[
         *(_with_run_default(option) for option in up.command.params if option.name not in _INTERNAL_OPTIONS),
+        click.Option(
+            ["--chaos"],
+            is_flag=False,
+            flag_value=chaos.RANDOM,
+            metavar="[SEED]",
+            callback=_parse_seed,
+            help="Inject faults that a correct Kafka application must survive, and list them if CMD fails.  "
+            "[default seed: random]",
+        ),
         click.Argument(["words"], nargs=-1, required=True, type=click.UNPROCESSED, metavar="-- CMD…"),
     ],
 )
