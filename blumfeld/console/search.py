@@ -201,9 +201,9 @@ class DecodedContent(Content):
         found = self.decoded[part]
         return None if found is None or found.problem else found.value
 
-    def low(self, part: str) -> bytes:
+    def text(self, part: str) -> str:
         value = self._value(part)
-        return super().low(part) if value is None else to_json_text(value).lower().encode(errors="replace")
+        return super().text(part) if value is None else to_json_text(value)
 
     def parsed(self, part: str) -> Any:
         value = self._value(part)

@@ -67,6 +67,7 @@ class RawFetchResult(NamedTuple):
     aborted: set[tuple[int, int]]
     """The (producer ID, first offset) of each aborted transaction."""
     log_start: int
+    last_stable: int
 
 
 class Consumer:
@@ -240,6 +241,7 @@ class Consumer:
                 partition.records or b"",
                 {(a.producer_id, a.first_offset) for a in partition.aborted_transactions or () if self._isolation},
                 partition.log_start_offset,
+                partition.last_stable_offset,
             )
             for topic_data in response.responses
             for partition in topic_data.partitions

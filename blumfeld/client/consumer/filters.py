@@ -1,12 +1,15 @@
-"""The record filter language, such as `coffee key:table-4 header.waiter=Ada .amount>10 -cancelled`.
+"""The record filter language, such as `coffee key:table-4 (.amount > 10 OR header.waiter=Ada) -cancelled`.
 
-A record must match all terms. A word or "quoted phrase" is searched for in the key, the value and the headers. The
-prefixes `key`, `value`, `header` and `header.NAME` restrict the search. `.customer.name` selects a field of a JSON
-value and `key.id` a field of a JSON key; in a list, any element may match. The operator `:` is a case-insensitive
-substring match; the others are `=`, `!=`, `<`, `<=`, `>` and `>=`. A leading `-` negates a term.
+A word or "quoted phrase" is searched for in the key, the value and the headers. The prefixes `key`, `value`, `header`
+and `header.NAME` restrict the search. `.customer.name` selects a field of a JSON value and `key.id` a field of a JSON
+key; in a list, any element may match. The operator `:` is a case-insensitive substring match; the others are `=`, `!=`,
+`<`, `<=`, `>` and `>=`. Spaces around an operator are optional.
+
+Adjacent terms must all match, as with `AND`, which binds more tightly than `OR`. A leading `-` or `NOT` negates a term
+or a group in parentheses.
 
 Invariants:
-- Any text with at most MAX_TERMS terms is a valid filter, and no part of it is executed as code.
+- An incomplete expression is rejected instead of being searched for as text. No part of a filter is executed as code.
 - Matching takes a bounded number of passes over a record's bytes, regardless of the filter.
 - A missing field equals `null`.
 """
@@ -15,117 +18,83 @@ from __future__ import annotations
 
 import json
 import re
+from collections import deque
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-if TYPE_CHECKING:
-    from blumfeld.client.consumer.consumer import Consumed
-    from blumfeld.protocol.records import Record
+from blumfeld.client.consumer.searchable import Content, Needle, to_integer, to_text
 
-MAX_JSON_BYTES: Final = 1 << 20
-"""The size above which a key or value is not parsed as JSON."""
+__all__ = ["MAX_TERMS", "Content", "Field", "Filter"]
+
 MAX_TERMS: Final = 20
+MAX_TOKENS: Final = 5 * MAX_TERMS
+"""The maximum number of terms, keywords and parentheses, which also limits the nesting depth."""
+_FIELD: Final = r"""(?P<part>key|value|header)?(?P<path>(?:\.(?:"[^"]*"|[^\s.:=<>!"]+))*)"""
 _TERM: Final = re.compile(
-    r"""\s*(?P<negation>-(?=\S))?
-    (?:(?P<part>key|value|header)?(?P<path>(?:\.(?:"[^"]*"|[^\s.:=<>!"]+))*)(?P<operator>!=|<=|>=|:\s*|[=<>]))?
-    (?P<text>"(?:[^"\\]|\\.)*"|\S+|(?(operator)|(?!)))""",
+    rf"""(?:(?=[.kvh]){_FIELD}\s*(?P<operator>!=|<=|>=|==(?=\s)|[:=<>])\s*)?
+    (?P<text>(?P<quoted>"(?:[^"\\]|\\.)*")|\S*)""",
     re.VERBOSE | re.DOTALL,
 )
+_SYMBOL: Final = re.compile(r"(?:AND|OR|NOT)(?![^\s(])|-(?=\S)|\((?!\))")
+_SPACE: Final = re.compile(r"\s*")
 _NAME: Final = re.compile(r'"([^"]*)"|([^."]+)')
 _PLAIN: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 _ORDERS: Final = {"<": (-1,), "<=": (-1, 0), ">": (1,), ">=": (0, 1)}
+_QUOTE_HINT: Final = "to search for it as text, put it in double quotes"
 
 
-class Content:
-    """A record with cached lowercase and parsed forms of its key and value.
+class Field(NamedTuple):
+    """A part of a record: "key", "value" or "header", and a JSON path or header name. No part means all of them."""
 
-    A subclass that can decode other formats overrides `low` and `parsed`.
-    """
+    part: str
+    path: tuple[str, ...] = ()
 
-    __slots__ = ("_low", "_parsed", "record")
+    @classmethod
+    def parse(cls, text: str) -> Field:
+        """Parse a field such as `.customer.name`, `key.id` or `header.trace-id`. Raises ValueError."""
+        matched = re.fullmatch(_FIELD, text) or re.fullmatch(_FIELD, f".{text}")
+        if matched is None or not text:
+            raise ValueError(f"{text!r} is not a field; use a form such as .customer.name, key.id or header.trace-id")
+        return _field(matched)
 
-    def __init__(self, record: Consumed | Record) -> None:
-        self.record = record
-        self._low: dict[str, bytes] = {}
-        self._parsed: dict[str, Any] = {}
-
-    def raw(self, part: str) -> bytes | None:
-        """Return the bytes of `part`, which is "key" or "value"."""
-        return self.record.key if part == "key" else self.record.value
-
-    def low(self, part: str) -> bytes:
-        """Return the key or value in lowercase, or empty bytes if it is null."""
-        if part not in self._low:
-            self._low[part] = (self.raw(part) or b"").lower()
-        return self._low[part]
-
-    def fields(self, part: str) -> Any:
-        """Return the cached result of parsing the key or value, or None if it cannot be parsed."""
-        if part not in self._parsed:
-            self._parsed[part] = self.parsed(part)
-        return self._parsed[part]
-
-    def parsed(self, part: str) -> Any:
-        """Parse the key or value, without caching."""
-        return parsed(self.raw(part))
-
-
-def parsed(data: bytes | None) -> Any:
-    """Parse JSON. Return None if the data is empty, invalid or too large."""
-    if not data or len(data) > MAX_JSON_BYTES:
-        return None
-    try:
-        return json.loads(data.decode())
-    except (ValueError, RecursionError):
-        return None
+    def values(self, content: Content) -> list[Any]:
+        """Return the field's values in a record. A path through a list, or a repeated header, has several."""
+        if self.part == "header":
+            name = ".".join(self.path)
+            found = [value for key, value in content.record.headers if not name or key == name]
+            return [None if value is None else value.decode(errors="replace") for value in found]
+        if self.path:
+            return list(_values_at(content.fields(self.part), self.path))
+        raw = content.raw(self.part)
+        integer = to_integer(raw)
+        return [integer if raw is None or integer is not None else raw.decode(errors="replace")]
 
 
 class Term(NamedTuple):
-    """One filter condition. An empty `part` selects the whole record. `needles` is the text as lowercase bytes."""
+    """One condition on a field."""
 
-    is_negated: bool
-    part: str
-    path: tuple[str, ...]
+    field: Field
     operator: str
     text: str
     number: float | None
     """The text as a number, or None if the text is not numeric."""
-    needles: tuple[bytes, ...]
+    needle: Needle
 
     def matches(self, content: Content) -> bool:
         """Return whether a record satisfies this term."""
-        return self._is_found(content) != self.is_negated
-
-    def _is_found(self, content: Content) -> bool:
-        record = content.record
-        if not self.part:
-            return (
-                self._is_in(content.low("value"))
-                or self._is_in(content.low("key"))
-                or any(
-                    self._is_in(name.encode().lower()) or self._is_in((v or b"").lower()) for name, v in record.headers
-                )
+        part, path = self.field
+        if self.operator == ":" and not path:
+            if part in ("key", "value"):
+                return self.needle.is_in(content, part)
+            return (not part and (self.needle.is_in(content, "value") or self.needle.is_in(content, "key"))) or any(
+                self.needle.is_in_text(name) or self.needle.is_in_text(to_text(value))
+                for name, value in content.record.headers
             )
-        if self.part == "header":
-            name = ".".join(self.path)
-            values = [value for key, value in record.headers if not name or key == name]
-            if self.operator == ":" and not name:
-                values += [key.encode() for key, _ in record.headers]
-            return self._matches_any([None if value is None else value.decode(errors="replace") for value in values])
-        if self.path:
-            return self._matches_any(list(_values_at(content.fields(self.part), self.path)))
-        raw = content.raw(self.part)
-        if self.operator == ":":
-            return self._is_in(content.low(self.part))
-        return self._matches_any([None if raw is None else raw.decode(errors="replace")])
-
-    def _is_in(self, low: bytes) -> bool:
-        return any(needle in low for needle in self.needles)
-
-    def _matches_any(self, values: list[Any]) -> bool:
+        values = self.field.values(content) or [None]
+        values += [element for value in values if isinstance(value, list) for element in value]
         if self.operator == "!=":
-            return not any(self._equals(element) for element in values or [None])
-        return any(map(self._compares, values or [None]))
+            return not any(map(self._equals, values))
+        return any(map(self._compares, values))
 
     def _compares(self, value: Any) -> bool:
         if self.operator == ":":
@@ -148,76 +117,148 @@ class Term(NamedTuple):
             return self.number == value
         return _as_text(value) == self.text
 
-    def required_needles(self) -> list[tuple[bytes, ...]]:
-        """Return groups of byte strings; a lowercased batch can match only if it contains one string of each group."""
-        if self.is_negated or self.operator not in ":=" or self.text == "null" or not self.text:
-            return []
-        if not self.path or self.part == "header":
-            return [self.needles]
-        # JSON may encode this text in other ways.
-        if self.text in ("true", "false") or not _PLAIN.fullmatch(self.text):
-            return []
-        return [self.needles]
+    def may_match(self, lowercase_payload: bytes) -> bool:
+        """Return False if no record in a batch's lowercased payload can satisfy this term."""
+        if self.operator not in (":", "=") or self.text == "null":
+            return True
+        is_json = self.field.path and self.field.part != "header"
+        if is_json and (self.text in ("true", "false") or not _PLAIN.fullmatch(self.text)):
+            return True  # JSON may encode this text in other ways
+        if self.operator == "=" and isinstance(self.number, float):
+            return True  # 5.0 equals a binary 5
+        return self.needle.may_be_in(lowercase_payload)
+
+
+class Group(NamedTuple):
+    """A combination of conditions. `operator` is "AND", "OR", or "NOT" with a single operand."""
+
+    operator: str
+    operands: tuple[Term | Group, ...]
+
+    def matches(self, content: Content) -> bool:
+        """Return whether a record satisfies this group."""
+        results = (operand.matches(content) for operand in self.operands)
+        return any(results) if self.operator == "OR" else all(results) != (self.operator == "NOT")
+
+    def may_match(self, lowercase_payload: bytes) -> bool:
+        """Return False if no record in a batch's lowercased payload can satisfy this group."""
+        results = (operand.may_match(lowercase_payload) for operand in self.operands)
+        return self.operator == "NOT" or (any(results) if self.operator == "OR" else all(results))
 
 
 class Filter:
-    """A parsed filter expression. `text` holds the original expression."""
+    """A parsed filter expression. `text` holds the original expression. Raises ValueError if it is invalid."""
 
     def __init__(self, text: str) -> None:
         self.text = text.strip()
-        self.terms = tuple(_terms(self.text))
-        self._required_needles = [needles for term in self.terms for needles in term.required_needles()]
+        tokens = _tokenize(self.text)
+        self._root = _parse_any(tokens) if tokens else Group("AND", ())
 
     def __bool__(self) -> bool:
-        return bool(self.terms)
+        return bool(self.text)
 
     def matches(self, content: Content) -> bool:
-        """Return whether a record satisfies all terms. A record that is nested too deeply does not match."""
+        """Return whether a record satisfies the filter. A record that is nested too deeply does not match."""
         try:
-            return all(term.matches(content) for term in self.terms)
+            return self._root.matches(content)
         except RecursionError:
             return False
 
     def may_match(self, payload: bytes) -> bool:
-        """Return False if no record in this payload can match. Do not use with subclasses that override
-        `Content.parsed`.
-        """
-        if not self._required_needles:
-            return True
-        low = payload.lower()
-        return all(any(needle in low for needle in needles) for needles in self._required_needles)
+        """Return False if no record in a batch's payload can match. This does not hold for subclasses of `Content`."""
+        return self._root.may_match(payload.lower())
 
 
-def _terms(text: str) -> Iterator[Term]:
-    for count, matched in enumerate(_TERM.finditer(text)):
-        if count == MAX_TERMS:
+# --- Parsing ---
+
+
+def _tokenize(text: str) -> deque[Term | str]:
+    """Split a filter into terms, keywords and parentheses."""
+    tokens: deque[Term | str] = deque()
+    position = depth = terms = 0
+    while position < len(text):
+        token: Term | str
+        if depth and text[position] == ")":
+            token, position, depth = ")", position + 1, depth - 1
+        elif symbol := _SYMBOL.match(text, position):
+            token, position, depth = "NOT" if symbol[0] == "-" else symbol[0], symbol.end(), depth + (symbol[0] == "(")
+        else:
+            token, position = _read_term(text, position, depth)
+            terms += 1
+        tokens.append(token)
+        if terms > MAX_TERMS or len(tokens) > MAX_TOKENS:
             raise ValueError(
                 f"a filter can have at most {MAX_TERMS} terms; put a phrase in quotes to count it as one term"
             )
-        operator, part = (matched["operator"] or ":").strip(), matched["part"] or ""
-        path = tuple(quoted or plain for quoted, plain in _NAME.findall(matched["path"] or ""))
-        term_text = matched["text"]
-        if len(term_text) > 1 and term_text[0] == term_text[-1] == '"':
-            term_text = re.sub(r"\\(.)", r"\1", term_text[1:-1], flags=re.DOTALL)
-        if matched["operator"] and not part and not path:  # An operator without a field, such as `:)`, is plain text.
-            operator, term_text = ":", matched["operator"] + term_text
-        elif path and not part:
-            part = "value"
-        yield Term(bool(matched["negation"]), part, path, operator, term_text, _number(term_text), _needles(term_text))
+        space = _SPACE.match(text, position)
+        position = space.end() if space else position
+    return tokens
 
 
-def _needles(text: str) -> tuple[bytes, ...]:
-    """Return the byte strings to find in ASCII-lowercased data, in which non-ASCII letters may have either case."""
-    forms = (text.lower(), text.upper())
-    return tuple(dict.fromkeys(form.encode(errors="replace").lower() for form in forms))
+def _read_term(text: str, start: int, depth: int) -> tuple[Term, int]:
+    """Read the term at `start`, inside `depth` parentheses, and return it with its end position."""
+    matched = _TERM.match(text, start)
+    assert matched is not None  # every part of the pattern is optional
+    operator, operand, end = matched["operator"] or ":", matched["text"], matched.end()
+    if matched["quoted"]:
+        operand = re.sub(r"\\(.)", r"\1", operand[1:-1], flags=re.DOTALL)
+    else:
+        trailing = len(operand) - len(operand.rstrip(")"))
+        closing = max(min(depth, trailing, operand.count(")") - operand.count("(")), 0)
+        operand, end = operand[: len(operand) - closing], end - closing
+        if operator in _ORDERS and not operand:
+            raise ValueError(f"the filter has no value after {operator}; write a comparison such as .amount > 10")
+        if not matched["operator"] and operand in (*_ORDERS, "=", "==", "!=") and start and end < len(text):
+            raise ValueError(
+                f"the filter has no field before {operand}; start a JSON field with a dot, as in .amount {operand} 10, "
+                f"or, {_QUOTE_HINT}"
+            )
+    return Term(_field(matched), operator.replace("==", "="), operand, _number(operand), Needle(operand)), end
+
+
+def _field(matched: re.Match[str]) -> Field:
+    path = tuple(quoted or plain for quoted, plain in _NAME.findall(matched["path"] or ""))
+    return Field(matched["part"] or ("value" if path else ""), path)
+
+
+def _parse_any(tokens: deque[Term | str]) -> Term | Group:
+    """Parse alternatives that are separated by OR, up to a closing parenthesis or the end."""
+    alternatives = [[_parse_operand(tokens)]]
+    while tokens and tokens[0] != ")":
+        if tokens[0] in ("AND", "OR") and tokens.popleft() == "OR":
+            alternatives.append([])
+        alternatives[-1].append(_parse_operand(tokens))
+    return _combine("OR", [_combine("AND", operands) for operands in alternatives])
+
+
+def _combine(operator: str, operands: list[Term | Group]) -> Term | Group:
+    return operands[0] if len(operands) == 1 else Group(operator, tuple(operands))
+
+
+def _parse_operand(tokens: deque[Term | str]) -> Term | Group:
+    if not tokens:
+        raise ValueError(f"the filter ends with AND, OR, NOT or a parenthesis; add a term or, {_QUOTE_HINT}")
+    token = tokens.popleft()
+    if isinstance(token, Term):
+        return token
+    if token == "NOT":  # noqa: S105  a keyword, not a secret
+        return Group("NOT", (_parse_operand(tokens),))
+    if token != "(":  # noqa: S105
+        raise ValueError(f"the filter has no term before {token}; add one or, {_QUOTE_HINT}")
+    group = _parse_any(tokens)
+    if not tokens:
+        raise ValueError(f"the filter has an unclosed parenthesis; close it or, {_QUOTE_HINT}")
+    tokens.popleft()
+    return group
+
+
+# --- Values ---
 
 
 def _values_at(value: Any, path: tuple[str, ...]) -> Iterator[Any]:
     """Yield the values at a JSON path. A non-numeric path segment is applied to every element of a list."""
     if not path:
         yield value
-        if isinstance(value, list):
-            yield from value
     elif isinstance(value, dict):
         dotted_name = ".".join(path)
         if dotted_name in value:

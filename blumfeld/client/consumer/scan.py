@@ -5,23 +5,28 @@ pre-filter on raw batch bytes, and a function that converts matching records.
 
 Invariants:
 - For each partition, a page has all matching records between its start and end positions, so no record is repeated or
-  skipped. Records are in timestamp order if each partition is.
-- Every page advances unless the scan is complete. The first backward step is one offset, which always succeeds.
-- Decoding yields to the event loop every few milliseconds. Memory is bounded by `limit` results per partition plus one
-  fetch response.
+  skipped. Records are in timestamp order, within and across pages, if each partition is. A page exceeds its time limit
+  rather than return a record before every partition has been read.
+- Every page advances unless the scan is complete. A backward step shrinks until it succeeds, as one offset always does.
+- A round reads all partitions that can contribute to the page, with concurrent requests to their leaders. The number of
+  round trips therefore depends on the amount of data, not on the number of partitions or batches.
+- Decoding yields to the event loop every few milliseconds. Memory is bounded by twice `limit` results per partition
+  plus the responses of one round.
 """
 
 from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from heapq import nsmallest
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
 from blumfeld.client.admin.bulk_queries import list_offsets
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer, RawFetchResult
+from blumfeld.client.consumer.transaction_outcomes import Outcome, stable_outcomes, unstable_outcomes
 from blumfeld.client.errors import ClientError, check
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlice
@@ -40,6 +45,8 @@ FETCH_BYTES: Final = 512 << 10
 MIN_FETCH_BYTES: Final = 32 << 10
 TOTAL_FETCH_BYTES: Final = 8 << 20
 """The total fetch size that is divided among the partitions. A single batch may exceed its share."""
+LARGE_BATCH_BYTES: Final = 2 << 20
+"""The limit up to which a partition's fetch size grows if batches do not fit."""
 MAX_DECOMPRESSED_BYTES: Final = 32 << 20
 """The decompressed size above which a batch is skipped."""
 MAX_FETCH_DELAY_S: Final = 0.005
@@ -48,6 +55,10 @@ MAX_EMPTY_RESPONSES: Final = 3
 EMPTY_BACKOFF_S: Final = 0.05
 MAX_THROTTLED_RESPONSES: Final = 20
 """The number of consecutive throttled (empty) responses after which the scan fails."""
+FIRST_STEP: Final = 256
+"""The number of offsets in a partition's first backward step, unless the topic has many partitions."""
+TOTAL_FIRST_STEP: Final = 2048
+"""The number of offsets that the first backward steps of all partitions share."""
 GROWTH: Final = 8
 """The maximum factor by which a backward step grows."""
 OVERRUN: Final = 4
@@ -84,10 +95,12 @@ async def describe_topic(cluster: ClusterClient, name: str) -> Topic:
         if entry.leader_id >= 0:
             by_leader.setdefault(entry.leader_id, []).append(entry.partition_index)
 
+    async def offsets_at(leader: int, partitions: list[int], timestamp: int) -> dict[int, int]:
+        results = list_offsets(cluster, leader, [(name, partitions)], timestamp)
+        return {result.partition: result.number async for result in results}
+
     async def extents_of(leader: int, partitions: list[int]) -> dict[int, Extent]:
-        topics = [(name, partitions)]
-        starts = {result.partition: result.number async for result in list_offsets(cluster, leader, topics, EARLIEST)}
-        ends = {result.partition: result.number async for result in list_offsets(cluster, leader, topics, LATEST)}
+        starts, ends = await _gather(offsets_at(leader, partitions, EARLIEST), offsets_at(leader, partitions, LATEST))
         return {
             partition: Extent(leader, starts[partition], end) for partition, end in ends.items() if partition in starts
         }
@@ -105,15 +118,40 @@ async def describe_topic(cluster: ClusterClient, name: str) -> Topic:
     return Topic(name, metadata.topic_id, len(metadata.partitions), dict(sorted(extents.items())))
 
 
-async def positions_at(cluster: ClusterClient, topic: Topic, time_ms: int) -> dict[int, int]:
-    """Return each partition's first offset at or after `time_ms`, or its end offset if there is none."""
+async def positions_at(
+    cluster: ClusterClient, topic: Topic, time_ms: int, *, is_stable: bool = False
+) -> dict[int, int]:
+    """Return each partition's first offset at or after `time_ms`, or its end offset if there is none.
+
+    If `is_stable` is true, LATEST is the last stable offset instead of the high watermark.
+    """
     positions = {partition: extent.end for partition, extent in topic.extents.items()}
-    for leader in {extent.leader: None for extent in topic.extents.values()}:
+
+    async def update(leader: int) -> None:
         partitions = [partition for partition, extent in topic.extents.items() if extent.leader == leader]
-        async for result in list_offsets(cluster, leader, [(topic.name, partitions)], time_ms):
+        async for result in list_offsets(cluster, leader, [(topic.name, partitions)], time_ms, is_stable=is_stable):
             if result.number >= 0:
                 positions[result.partition] = result.number
+
+    await _gather(*map(update, {extent.leader: None for extent in topic.extents.values()}))
     return positions
+
+
+async def _gather(*requests: Awaitable[T]) -> list[T]:
+    """Run requests concurrently. Raise the first error only after all have ended, so that none is left running."""
+    results = []
+    for result in await asyncio.gather(*requests, return_exceptions=True):
+        if isinstance(result, BaseException):
+            raise result
+        results.append(result)
+    return results
+
+
+@dataclass(frozen=True, slots=True)
+class Scanned(Consumed):
+    """A record with the outcome of its transaction."""
+
+    outcome: Outcome
 
 
 class ScanPage(NamedTuple, Generic[T]):
@@ -137,6 +175,19 @@ class _Match(NamedTuple, Generic[T]):
 
 
 @dataclass(slots=True, eq=False)
+class _Step:
+    """A range of offsets that is being read. A forward step takes one fetch; a backward step may take several."""
+
+    low: int
+    end: int
+    next_offset: int
+    found: list[tuple[Record, Outcome]] = field(default_factory=list)
+    times: list[int] = field(default_factory=list)
+    """The timestamps of the first and last batch."""
+    size: int = 0
+
+
+@dataclass(slots=True, eq=False)
 class _PartitionScan(Generic[T]):
     """The scan state of one partition."""
 
@@ -144,26 +195,15 @@ class _PartitionScan(Generic[T]):
     extent: Extent
     position: int
     """The next offset to read in a forward scan; the exclusive upper bound in a backward scan."""
+    step_length: int
+    """The number of offsets in the next backward step."""
     order: float = _BEGINNING
     """A lower bound on the sort key of later results. The key is the timestamp, negated in a backward scan."""
     found: list[_Match[T]] = field(default_factory=list)
-    step: int = 1
-    """The number of offsets in the next backward step."""
-    step_bytes: int = 1
-
-
-@dataclass(slots=True, eq=False)
-class _ReadResult:
-    """The matching records and statistics of one fetch response."""
-
-    next_offset: int
-    found: list[Record] = field(default_factory=list)
-    first: int | None = None
-    """The base offset of the first batch."""
-    times: list[int] = field(default_factory=list)
-    """The timestamps of the first and last batch."""
-    records: int = 0
-    size: int = 0
+    step: _Step | None = None
+    """The unfinished step, if any."""
+    last_stable: float = float("inf")
+    """The last stable offset, once a fetch has reported it."""
 
 
 class Scan(Generic[T]):
@@ -173,33 +213,39 @@ class Scan(Generic[T]):
         keep: Converts a matching record into a result.
         is_wanted: Returns whether a record matches.
         may_match: Returns False if a batch payload cannot contain a match, so that decoding can be skipped.
-        fetch_slots: A semaphore shared between scans to limit the number of fetch responses in memory.
+        only: Return only records with this transaction outcome.
+        fetch_slots: A semaphore shared between scans to limit the number of rounds in memory.
     """
 
     def __init__(
         self,
         cluster: ClusterClient,
         topic: Topic,
-        keep: Callable[[Consumed], T],
+        keep: Callable[[Scanned], T],
         is_wanted: Callable[[Record], bool] | None = None,
         may_match: Callable[[bytes], bool] | None = None,
         *,
         is_backward: bool = False,
+        only: Outcome | None = None,
         fetch_slots: asyncio.Semaphore | None = None,
     ) -> None:
         self._cluster = cluster
         self._clock = cluster.env.clock
-        self._consumer = Consumer(cluster)
         self._topic = topic
         self._keep = keep
         self._is_wanted = is_wanted
         self._may_match = may_match
         self._is_backward = is_backward
+        self._only = only
         self._fetch_slots = fetch_slots or asyncio.Semaphore()
         self._connections: dict[int, NodeClient] = {}
         self._next_fetch_at: dict[int, float] = {}
         """The earliest time of the next fetch from each broker, which leaves the broker time for other clients."""
         self._damage: list[str] = []
+        self._step_bytes = FETCH_BYTES
+        """The target size of one partition's step."""
+        self._fetch_bytes = FETCH_BYTES
+        """The fetch size per partition, which exceeds the step size if the batches are larger."""
         self._time_slice = TimeSlice(self._clock.monotonic, budgets.SCAN_SLICE_S)
 
     async def __aenter__(self) -> Scan[T]:
@@ -212,32 +258,33 @@ class Scan(Generic[T]):
             connection.close()
 
     async def next_page(self, positions: Mapping[int, int], limit: int, seconds: float) -> ScanPage[T]:
-        """Return up to `limit` results from `positions` on, searching for about `seconds` (0 means one read).
+        """Return up to `limit` results from `positions` on, searching for about `seconds` (0 means one step).
 
         Raise ClientError or LinkError if a fetch fails.
         """
-        has_read = False
         deadline = self._clock.monotonic() + seconds
         self._damage = []
+        extents = {partition: extent for partition, extent in self._topic.extents.items() if partition in positions}
+        shares = max(len(extents), 1)
+        self._step_bytes = self._fetch_bytes = min(FETCH_BYTES, max(MIN_FETCH_BYTES, TOTAL_FETCH_BYTES // shares))
+        first_step = max(min(FIRST_STEP, TOTAL_FIRST_STEP // shares), 1)
         cursors: list[_PartitionScan[T]] = [
-            _PartitionScan(partition, extent, min(max(positions[partition], extent.start), extent.end))
-            for partition, extent in self._topic.extents.items()
-            if partition in positions
+            _PartitionScan(partition, extent, min(max(positions[partition], extent.start), extent.end), first_step)
+            for partition, extent in extents.items()
         ]
         start_positions = {cursor.partition: cursor.position for cursor in cursors}
-        fetch_bytes = min(FETCH_BYTES, max(MIN_FETCH_BYTES, TOTAL_FETCH_BYTES // max(len(cursors), 1)))
         while True:
-            unfinished = [cursor for cursor in cursors if self._has_more(cursor)]
-            reached = min((cursor.order for cursor in unfinished), default=float("inf"))
+            unfinished = sorted(filter(self._has_more, cursors), key=lambda cursor: cursor.order)
+            reached = unfinished[0].order if unfinished else float("inf")
             ready = [bisect_right(cursor.found, reached, key=lambda found: found.order) for cursor in cursors]
             if not unfinished or sum(ready) >= limit:
                 break
-            if has_read and self._clock.monotonic() >= deadline:
-                if not any(ready):  # Out of time: return the results in the best known order.
-                    ready = [len(cursor.found) for cursor in cursors]
+            unread = [cursor for cursor in unfinished if cursor.position == start_positions[cursor.partition]]
+            if not unread and self._clock.monotonic() >= deadline:
                 break
-            await self._advance(min(unfinished, key=lambda cursor: cursor.order), fetch_bytes, limit)
-            has_read = True
+            best = nsmallest(limit, (found.order for cursor in cursors for found in cursor.found))
+            page_end = best[-1] if len(best) == limit else float("inf")
+            await self._read_round(unread or [cursor for cursor in unfinished if cursor.order < page_end], limit)
         merged = sorted(
             (found.order, cursor.partition, number, found.kept)
             for cursor, count in zip(cursors, ready, strict=True)
@@ -264,93 +311,108 @@ class Scan(Generic[T]):
             return cursor.position > cursor.extent.start
         return cursor.position < cursor.extent.end
 
-    async def _advance(self, cursor: _PartitionScan[T], fetch_bytes: int, limit: int) -> None:
-        """Read the next range of offsets in one partition."""
-        if self._is_backward:
-            await self._step_back(cursor, fetch_bytes, limit)
-        else:
-            read = await self._read(cursor, cursor.position, cursor.position, cursor.extent.end, fetch_bytes)
-            cursor.position = read.next_offset
-            self._collect(cursor, read.found, read.times[-1:], limit)
+    async def _read_round(self, cursors: Sequence[_PartitionScan[T]], limit: int) -> None:
+        """Fetch once for each of the partitions, and process the responses."""
+        requests: dict[tuple[int, bool], dict[int, int]] = {}
+        steps = {}
+        for cursor in cursors:
+            step = cursor.step = cursor.step or self._next_step(cursor)
+            steps[cursor.partition] = cursor, step
+            # Only a read_committed fetch lists aborted transactions, and only the other kind passes an open one.
+            is_stable = step.next_offset < cursor.last_stable
+            requests.setdefault((cursor.extent.leader, is_stable), {})[cursor.partition] = step.next_offset
+        async with self._fetch_slots:
+            responses = await _gather(*(self._fetch(*target, offsets) for target, offsets in requests.items()))
+            self._time_slice.restart()
+            for (_, is_stable), results in zip(requests, responses, strict=True):
+                for result in results:
+                    cursor, step = steps[result.partition]
+                    if await self._read(cursor, step, result, is_stable=is_stable, is_alone=len(results) == 1):
+                        self._advance(cursor, step, limit)
 
-    def _collect(self, cursor: _PartitionScan[T], records: Sequence[Record], reached: list[int], limit: int) -> None:
+    def _next_step(self, cursor: _PartitionScan[T]) -> _Step:
+        if not self._is_backward:
+            return _Step(cursor.position, cursor.extent.end, cursor.position)
+        low = max(cursor.position - cursor.step_length, cursor.extent.start)
+        return _Step(low, cursor.position, low)
+
+    def _advance(self, cursor: _PartitionScan[T], step: _Step, limit: int) -> None:
+        """Move the position past a step that is complete, and choose the length of the next backward step."""
+        if not self._is_backward:
+            cursor.position, cursor.step = step.next_offset, None
+            self._collect(cursor, step.found, step.times[-1:], limit)
+            return
+        length = step.end - step.low
+        fitting = (step.next_offset - step.low) * self._step_bytes // step.size if step.size else length * GROWTH
+        if step.next_offset >= step.end:
+            cursor.position, cursor.step = step.low, None
+            cursor.step_length = max(min(length * GROWTH, fitting), 1)
+            self._collect(cursor, step.found[::-1], step.times[:1], limit)
+        elif length > OVERRUN * fitting and cursor.step_length > 1:  # The records are larger than expected.
+            cursor.step_length, cursor.step = max(min(cursor.step_length // 2, fitting), 1), None
+        else:
+            del step.found[: -limit - 1]  # One more than a page shows `_collect` where to resume.
+
+    def _collect(
+        self, cursor: _PartitionScan[T], records: Sequence[tuple[Record, Outcome]], reached: list[int], limit: int
+    ) -> None:
         """Store matching records in the given order. `reached` holds the timestamp scanned up to, if known."""
         sign, later = (-1, 1) if self._is_backward else (1, 0)
-        for record in records:
+        for record, outcome in records:
             cursor.order = max(cursor.order, sign * record.timestamp)
             if len(cursor.found) == limit:  # This partition has filled a page; resume here later.
                 cursor.position = record.offset + later
                 return
-            kept = self._keep(Consumed(self._topic.name, cursor.partition, *record))
+            kept = self._keep(Scanned(self._topic.name, cursor.partition, *record, outcome))
             cursor.found.append(_Match(cursor.order, record.offset + later, kept))
         cursor.order = max(cursor.order, *(sign * time_ms for time_ms in reached), _BEGINNING)
 
-    async def _step_back(self, cursor: _PartitionScan[T], fetch_bytes: int, limit: int) -> None:
-        """Read the offsets just below the position. Steps start small because the record size is unknown."""
-        end, start = cursor.position, cursor.extent.start
-        fetch_offset = low = max(end - cursor.step, start)
-        reads: list[_ReadResult] = []
-        while fetch_offset < end:
-            min_offset = start if not reads else fetch_offset
-            read = await self._read(cursor, fetch_offset, min_offset, end, min(cursor.step_bytes, fetch_bytes))
-            if not reads and read.first is not None:
-                low = max(min(low, read.first), start)  # A fetch returns whole batches.
-            reads.append(read)
-            fetch_offset = read.next_offset
-            if fetch_offset < end and sum(read.size for read in reads) > OVERRUN * fetch_bytes:
-                cursor.step = max(cursor.step // GROWTH, 1)  # The records are larger here; use a smaller step.
-                return
-        cursor.position = low
-        records = [record for read in reads for record in read.found]
-        self._collect(cursor, records[::-1], [read.times[0] for read in reads if read.times][:1], limit)
-        size, count = sum(read.size for read in reads), sum(read.records for read in reads)
-        average = size // count + 1 if count else 0
-        cursor.step = max(cursor.step, end - low) * GROWTH
-        if average:
-            cursor.step = max(min(cursor.step, fetch_bytes // average), 1)
-        cursor.step_bytes = cursor.step * average or fetch_bytes
-
     async def _read(
-        self, cursor: _PartitionScan[T], fetch_offset: int, min_offset: int, end: int, size: int
-    ) -> _ReadResult:
-        """Fetch once at `fetch_offset` and return the matches with offsets from `min_offset` up to `end`."""
-        async with self._fetch_slots:
-            return await self._read_now(cursor, fetch_offset, min_offset, end, size)
-
-    async def _read_now(
-        self, cursor: _PartitionScan[T], fetch_offset: int, min_offset: int, end: int, size: int
-    ) -> _ReadResult:
-        result = await self._fetch(cursor, fetch_offset, size)
+        self, cursor: _PartitionScan[T], step: _Step, result: RawFetchResult, *, is_stable: bool, is_alone: bool
+    ) -> bool:
+        """Add a fetch result to a step. Return False if the fetch must be repeated."""
+        fetch_offset = step.next_offset
         if result.code == ErrorCode.OFFSET_OUT_OF_RANGE:  # Retention or truncation has removed the offset.
-            return _ReadResult(min(result.log_start, end) if result.log_start > fetch_offset else end)
-        read = _ReadResult(end if not result.batches else fetch_offset)
-        self._time_slice.restart()
-        for batch in iterate_batches(result.batches, torn_tail=True):
-            if read.first is None:
-                read.first = batch.base_offset
-            read.next_offset = min(max(batch.next_offset, read.next_offset), end)
-            if batch.base_offset >= end:
+            step.next_offset = min(result.log_start, step.end) if result.log_start > fetch_offset else step.end
+            return True
+        if is_stable and result.last_stable >= 0:
+            cursor.last_stable = result.last_stable
+        batches = list(iterate_batches(result.batches, torn_tail=True))
+        if not batches or batches[-1].next_offset <= fetch_offset:
+            if is_stable and fetch_offset >= cursor.last_stable:
+                return False
+            if not is_alone:  # Only the first partition of a response may exceed the size limits.
+                self._fetch_bytes = max(min(self._fetch_bytes * 2, LARGE_BATCH_BYTES), self._fetch_bytes)
+                return False
+            if result.batches:
+                raise ClientError(
+                    f"broker {cursor.extent.leader} returned no complete batch for partition {cursor.partition} at "
+                    f"offset {fetch_offset}"
+                )
+            step.next_offset = step.end
+            return True
+        if self._is_backward and fetch_offset == step.low:  # A fetch returns whole batches.
+            fetch_offset = step.low = max(min(step.low, batches[0].base_offset), cursor.extent.start)
+        outcomes = stable_outcomes(batches, result.aborted) if is_stable else unstable_outcomes(batches)
+        step.next_offset = min(batches[-1].next_offset, step.end)
+        for batch, outcome in zip(batches, outcomes, strict=True):
+            if batch.base_offset >= step.end:
                 break
-            read.size += batch.length
-            read.records += batch.record_count
+            step.size += batch.length
             if batch.is_control or not batch.record_count:
                 continue
-            read.times[1:] = [batch.max_timestamp if batch.max_timestamp >= 0 else batch.base_timestamp]
+            step.times[1:] = [batch.max_timestamp if batch.max_timestamp >= 0 else batch.base_timestamp]
             try:
-                await self._search_batch(batch, range(min_offset, end), read)
+                if self._only in (None, outcome):
+                    await self._search_batch(batch, outcome, range(fetch_offset, step.end), step)
             except ProtocolError as error:
                 self._damage.append(
                     f"partition {cursor.partition}, offsets {batch.base_offset} to {batch.last_offset}: {error}"
                 )
-        if read.next_offset <= fetch_offset:
-            raise ClientError(
-                f"broker {cursor.extent.leader} returned no complete batch for partition {cursor.partition} at "
-                f"offset {fetch_offset}"
-            )
-        return read
+        return True
 
-    async def _search_batch(self, batch: RecordBatch, wanted: range, read: _ReadResult) -> None:
-        """Add the matching records of a batch to `read`. Raise ProtocolError if the batch cannot be decoded."""
+    async def _search_batch(self, batch: RecordBatch, outcome: Outcome, wanted: range, step: _Step) -> None:
+        """Add the matching records of a batch to `step`. Raise ProtocolError if the batch cannot be decoded."""
         max_bytes = max(MAX_DECOMPRESSED_BYTES, batch.length)
         if self._time_slice.is_over:
             await self._time_slice.yield_to_loop()
@@ -360,43 +422,55 @@ class Scan(Generic[T]):
             return
         for number, record in enumerate(read_records(batch, max_bytes)):
             if record.offset in wanted and (self._is_wanted is None or self._is_wanted(record)):
-                read.found.append(record)
+                step.found.append((record, outcome))
             if number % budgets.SCAN_RECORDS == 0 and self._time_slice.is_over:
                 await self._time_slice.yield_to_loop()
 
-    async def _fetch(self, cursor: _PartitionScan[T], fetch_offset: int, size: int) -> RawFetchResult:
-        """Fetch from an offset, retrying a few times before accepting an empty result."""
-        leader, topic_partition = cursor.extent.leader, (self._topic.name, cursor.partition)
+    async def _fetch(self, leader: int, is_stable: bool, offsets: Mapping[int, int]) -> list[RawFetchResult]:
+        """Fetch from the offsets of a leader's partitions.
+
+        If the first partition yields no batch, it is retried alone a few times before an empty result is accepted.
+        """
+        await asyncio.sleep(max(self._next_fetch_at.get(leader, 0.0) - self._clock.monotonic(), 0))
+        first, offset = next(iter(offsets.items()))
+        for _ in range(MAX_EMPTY_RESPONSES):
+            results = await self._fetch_once(leader, is_stable, offsets)
+            if any(
+                result.code != ErrorCode.NONE
+                or (is_stable and 0 <= result.last_stable <= offset)
+                or any(batch.next_offset > offset for batch in iterate_batches(result.batches, torn_tail=True))
+                for result in results
+                if result.partition == first
+            ):
+                break
+            offsets = {first: offset}
+            await asyncio.sleep(EMPTY_BACKOFF_S)
+        return results
+
+    async def _fetch_once(self, leader: int, is_stable: bool, offsets: Mapping[int, int]) -> list[RawFetchResult]:
+        """Send a Fetch request, and repeat it while a quota throttles this client."""
+        name = self._topic.name
         connection = self._connections.get(leader)
         if connection is None:
             connection = self._connections[leader] = self._cluster.connection_to(leader)
-        topic_ids = {self._topic.name: self._topic.id}
-        await asyncio.sleep(max(self._next_fetch_at.get(leader, 0.0) - self._clock.monotonic(), 0))
-        for _ in range(MAX_EMPTY_RESPONSES):
-            for _ in range(MAX_THROTTLED_RESPONSES):
-                started = self._clock.monotonic()
-                results = await self._consumer.fetch_raw(
-                    leader,
-                    topic_ids,
-                    {topic_partition: fetch_offset},
-                    connection,
-                    max_wait_ms=0,
-                    partition_max_bytes=size,
-                )
-                if results:
-                    break  # A response without partitions means that a quota throttles this client.
-            else:
-                raise ClientError(
-                    f"broker {leader} returned no data for {topic_partition[0]}-{topic_partition[1]}: the "
-                    "client is throttled by a quota"
-                )
-            (result,) = results
+        for _ in range(MAX_THROTTLED_RESPONSES):
+            started = self._clock.monotonic()
+            results = await Consumer(self._cluster, read_committed=is_stable).fetch_raw(
+                leader,
+                {name: self._topic.id},
+                {(name, partition): offset for partition, offset in offsets.items()},
+                connection,
+                max_wait_ms=0,
+                partition_max_bytes=self._fetch_bytes,
+            )
+            if results:
+                break  # A response without partitions means that a quota throttles this client.
+        else:
+            raise ClientError(f"broker {leader} returned no data for {name}: the client is throttled by a quota")
+        for result in results:
             if result.code != ErrorCode.OFFSET_OUT_OF_RANGE:
-                check(result.code, f"fetching {topic_partition[0]}-{topic_partition[1]} at offset {fetch_offset}")
-            if len(result.batches) > MIN_FETCH_BYTES:
-                now = self._clock.monotonic()
-                self._next_fetch_at[leader] = now + min(now - started, MAX_FETCH_DELAY_S)
-            if result.batches or result.code != ErrorCode.NONE:
-                break
-            await asyncio.sleep(EMPTY_BACKOFF_S)
-        return result
+                check(result.code, f"fetching {name}-{result.partition} at offset {offsets[result.partition]}")
+        if sum(len(result.batches) for result in results) > MIN_FETCH_BYTES:
+            now = self._clock.monotonic()
+            self._next_fetch_at[leader] = now + min(now - started, MAX_FETCH_DELAY_S)
+        return results

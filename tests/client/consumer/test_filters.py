@@ -69,6 +69,73 @@ def test_filter_does_not_match(text: str) -> None:
     assert not Filter(text).matches(Content(RECORD)) or text == "key:"
 
 
+def matches(text: str, value: bytes, key: bytes | None = None) -> bool:
+    """Return whether a record matches, and check that the prefilter would not have skipped it."""
+    wanted = Filter(text)
+    is_match = wanted.matches(Content(Consumed("t", 0, 0, 0, key, value, ())))
+    assert not is_match or wanted.may_match((key or b"") + value)
+    return is_match
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        *((text, rb'{"name":"M\u00fcller"}') for text in ("Müller", "MÜLLER", "value:müller", ".name:üller", "u00fc")),
+        *((text, rb'{"name":"M\u00fcller"}') for text in ('"name": "Müller"', r'"{\"name\": \"Mü"', ".name=Müller")),
+        ("ada", rb'{"name": "\u0041da"}'),
+        (".name=Ada", rb'{"name": "\u0041da"}'),
+        ("😀", rb'["\ud83d\ude00"]'),
+        ("http://x/y", rb'{"url": "http:\/\/x\/y"}'),
+        ("<b>", rb'["\u003cb\u003e"]'),
+        ("Éléonore", "Éléonore".encode()),
+        ("οδοσ", "ΟΔΟΣ".encode()),
+        ('"[1, 2]"', b"[\n  1,\n  2\n]"),
+        ('"two coffees"', b"two\n  coffees"),
+        *((text, (1090).to_bytes(8)) for text in ("1090", "value=1090", "value < 2000")),
+        ('"-2"', (-2).to_bytes(4, signed=True)),
+        ('"ff 41 00"', b"\x01\xffA\x00\x02"),
+        (r"caf\xe9", b"caf\xe9"),
+        (".a=1", b'\0\0\0\0\x07{"a": 1}'),
+    ],
+)
+def test_search_finds_the_displayed_text(text: str, value: bytes) -> None:
+    assert matches(text, value)
+    assert not matches(text, rb'{"name": "M\\u00e4ller"}')
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        *((text, True) for text in (".n > 290", ".n >290", ".n> 290", ".n == 300", ".n != 3", "key = k", ".s : TE")),
+        *((text, False) for text in (".n > 300", ".n <= 290", "key != k", '.s = "tea pot"', "tea or coffee")),
+        *((text, True) for text in ("tea OR coffee", "coffee OR tea", "tea AND .n=300", "NOT coffee", "z y OR tea")),
+        *((text, True) for text in ("(coffee OR tea) .n>1", "-(coffee OR milk)", '((.s="tea") OR x)', "(f(x) OR y)")),
+        *((text, False) for text in ("milk OR coffee", "z (y OR tea)", "NOT(tea)", 'tea "OR" x', "ORDER", "tea)")),
+    ],
+)
+def test_operators_and_groups(text: str, expected: bool) -> None:
+    assert matches(text, b'{"n": 300, "s": "tea", "t": "f(x)"}', b"k") == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("a OR", "ends with"),
+        ("OR a", "no term before OR"),
+        ("a AND OR b", "no term before OR"),
+        ("(a OR b", "unclosed parenthesis"),
+        ("(a OR )", "no term before"),
+        (".amount >", "no value after >"),
+        ("amount > 290", "start a JSON field with a dot"),
+        ("(" * 10_000, "at most 20 terms"),
+    ],
+    ids=lambda text: text[:20],
+)
+def test_incomplete_filter_is_rejected(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        Filter(text)
+
+
 def test_null_and_malformed_values_can_be_filtered() -> None:
     for value in (None, b"", b"\xff\x00", b"[" * 100_000, b'{"a": ' + b"9" * 5000 + b"}", b"null", b"[1, [2, [3]]]"):
         content = Content(Consumed("t", 0, 0, 0, None, value, ()))

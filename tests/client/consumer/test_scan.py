@@ -13,6 +13,7 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer import scan as scanning
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.consumer.scan import Scan, describe_topic, positions_at
+from blumfeld.client.consumer.transaction_outcomes import Outcome
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import Message, Producer
 from blumfeld.protocol.compression import Codec
@@ -69,6 +70,7 @@ def test_scan_returns_every_record_once_and_in_order(
     random = Random(seed)
     monkeypatch.setattr(scanning, "FETCH_BYTES", random.choice((500, 5000, 500_000)))
     monkeypatch.setattr(scanning, "MIN_FETCH_BYTES", 100)
+    monkeypatch.setattr(scanning, "FIRST_STEP", (1, 256)[seed % 2])
 
     async def story(client: ClusterClient) -> None:
         partitions = random.choice((1, 3, 8))
@@ -95,7 +97,7 @@ def test_scan_returns_every_record_once_and_in_order(
                     if all(at[p] == (e.start if is_backward else e.end) for p, e in topic.extents.items()):
                         break
             assert passed == sum(extent.end - extent.start for extent in topic.extents.values())
-            assert sorted(read) == [time for time in times if time % step == 0]
+            assert read == sorted((time for time in times if time % step == 0), reverse=is_backward)
         everything: list[int] = []
         at = {each: extent.end if is_backward else extent.start for each, extent in topic.extents.items()}
         async with Scan(client, topic, lambda record: record.timestamp, is_backward=is_backward) as scan:
@@ -122,6 +124,49 @@ def test_throttled_scan_misses_no_records(is_backward: bool) -> None:
             piece = await scan.next_page(at, RECORDS * 2, 1e6)
         assert sorted(piece.found) == times
         assert client.env.clock.monotonic() - began > 1
+
+    run_in_simulation(story)
+
+
+@pytest.mark.parametrize("is_backward", [False, True])
+@pytest.mark.parametrize("fetch_bytes", [100, 100_000])
+def test_scan_reports_transaction_outcomes(
+    is_backward: bool, fetch_bytes: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scanning, "FETCH_BYTES", fetch_bytes)
+
+    async def story(client: ClusterClient) -> None:
+        await client.create_topic("t", 2)
+        first, second = TransactionalProducer(client, "x"), TransactionalProducer(client, "y")
+        expected: list[tuple[int, str]] = []
+
+        async def send(producer: Producer | TransactionalProducer, outcome: str) -> None:
+            for partition in range(2):
+                time = 1000 + len(expected)
+                await producer.send("t", [Message(b"x", None, (), time, partition)], now_ms=time)
+                expected.append((time, outcome))
+
+        await send(first, "aborted")
+        await send(second, "committed")
+        await send(first, "aborted")
+        await first.end(committed=False)
+        await send(first, "committed")
+        await first.end(committed=True)
+        await second.end(committed=True)
+        await send(second, "pending")
+        await send(Producer(client), "committed")
+        if fetch_bytes > 100:  # above the last stable offset, the marker must be in the same response
+            await send(first, "aborted")
+            await first.end(committed=False)
+        await asyncio.sleep(1)  # let the coordinator write the markers
+        topic = await describe_topic(client, "t")
+        at = {each: extent.end if is_backward else 0 for each, extent in topic.extents.items()}
+        for only in (None, *Outcome):
+            async with Scan(
+                client, topic, lambda record: (record.timestamp, record.outcome), is_backward=is_backward, only=only
+            ) as scan:
+                found = (await scan.next_page(at, 100, 1e6)).found
+            assert found == sorted((each for each in expected if only in (None, each[1])), reverse=is_backward)
 
     run_in_simulation(story)
 

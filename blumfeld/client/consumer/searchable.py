@@ -1,0 +1,164 @@
+"""The searchable forms of a record, and text searches that match a record as the console displays it.
+
+The console decodes JSON escapes, normalizes whitespace, and shows binary data as an integer or as hex bytes. A search
+finds the displayed text as well as the stored text. This module does no I/O.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from blumfeld.client.consumer.consumer import Consumed
+    from blumfeld.protocol.records import Record
+
+MAX_JSON_BYTES: Final = 1 << 20
+"""The size above which a key or value is not treated as JSON."""
+_SCHEMA_PREFIX_BYTES: Final = 5
+_JSON_START: Final = re.compile(r"(?:\x00.{4,16}?)?\s*[{\[]", re.DOTALL)
+_ESCAPES: Final = re.compile(r"\\\\|\\/|(?:\\u[0-9a-fA-F]{4})+")
+_ESCAPED_ALPHANUMERIC: Final = re.compile(rb"\\u00(?:3[0-9]|[46][1-9a-f]|[57][0-9a])")
+_PUNCTUATION: Final = "{}[]:,"
+_ASCII_WORD: Final = re.compile(r"(?<![\\a-z0-9])[a-z0-9]+")
+_HEX_BYTES: Final = re.compile(r"[0-9a-fA-F]{2}(?: +[0-9a-fA-F]{2})+")
+_HEX_ESCAPE: Final = re.compile(rb"\\x([0-9a-f]{2})")
+_INTEGER: Final = re.compile(r"-?[0-9]{1,19}")
+
+
+class Content:
+    """A record with cached searchable forms of its key and value. `part` is always "key" or "value".
+
+    A subclass that can decode other formats overrides `text` and `parsed`.
+    """
+
+    __slots__ = ("_folded", "_parsed", "record")
+
+    def __init__(self, record: Consumed | Record) -> None:
+        self.record = record
+        self._folded: dict[tuple[str, bool], tuple[str, ...]] = {}
+        self._parsed: dict[str, Any] = {}
+
+    def raw(self, part: str) -> bytes | None:
+        """Return the bytes of the key or value."""
+        return self.record.key if part == "key" else self.record.value
+
+    def text(self, part: str) -> str:
+        """Return the key or value as text, without caching. Null becomes an empty string."""
+        return to_text(self.raw(part))
+
+    def parsed(self, part: str) -> Any:
+        """Parse the key or value, without caching."""
+        return parsed(self.raw(part))
+
+    def fields(self, part: str) -> Any:
+        """Return the cached result of parsing the key or value, or None if it cannot be parsed."""
+        if part not in self._parsed:
+            self._parsed[part] = self.parsed(part)
+        return self._parsed[part]
+
+    def folded(self, part: str, is_compact: bool = False) -> tuple[str, ...]:
+        """Return the lowercase text, with and without JSON escapes. `is_compact` normalizes the whitespace."""
+        forms = self._folded.get((part, is_compact))
+        if forms is None:
+            if is_compact:
+                forms = tuple(
+                    _compact_json(form) if _JSON_START.match(form) else " ".join(form.split())
+                    for form in self.folded(part)
+                    if len(form) <= MAX_JSON_BYTES
+                )
+            else:
+                text = self.text(part)
+                forms = (fold(text),)
+                if "\\" in text and len(text) <= MAX_JSON_BYTES:
+                    forms += (fold(_ESCAPES.sub(_unescape, text)),)
+            self._folded[part, is_compact] = forms
+        return forms
+
+
+class Needle:
+    """A text to search for, ignoring case."""
+
+    def __init__(self, text: str) -> None:
+        self._text = fold(text)
+        has_layout = any(char in _PUNCTUATION or char.isspace() for char in text) and not text.isspace()
+        self._compact = _compact_json(self._text) if has_layout else ""
+        self._integer = int(text) if _INTEGER.fullmatch(text) else None
+        self._bytes = _displayed_bytes(text)
+        self._traces = [max(_ASCII_WORD.findall(self._text), key=len, default="").encode()]
+        """Byte strings of which a lowercased batch with a match contains at least one."""
+        if self._integer is not None:
+            self._traces.append((self._integer & 0xFFFFFFFF).to_bytes(4).lower())
+        if self._bytes is not None:
+            self._traces.append(self._bytes.lower())
+
+    def is_in_text(self, text: str) -> bool:
+        """Return whether a text contains the needle."""
+        return self._text in fold(text)
+
+    def is_in(self, content: Content, part: str) -> bool:
+        """Return whether a record's key or value contains the needle, as stored or as displayed."""
+        for form in content.folded(part):
+            if self._text in form:
+                return True
+        if self._integer is not None:
+            return self._integer == to_integer(content.raw(part))
+        if self._bytes is not None and self._bytes in (content.raw(part) or b""):
+            return True
+        return bool(self._compact) and any(
+            (self._compact if _JSON_START.match(form) else self._text) in form for form in content.folded(part, True)
+        )
+
+    def may_be_in(self, lowercase_payload: bytes) -> bool:
+        """Return False if no record in a batch's lowercased payload can contain the needle."""
+        return any(trace in lowercase_payload for trace in self._traces) or bool(
+            _ESCAPED_ALPHANUMERIC.search(lowercase_payload)
+        )
+
+
+def fold(text: str) -> str:
+    """Convert text to lowercase, independently of a letter's position in its word."""
+    return text.lower().replace("ς", "σ")
+
+
+def to_text(data: bytes | None) -> str:
+    """Decode UTF-8, replacing invalid bytes. Null becomes empty text."""
+    return data.decode(errors="replace") if data else ""
+
+
+def _displayed_bytes(text: str) -> bytes | None:
+    """Return the bytes that a hex dump or text with hex escapes stands for, or None for other text."""
+    if _HEX_BYTES.fullmatch(text):
+        return bytes.fromhex(text)
+    data, escapes = _HEX_ESCAPE.subn(lambda escape: bytes([int(escape[1], 16)]), text.encode(errors="replace"))
+    return data if escapes else None
+
+
+def to_integer(data: bytes | None) -> int | None:
+    """Return the value of data that looks like a big-endian int32 or int64, or None."""
+    if data is None or len(data) not in (4, 8) or data[0] not in (0, 255):
+        return None
+    return int.from_bytes(data, signed=True)
+
+
+def parsed(data: bytes | None) -> Any:
+    """Parse JSON, which may follow a schema registry prefix. Return None if it is empty, invalid or too large."""
+    if not data or len(data) > MAX_JSON_BYTES:
+        return None
+    try:
+        return json.loads((data if data[0] else data[_SCHEMA_PREFIX_BYTES:]).decode())
+    except (ValueError, RecursionError):
+        return None
+
+
+def _unescape(escape: re.Match[str]) -> str:
+    return escape[0] if escape[0] == "\\\\" else str(json.loads(f'"{escape[0]}"'))
+
+
+def _compact_json(text: str) -> str:
+    """Collapse whitespace, and remove it around JSON punctuation."""
+    text = " ".join(text.split())
+    for char in _PUNCTUATION:
+        text = text.replace(f" {char}", char).replace(f"{char} ", char)
+    return text

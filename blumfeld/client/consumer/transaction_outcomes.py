@@ -1,0 +1,66 @@
+"""Determine whether the batches of a fetch response are committed, aborted or still pending.
+
+Below the last stable offset, a `read_committed` fetch lists the aborted transactions. Above it, the only evidence is a
+transaction marker later in the same response. This module does no I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from enum import StrEnum
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.records import read_records
+
+if TYPE_CHECKING:
+    from blumfeld.protocol.batch import RecordBatch
+
+_MAX_MARKER_BYTES: Final = 1024
+
+
+class Outcome(StrEnum):
+    """The outcome of a record's transaction. A record outside a transaction counts as committed."""
+
+    COMMITTED = "committed"
+    ABORTED = "aborted"
+    PENDING = "pending"
+
+
+_MARKER_TYPES: Final = {b"\0\0": Outcome.ABORTED, b"\0\1": Outcome.COMMITTED}
+
+
+def stable_outcomes(batches: Sequence[RecordBatch], aborted: Collection[tuple[int, int]]) -> list[Outcome]:
+    """Return each batch's outcome, given the (producer ID, first offset) of the aborted transactions."""
+    upcoming = sorted(aborted, key=lambda transaction: -transaction[1])
+    aborting: set[int] = set()
+    outcomes = []
+    for batch in batches:
+        while upcoming and upcoming[-1][1] < batch.next_offset:
+            aborting.add(upcoming.pop()[0])
+        if aborting and batch.is_control:
+            aborting.discard(batch.producer_id)
+        is_aborted = aborting and batch.is_transactional and batch.producer_id in aborting
+        outcomes.append(Outcome.ABORTED if is_aborted else Outcome.COMMITTED)
+    return outcomes
+
+
+def unstable_outcomes(batches: Sequence[RecordBatch]) -> list[Outcome]:
+    """Return each batch's outcome according to its producer's next marker. Without a marker, it is pending."""
+    markers: dict[int, Outcome] = {}
+    outcomes = []
+    for batch in reversed(batches):
+        if batch.is_control:
+            markers[batch.producer_id] = _marker_outcome(batch)
+        outcomes.append(
+            markers.get(batch.producer_id, Outcome.PENDING) if batch.is_transactional else Outcome.COMMITTED
+        )
+    return outcomes[::-1]
+
+
+def _marker_outcome(batch: RecordBatch) -> Outcome:
+    with suppress(ProtocolError):
+        for record in read_records(batch, _MAX_MARKER_BYTES):
+            return _MARKER_TYPES.get((record.key or b"")[2:4], Outcome.PENDING)  # the key is a version and a type
+    return Outcome.PENDING
