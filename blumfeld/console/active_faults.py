@@ -7,7 +7,8 @@ The list is refreshed when a page is rendered, with one request shared by all br
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -25,16 +26,47 @@ _UNDO: Final = {FAULT: "faults/remove", CLUSTER_FAULT: "troubles/end", CLOCK: "c
 
 
 class ActiveFault(NamedTuple):
-    """One active request fault, cluster fault or clock change on a node.
+    """One active request fault, cluster fault or clock change, on one node or on several.
 
-    `command` holds the CLI arguments that recreate the fault. It is empty if the CLI has no such command.
+    `ids` maps each node to its ID for the fault. `command` holds the CLI arguments that recreate the fault. It is empty
+    if the CLI has no such command. `affected` is the number of requests that a request fault has hit on all nodes.
     """
 
-    node: int
+    ids: Mapping[int, str]
     kind: str
-    id: str
-    text: str
+    description: str
     command: tuple[str, ...] = ()
+    affected: int = 0
+
+    @property
+    def id(self) -> str:
+        """An ID for forms. It lists all nodes, so it stays valid if the fault expires on some of them."""
+        return " ".join(f"{node}:{fault_id}" for node, fault_id in self.ids.items())
+
+    @property
+    def text(self) -> str:
+        """The description, with the number of affected requests."""
+        if self.kind != FAULT:
+            return self.description
+        scope = " (the limit applies to each broker)" if len(self.ids) > 1 and "--times" in self.command else ""
+        return f"{self.description}{scope}; {self.affected} affected so far"
+
+
+def merge_nodes(faults: Iterable[ActiveFault]) -> list[ActiveFault]:
+    """Combine equal faults of different nodes. Equal faults of the same node stay separate."""
+    merged: dict[object, ActiveFault] = {}
+    occurrences: Counter[object] = Counter()
+    for fault in faults:
+        settings = fault.kind, fault.description, fault.command
+        occurrences[settings, *fault.ids] += 1
+        key = settings, occurrences[settings, *fault.ids]
+        known = merged.get(key)
+        merged[key] = (
+            fault
+            if known is None
+            else known._replace(ids={**known.ids, **fault.ids}, affected=known.affected + fault.affected)
+        )
+    return list(merged.values())
 
 
 class ActiveFaults:
@@ -59,19 +91,21 @@ class ActiveFaults:
             *(self._controls.ask_each(endpoint) for endpoint in ("faults", "troubles", "clock"))
         )
         self.clocks = clocks.answers
-        self.known = [
+        by_node = [
             *(_from_request_fault(node, fault) for node, found in faults.answers.items() for fault in found),
             *(_from_cluster_fault(node, fault) for node, found in cluster_faults.answers.items() for fault in found),
             *(fault for node, clock in clocks.answers.items() for fault in _from_clock(node, clock)),
         ]
+        self.known = merge_nodes(by_node)
 
     async def undo(self, only: str = "") -> int:
         """Remove all faults, or only the fault whose ID is `only`, and return the number removed."""
         self._cache.invalidate()
         await self._load()
-        found = [fault for fault in self.known if not only or fault.id == only]
+        found = [fault for fault in self.known if not only or {*only.split()} & {*fault.id.split()}]
         for fault in found:
-            await self._controls.ask(fault.node, _UNDO[fault.kind], **({} if fault.kind == CLOCK else {"id": fault.id}))
+            for node, fault_id in fault.ids.items():
+                await self._controls.ask(node, _UNDO[fault.kind], **({} if fault.kind == CLOCK else {"id": fault_id}))
         return len(found)
 
 
@@ -80,9 +114,8 @@ def _from_request_fault(node: int, fault: Mapping[str, Any]) -> ActiveFault:
     command = ["fault", "add", *filter(None, (fault.get("api"),))]
     for name, value in options.items():
         command += [f"--{name.replace('_', '-')}", *(() if value is True else (f"{value}",))]
-    return ActiveFault(
-        node, FAULT, fault["id"], f"{_describe_requests(fault)} {_describe_effect(fault)}", tuple(command)
-    )
+    description = f"{_describe_requests(fault)} {_describe_effect(fault)}"
+    return ActiveFault({node: fault["id"]}, FAULT, description, tuple(command), fault["done"])
 
 
 def _describe_requests(fault: Mapping[str, Any]) -> str:
@@ -113,7 +146,7 @@ def _describe_effect(fault: Mapping[str, Any]) -> str:
         text += f", limit {fault['times']}"
     if "probability" in fault:
         text += f", with {fault['probability'] * 100:g}% probability"
-    return f"{text}; {fault['done']} affected so far"
+    return text
 
 
 def _from_cluster_fault(node: int, fault: Mapping[str, Any]) -> ActiveFault:
@@ -126,7 +159,7 @@ def _from_cluster_fault(node: int, fault: Mapping[str, Any]) -> ActiveFault:
             text = f"the ISR of {topic}-{partition} is restricted to {', '.join(map(str, isr))}"
         case _:
             text = ", ".join(str(value) for name, value in fault.items() if name != "id")
-    return ActiveFault(node, CLUSTER_FAULT, fault["id"], text)
+    return ActiveFault({node: fault["id"]}, CLUSTER_FAULT, text)
 
 
 def _describe_peer(to: int | None) -> str:
@@ -136,11 +169,11 @@ def _describe_peer(to: int | None) -> str:
 def _from_clock(node: int, clock: Mapping[str, Any]) -> list[ActiveFault]:
     ahead_ms = clock["ahead_ms"]
     ahead = (
-        f"{duration(abs(ahead_ms) / 1000)} {'ahead' if ahead_ms > 0 else 'behind'}"
+        f"{duration(round(abs(ahead_ms) / 1000))} {'ahead' if ahead_ms > 0 else 'behind'}"
         if abs(ahead_ms) > CLOCK_TOLERANCE_MS
         else ""
     )
     if not (clock["frozen"] or ahead):
         return []
     text = " and ".join(filter(None, ("is frozen" if clock["frozen"] else "", f"is {ahead}" if ahead else "")))
-    return [ActiveFault(node, CLOCK, f"clock-{node}", f"the clock {text}")]
+    return [ActiveFault({node: CLOCK}, CLOCK, f"the clock {text}")]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from typing import TYPE_CHECKING
 
@@ -10,11 +11,28 @@ if TYPE_CHECKING:
 
 
 def command(visit: Visit, *args: object) -> str:
-    """Return a shell-quoted `blumfeld` command line with the bootstrap servers appended.
+    """Return a shell-quoted `blumfeld` command line that connects to the cluster as the console does.
 
-    For example, `command(visit, "groups", "kitchen")` returns `blumfeld groups kitchen -b HOST:PORT`.
+    For example, `command(visit, "groups", "kitchen")` returns `blumfeld groups kitchen -b HOST:PORT`. If the console
+    has a client properties file, the command names the file, so that no credentials appear on the page.
     """
-    return shlex.join(("blumfeld", *map(str, args), "-b", visit.servers))
+    file = visit.console.command_config
+    options = ("--command-config", file) if file else ()
+    return shlex.join(("blumfeld", *map(str, args), "-b", visit.servers, *options))
+
+
+def kafka_command(visit: Visit, tool: str, *args: str) -> str:
+    """Return a shell-quoted command line for an Apache Kafka tool that requires a client properties file."""
+    file = visit.console.command_config or "FILE"
+    return shlex.join((tool, "--bootstrap-server", visit.servers, "--command-config", file, *args))
+
+
+def reusable_path(file: str | None) -> str:
+    """Return a path by which a command in another shell can read a client properties file, or "" for no file."""
+    if file is None:
+        return ""
+    is_reusable = os.path.isfile(file) and not os.path.abspath(file).startswith(("/dev/fd/", "/dev/stdin", "/proc/"))
+    return os.path.abspath(file) if is_reusable else "client.properties"
 
 
 def control_command(visit: Visit, *args: object) -> str:

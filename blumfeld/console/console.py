@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.console.active_faults import ActiveFaults
+from blumfeld.console.commands import reusable_path
 from blumfeld.console.control import Controls
 from blumfeld.console.overview import Overview
 from blumfeld.console.pages import pages
@@ -30,6 +31,7 @@ class Console:
         is_read_only: Whether to reject all changes to the cluster.
         controls: The nodes' control ports, if they have any.
         schemas: The Avro and Protobuf schemas for decoding records.
+        command_config: The client properties file that the displayed commands need to reach the cluster, if any.
     """
 
     def __init__(
@@ -40,7 +42,9 @@ class Console:
         is_read_only: bool = False,
         controls: Controls | None = None,
         schemas: Schemas | None = None,
+        command_config: str | None = None,
     ) -> None:
+        self.command_config = reusable_path(command_config)
         self.cluster = connect()
         self.overview = Overview(connect())
         self.cache = ResponseCache(self.cluster.env.clock)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import codecs
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -27,6 +28,15 @@ _INTEGER_TYPES: Final = {4: "int32", 8: "int64"}
 _CONTROL_CHARS: Final = {chr(code) for code in range(32)} - set("\t\n\r\x1b")
 _PREFIX_BYTES: Final = 5
 """The length of the schema registry prefix: a zero magic byte and a four-byte schema ID."""
+_JSON_TOKEN: Final = re.compile(
+    r"""(?P<name>"(?:[^"\\]|\\.)*+"(?=:))
+    |(?P<string>"(?:[^"\\]|\\.)*+"?)
+    |(?P<number>-?[0-9][0-9.eE+-]*)
+    |(?P<literal>true|false|null)
+    |….*
+    |.[^"0-9tfn…-]*""",
+    re.VERBOSE | re.DOTALL,
+)
 
 
 class JsonLine(NamedTuple):
@@ -206,6 +216,11 @@ def _json_chunks(value: Any) -> Iterator[str]:
         yield "]"
     else:
         yield json.dumps(value, ensure_ascii=False)
+
+
+def json_tokens(text: str) -> list[tuple[str | None, str]]:
+    """Split rendered, possibly truncated JSON into (kind, text) pairs for highlighting. Punctuation has no kind."""
+    return [(token.lastgroup, token[0]) for token in _JSON_TOKEN.finditer(text)]
 
 
 def _json(kind: str, value: Any, limit: int) -> RenderedContent:

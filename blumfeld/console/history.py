@@ -13,6 +13,8 @@ from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias
 
+from blumfeld.console.texts import duration
+
 STEP_S: Final = 15.0
 MAX_POINTS: Final = 240
 GROWTH_POINTS: Final = 5
@@ -22,6 +24,8 @@ MAX_GAP_S: Final = 90.0
 WIDTH: Final = 600
 HEIGHT: Final = 60
 """The chart's size in SVG units. Pages stretch it to fit."""
+_TICK_STEPS_S: Final = (1, 2, 5, 10, 15, 60, 120, 300, 600, 900, 3600, 7200, 21_600, 86_400)
+"""The intervals between time labels. Up to four multiples of each are whole numbers of seconds, minutes or hours."""
 
 Points: TypeAlias = Sequence[tuple[float, int]]
 """A series of (time in seconds, lag) samples."""
@@ -36,6 +40,21 @@ class Curve(NamedTuple):
     """The largest lag in the chart."""
     span_s: float
     """The time between the first and the last sample."""
+
+    @property
+    def lag_ticks(self) -> list[tuple[float, int]]:
+        """The labels of the vertical axis: the distance from the top in percent, and the lag."""
+        top = max(self.top, 1)
+        return [(100 - lag / top * 100, lag) for lag in dict.fromkeys((0, top // 2, top))]
+
+    @property
+    def time_ticks(self) -> list[tuple[float, str]]:
+        """The labels of the horizontal axis: the distance from the left in percent, and the age of the samples."""
+        step_s = next((step_s for step_s in _TICK_STEPS_S if self.span_s <= step_s * 4), self.span_s // 3)
+        ages_s = range(0, int(self.span_s) + 1, int(step_s))
+        return [
+            (100 - age_s / max(self.span_s, 1) * 100, f"-{duration(age_s)}" if age_s else "now") for age_s in ages_s
+        ]
 
 
 class LagHistory:

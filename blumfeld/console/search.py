@@ -10,20 +10,21 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import shlex
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from blumfeld.client.consumer.consumer import LATEST, Consumed
-from blumfeld.client.consumer.filters import Content, Filter
-from blumfeld.client.consumer.scan import Extent, Scan, ScanPage, Topic, describe_topic, positions_at
+from blumfeld.client.consumer.filters import Content, Field, Filter
+from blumfeld.client.consumer.scan import Extent, Scan, Scanned, ScanPage, Topic, describe_topic, positions_at
+from blumfeld.client.consumer.transaction_outcomes import Outcome
 from blumfeld.client.errors import no_such_partition
 from blumfeld.client.record_json import text
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console import texts
 from blumfeld.console.contents import VIEWS, DecodeResult, RenderedContent, render_content, to_json_text
+from blumfeld.console.field_columns import cells, parse_columns
 from blumfeld.console.internal_records import INTERNAL_TOPICS, decode_internal
 from blumfeld.console.templating import url
 
@@ -54,6 +55,8 @@ START_MODES: Final = {
     "time": "time",
 }
 """The values of the `from` query parameter, which selects where a search starts, and their labels."""
+OUTCOMES: Final = {"": "all", "committed": "committed", "aborted": "aborted", "pending": "pending"}
+"""The values of the `only` query parameter, which selects records by transaction outcome, and their labels."""
 _AGO: Final = re.compile(r"(\d{1,6}) ?(s|sec|min|m|h|hours?|d|days?)(?: ago)?")
 _UNITS: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
@@ -69,8 +72,11 @@ class Search:
         self.start_mode = self.query.get("from", "newest")
         self.view = self.query.get("as", "")
         self.at = self.query.get("at", "").strip()
-        if self.start_mode not in START_MODES or self.view not in VIEWS:
-            raise ValueError("The link has an unsupported value for the from or as parameter.")
+        only = self.query.get("only", "")
+        if self.start_mode not in START_MODES or self.view not in VIEWS or only not in OUTCOMES:
+            raise ValueError("The link has an unsupported value for the from, as or only parameter.")
+        self.only = Outcome(only) if only else None
+        self.columns = parse_columns(self.query.get("columns", ""))
         self.partition = self._number("partition")
         self.offset = self._number("at") or 0 if self.start_mode == "offset" else 0
         self.time_ms = parse_time(self.at) if self.start_mode == "time" else 0
@@ -94,6 +100,16 @@ class Search:
     def exact(self) -> str:
         """The search's start time as an absolute timestamp for use in links."""
         return texts.timestamp(self.time_ms)
+
+    @property
+    def is_filtered(self) -> bool:
+        """Whether the search skips some of the records that it scans."""
+        return bool(self.filter or self.only)
+
+    @property
+    def waits_for_outcomes(self) -> bool:
+        """Whether this is a live tail that stops at the last stable offset to avoid passing pending records."""
+        return self.start_mode == "live" and self.only in (Outcome.COMMITTED, Outcome.ABORTED)
 
     @property
     def is_backward(self) -> bool:
@@ -124,9 +140,11 @@ class Search:
             return {partition: topic.extents[partition].end for partition in chosen}
         return {partition: max(self.offset, topic.extents[partition].start) for partition in chosen}
 
-    def command(self, servers: str, rows: list[Row]) -> str:
-        """Return the `blumfeld consume` command line that is equivalent to this search."""
-        words = ["blumfeld", "consume", self.topic]
+    def cli_arguments(self, rows: list[Row]) -> list[str]:
+        """Return the `blumfeld` arguments that are equivalent to this search, or an empty list if there are none."""
+        if self.only in (Outcome.ABORTED, Outcome.PENDING):
+            return []
+        words = ["consume", self.topic]
         if self.partition is not None:
             words += ["-p", str(self.partition)]
         if self.start_mode == "offset":
@@ -146,7 +164,7 @@ class Search:
             words += ["--from-start"]
         if self.filter:
             words += ["--where", self.words]
-        return shlex.join([*words, "-b", servers])
+        return [*words, "--read-committed"] if self.only else words
 
 
 def parse_time(text: str) -> int:
@@ -220,17 +238,21 @@ class Row(NamedTuple):
     value: RenderedContent
     headers: list[tuple[str, str]]
     size: int
+    outcome: Outcome
+    cells: Sequence[str | None]
+    """The text of the search's field columns."""
 
 
 class TruncatedRecord(NamedTuple):
     """A record, possibly truncated, and its original size."""
 
-    record: Consumed
+    record: Scanned
     size: int
     is_whole: bool = True
+    cells: Sequence[str | None] = ()
 
     @classmethod
-    def from_record(cls, record: Consumed) -> TruncatedRecord:
+    def from_record(cls, record: Scanned) -> TruncatedRecord:
         """Truncate a record to the size that the result list keeps."""
         size = size_of(record)
         if size <= MAX_KEPT_BYTES:
@@ -243,12 +265,11 @@ class TruncatedRecord(NamedTuple):
         ]
         return cls(replace(record, key=key, value=value, headers=headers), size, is_whole=False)
 
-    def row(self, decoder: Decoder, view: str, limit: int = MAX_SHOWN_CHARS) -> Row:
+    def row(self, decoder: Decoder, view: str, limit: int = MAX_SHOWN_CHARS, fields: Collection[Field] = ()) -> Row:
         """Decode the record and prepare it for display."""
         record = self.record
-        decoded = (
-            DecodedContent(record.topic, record, decoder).decoded if self.is_whole else {"key": None, "value": None}
-        )
+        content = DecodedContent(record.topic, record, decoder) if self.is_whole else None
+        decoded = {"key": None, "value": None} if content is None else content.decoded
         key = render_content(record.key, view, limit, decoded["key"])
         value = render_content(record.value, view, limit, decoded["value"])
         if not self.is_whole and len(record.value or b"") == MAX_KEPT_BYTES:
@@ -257,7 +278,10 @@ class TruncatedRecord(NamedTuple):
             (name, texts.PLACEHOLDER if data is None else text(data[:limit]) or "")
             for name, data in record.headers[:MAX_HEADERS]
         ]
-        return Row(record.partition, record.offset, record.timestamp, key, value, headers, self.size)
+        columns = self.cells if content is None else cells(fields, content)
+        return Row(
+            record.partition, record.offset, record.timestamp, key, value, headers, self.size, record.outcome, columns
+        )
 
 
 def size_of(record: Consumed) -> int:
@@ -315,15 +339,28 @@ async def run_search(visit: Visit, search: Search) -> Result:
     if search.start_mode == "live" and search.on and "wait" in search.query:
         await _wait_for_records(visit, search)
 
+    fields = search.columns.values()
+
+    def keep(record: Scanned) -> TruncatedRecord:
+        kept = TruncatedRecord.from_record(record)
+        if kept.is_whole or not fields:
+            return kept
+        return kept._replace(cells=cells(fields, DecodedContent(search.topic, record, decoder)))  # needs all bytes
+
     async def attempt() -> tuple[Topic, dict[int, int], ScanPage[TruncatedRecord]]:
         topic = await describe_topic(visit.cluster, search.topic)
+        if search.waits_for_outcomes:
+            ends = await positions_at(visit.cluster, topic, LATEST, is_stable=True)
+            extents = {index: extent._replace(end=ends[index]) for index, extent in topic.extents.items()}
+            topic = topic._replace(extents=extents)
         positions = await search.positions(visit.cluster, topic)
         async with Scan(
             visit.cluster,
             topic,
-            TruncatedRecord.from_record,
+            keep,
             *matcher,
             is_backward=search.is_backward,
+            only=search.only,
             fetch_slots=visit.console.scan_slots,
         ) as scan:
             return topic, positions, await scan.next_page(positions, ROWS, SCAN_TIME_S)
@@ -331,7 +368,7 @@ async def run_search(visit: Visit, search: Search) -> Result:
     topic, start_positions, batch = await visit.cluster.retry(attempt)
     rows = []
     for kept in batch.found:
-        rows.append(kept.row(decoder, search.view))
+        rows.append(kept.row(decoder, search.view, fields=fields))
         await yield_to_loop()  # decoding can be slow, so yield to other requests
     left = sum(_remaining(at, topic.extents.get(index), search.is_backward) for index, at in batch.positions.items())
     read, found = search.read + batch.passed, search.found + len(rows)
@@ -342,7 +379,7 @@ async def run_search(visit: Visit, search: Search) -> Result:
         next_url, follow = search.url(on=format_positions(ends)), "prepend"
     else:
         next_url = search.url(on=on, read=read, found=found) if left else ""
-        follow = "append" if left and (search.filter or len(rows) < ROWS) else ""
+        follow = "append" if left and (search.is_filtered or len(rows) < ROWS) else ""
     low, high = (
         (on, format_positions(start_positions)) if search.is_backward else (format_positions(start_positions), on)
     )
@@ -379,21 +416,21 @@ async def _wait_for_records(visit: Visit, search: Search) -> None:
     deadline = clock.monotonic() + TAIL_WAIT_S
     topic = await describe_topic(visit.cluster, search.topic)
     while clock.monotonic() < deadline and not await visit.request.is_disconnected():
-        ends = await positions_at(visit.cluster, topic, LATEST)
+        ends = await positions_at(visit.cluster, topic, LATEST, is_stable=search.waits_for_outcomes)
         if any(end > search.on.get(partition, end) for partition, end in ends.items()):
             return
         await asyncio.sleep(POLL_INTERVAL_S)
 
 
-def keep_whole(record: Consumed) -> Consumed:
+def keep_whole(record: Scanned) -> Scanned:
     """Return the record unchanged, for scans that must not truncate records."""
     return record
 
 
-async def fetch_record(visit: Visit, name: str, partition: int, offset: int) -> Consumed:
+async def fetch_record(visit: Visit, name: str, partition: int, offset: int) -> Scanned:
     """Fetch one complete record. Raises ValueError if it does not exist, or `ClientError` or `LinkError`."""
 
-    async def attempt() -> Consumed | None:
+    async def attempt() -> Scanned | None:
         topic = await describe_topic(visit.cluster, name)
         if partition >= topic.partitions:
             raise no_such_partition(name, partition, range(topic.partitions))

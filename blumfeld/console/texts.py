@@ -91,7 +91,7 @@ NUMBERS: Final[frozenset[Callable[..., str]]] = frozenset({count, size, rate, gr
 
 
 class Status(NamedTuple):
-    """A health status for a table cell. A larger `weight` is more severe, and an empty text means healthy."""
+    """A health status for a table cell. A larger `weight` is more severe, and 0 means healthy."""
 
     weight: int
     text: str = ""
@@ -102,7 +102,7 @@ class Status(NamedTuple):
     @property
     def severity(self) -> str:
         """The CSS class that colours the status: "bad", "warn" or an empty string."""
-        return "" if not self.text else "bad" if self.weight >= BAD else "warn"
+        return "" if not self.weight else "bad" if self.weight >= BAD else "warn"
 
 
 BAD: Final = 1 << 32

@@ -86,7 +86,7 @@ async def brokers(visit: Visit) -> Response:
         Column("total disk", lambda broker: disks_for(broker).total, texts.size),
         Column(
             "state",
-            lambda broker: texts.Status(0) if broker.is_alive else texts.Status(texts.BAD, "offline"),
+            lambda broker: texts.Status(0, "online") if broker.is_alive else texts.Status(texts.BAD, "offline"),
             state=lambda broker: "" if broker.is_alive else "bad",
         ),
     )

@@ -65,13 +65,13 @@ def _ago(visit: Visit, at_ms: int) -> float | None:
 
 
 def client_status(visit: Visit, client: Client) -> texts.Status:
-    """Return a client's current status: a recent error, throttled, disconnected or healthy."""
+    """Return a client's current status: a recent error, throttled, disconnected or connected."""
     error, now_ms = client.last_error, visit.cluster.env.clock.time_ms()
     if error is not None and now_ms - error.last_ms < RECENT_MS:
         return texts.Status(texts.BAD, error.error)
     if client.throttled_ms(now_ms):
         return texts.Status(2, "throttled by a quota")
-    return texts.Status(0) if client.is_open else texts.Status(1, "disconnected")
+    return texts.Status(0, "connected") if client.is_open else texts.Status(1, "disconnected")
 
 
 def table(visit: Visit, found: list[Client]) -> Table[Client]:
@@ -143,7 +143,7 @@ async def client(visit: Visit) -> Response:
         ),
         Column("last request", lambda item: item.last_api or None),
         Column("idle", lambda item: _ago(visit, item.last_ms), texts.duration, hint="time since the last request"),
-        Column("state", lambda item: "" if item.is_open else "closed"),
+        Column("state", lambda item: "open" if item.is_open else "closed"),
     )
     lines: tuple[Column[dict[str, Any]], ...] = (
         Column("request", lambda line: line["api"]),

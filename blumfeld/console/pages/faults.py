@@ -56,11 +56,14 @@ async def faults(visit: Visit) -> Response:
         Column("topics", lambda item: item["topics"], texts.count),
         Column("size", lambda item: item["bytes"], texts.size, hint="memory that the snapshot uses on the brokers"),
     )
-    known, is_single_node = visit.console.active_faults.known, len(nodes) == 1
+    known = visit.console.active_faults.known
 
     def command_for(item: ActiveFault) -> str:
-        broker_option = () if is_single_node else ("--broker", item.node)
-        return control_command(visit, *item.command, *broker_option) if item.command else ""
+        if not item.command:
+            return ""
+        if item.ids.keys() == set(nodes):
+            return control_command(visit, *item.command)
+        return " && ".join(control_command(visit, *item.command, "--broker", node) for node in item.ids)
 
     return visit.render(
         "faults.html",

@@ -95,8 +95,13 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
     def is_blocked(row: PartitionRow) -> bool:
         return row.offsets.is_held and row.assignee is not None and not is_shared
 
+    def status(row: PartitionRow) -> str | None:
+        if is_blocked(row):
+            return "blocked by an open transaction"
+        return None if row.offsets.lag is None else "behind" if row.offsets.lag else "caught up"
+
     columns: list[Column[PartitionRow]] = [
-        Column("topic", lambda row: row.offsets.topic, link=lambda row: url("topics", row.offsets.topic)),
+        Column("topic", lambda row: row.offsets.topic, link=lambda row: url("topics", row.offsets.topic, "messages")),
         Column("partition", lambda row: row.offsets.partition, texts.count),
         Column(
             "start offset" if is_shared else "committed offset",
@@ -125,7 +130,7 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
     columns.append(
         Column(
             "state",
-            lambda row: "blocked by an open transaction" if is_blocked(row) else "",
+            status,
             link=lambda row: url("topics", row.offsets.topic, "producers") if is_blocked(row) else "",
             state=lambda row: "warn" if is_blocked(row) else "",
         )
@@ -143,7 +148,7 @@ def _member_table(visit: Visit, details: GroupDetails) -> Table[Member]:
         Column("client", lambda member: member.client_id),
         Column("host", lambda member: member.host),
         Column("assignment", lambda member: ranges(member.has) or "none"),
-        Column("state", lambda member: "" if member.is_settled else "rebalancing"),
+        Column("state", lambda member: "stable" if member.is_settled else "rebalancing"),
     )
     return Table(columns, details.group.members, visit.query, name="members")
 

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from http import HTTPStatus
-from shlex import join
 
 from starlette.responses import Response, StreamingResponse
 
 from blumfeld.client.consumer.scan import Scan, Topic, describe_topic
 from blumfeld.concurrency.time_slicing import yield_to_loop
+from blumfeld.console.commands import command
 from blumfeld.console.contents import VIEWS
 from blumfeld.console.exports import FORMATS, Format
 from blumfeld.console.failures import describe_error
 from blumfeld.console.page import Page
 from blumfeld.console.search import (
+    OUTCOMES,
     START_MODES,
     Result,
     Search,
@@ -29,7 +30,7 @@ from blumfeld.console.search import (
 )
 from blumfeld.console.visit import Visit
 
-page = Page("Messages", "/topics/{topic}/messages", menu="topic", order=20)
+page = Page("Messages", "/topics/{topic}/messages", menu="topic", order=5)
 
 LIVE_HEADER = "x-live"
 """The header that marks a background refresh. Such a request skips the record search."""
@@ -45,14 +46,14 @@ async def messages(visit: Visit) -> Response:
     """Show one page of search results and the scan's progress, or the search form with an error."""
     name, query = visit.path["topic"], dict(visit.query)
     result: Result | None = None
-    command = ""
+    arguments: list[str] = []
     try:
         search = Search(name, query)
         if search.start_mode == "time" and search.at != search.exact:
             return visit.redirect(search.url(at=search.exact))  # make a relative time absolute, so the link stays valid
         if LIVE_HEADER not in visit.request.headers:
             result = await run_search(visit, search)
-            command = search.command(visit.servers, result.rows)
+            arguments = search.cli_arguments(result.rows)
     except ValueError as error:
         visit.failure = describe_error(error, visit.servers)
         search = Search(name, {})
@@ -63,7 +64,8 @@ async def messages(visit: Visit) -> Response:
         search=search,
         params=query,
         result=result,
-        command_line=command,
+        command_line=command(visit, *arguments) if arguments else "",
+        outcomes=OUTCOMES,
         start_modes=START_MODES,
         views=VIEWS,
         formats=FORMATS,
@@ -79,12 +81,8 @@ async def message(visit: Visit) -> Response:
         raise ValueError(f"Unknown view: expected one of {', '.join(filter(None, VIEWS))}.")
     record = await fetch_record(visit, name, partition, offset)
     row = TruncatedRecord(record, size_of(record)).row(await visit.console.schemas.decoder(name), view, MAX_VALUE_CHARS)
-    consume_args = ("blumfeld", "consume", name, "-p", str(partition), "--offset", str(offset), "-n", "1", "--json")
-    produce_args = ("blumfeld", "produce", name, "--json", "-b", visit.servers)
-    commands = (
-        join([*consume_args, "-b", visit.servers]),
-        f"{join([*consume_args, '-b', visit.servers])} | {join(produce_args)}",
-    )
+    consume = command(visit, "consume", name, "-p", partition, "--offset", offset, "-n", 1, "--json")
+    commands = consume, f"{consume} | {command(visit, 'produce', name, '--json')}"
     return visit.render("message.html", topic=name, row=row, view=view, views=VIEWS, commands=commands)
 
 
@@ -132,7 +130,9 @@ async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int]
     """Yield the download file in chunks, and stop if the browser disconnects."""
     matcher = build_matcher(search.filter, await visit.console.schemas.decoder(search.topic), search.topic)
     buffered, size = [kind.head], 0
-    async with Scan(visit.cluster, topic, keep_whole, *matcher, fetch_slots=visit.console.scan_slots) as scan:
+    async with Scan(
+        visit.cluster, topic, keep_whole, *matcher, only=search.only, fetch_slots=visit.console.scan_slots
+    ) as scan:
         for partition, extent in topic.extents.items():
             offset = max(low[partition], extent.start)
             while offset < extent.end and not await visit.request.is_disconnected():

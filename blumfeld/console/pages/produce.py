@@ -1,10 +1,9 @@
-"""The page for producing a new record, or a copy of an existing record."""
+"""The page for producing a new record, or a copy of an existing record to any topic."""
 
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
-from shlex import join
 from typing import Final
 
 from starlette.responses import Response
@@ -12,6 +11,7 @@ from starlette.responses import Response
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.producing import IdempotentProducer, Message
 from blumfeld.console import texts
+from blumfeld.console.commands import command
 from blumfeld.console.page import Page
 from blumfeld.console.search import fetch_record
 from blumfeld.console.templating import url
@@ -21,6 +21,7 @@ page = Page("", "/topics/{topic}/messages/new")
 
 MAX_EDITABLE_BYTES: Final = 1 << 20
 """The largest key or value, in bytes, that the form can edit. A larger one can only be resent unchanged."""
+MAX_SUGGESTED_TOPICS: Final = 200
 ENCODINGS: Final = {"text": "text", "base64": "base64", "null": "null", "same": "unchanged"}
 
 
@@ -30,15 +31,23 @@ async def new(visit: Visit) -> Response:
     name = visit.path["topic"]
     await visit.cluster.topic(name, leading=())
     record = await _source_record(visit)
-    values = {"key": "", "key_as": "text", "value": "", "value_as": "text", "headers": "", "partition": ""}
+    values = {
+        "key": "",
+        "key_as": "text",
+        "value": "",
+        "value_as": "text",
+        "headers": "",
+        "partition": "",
+        "topic": name,
+    }
     if record is not None:
         values["key"], values["key_as"] = _to_field(record.key)
         values["value"], values["value_as"] = _to_field(record.value)
         values["headers"] = _lines(record.headers) or ""
-        values["partition"] = str(record.partition)
+        values["same_headers"] = "" if visit.form else "1"
     values |= dict(visit.form)
     forms = {form: title for form, title in ENCODINGS.items() if form != "same" or record is not None}
-    command = join(["blumfeld", "produce", name, "two coffees", "-k", "table 4", "-b", visit.servers])
+    topics = sorted(topic.name for topic in visit.overview.topics.values() if not topic.is_internal)
     return visit.render(
         "new_message.html",
         topic=name,
@@ -46,14 +55,16 @@ async def new(visit: Visit) -> Response:
         values=values,
         forms=forms,
         has_odd_headers=record is not None and _lines(record.headers) is None,
-        command_line=command,
+        topics=topics[:MAX_SUGGESTED_TOPICS],
+        command_line=command(visit, "produce", name, "two coffees", "-k", "table 4"),
     )
 
 
 @page.post("/topics/{topic}/messages/new", on=new)
 async def send(visit: Visit) -> Response:
     """Produce the record and redirect to its page."""
-    name, form = visit.path["topic"], visit.form
+    form = visit.form
+    name = form["topic"].strip() or visit.path["topic"]
     record = await _source_record(visit)
     count = len((await visit.cluster.topic(name, leading=())).partitions)
     partition = form.number("partition", default=-1) if form["partition"].strip() else None
@@ -63,7 +74,11 @@ async def send(visit: Visit) -> Response:
     if form["key_as"] == "text" and not form["key"]:
         key = None
     value = _from_field("value", form["value"], form["value_as"], None if record is None else record.value)
-    headers = record.headers if record is not None and form["same_headers"] else _headers(form["headers"])
+    headers = _headers(form["headers"])
+    if record is not None and form["same_headers"]:
+        headers = (*record.headers, *headers)
+    if record is not None and partition is None and (name, key) == (record.topic, record.key):
+        partition = record.partition  # the original's producer may have used another partitioner
     producer = IdempotentProducer(visit.cluster, delivery_timeout_s=WRITE_RETRY_S)
     try:
         outcome = await (await producer.post(name, Message(value, key, headers, None, partition)))
@@ -120,7 +135,10 @@ def _lines(headers: Sequence[tuple[str, bytes | None]]) -> str | None:
     """Format headers as `name=value` lines, or return None if that format cannot represent them exactly."""
     lines = [f"{name}={(value or b'').decode(errors='replace')}" for name, value in headers]
     text = "\n".join(lines)
-    is_exact = texts.visible(text) == text and "\r" not in text and _headers(text) == tuple(map(tuple, headers))
+    try:
+        is_exact = texts.visible(text) == text and "\r" not in text and _headers(text) == tuple(map(tuple, headers))
+    except ValueError:  # a header has a line break or an empty name
+        return None
     return text if is_exact else None
 
 

@@ -1,4 +1,4 @@
-"""Pages that show a topic's partitions, add partitions and delete the topic."""
+"""Pages that show a topic's partitions, add partitions, and purge or delete the topic."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from starlette.responses import Response
 
 from blumfeld.client.admin.bulk_queries import list_offsets
+from blumfeld.client.admin.purge import purge_topic
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.console import texts
@@ -43,7 +44,7 @@ class Partition:
         if self.leader < 0:
             return texts.Status(texts.BAD, "no leader")
         missing = sorted(set(self.replicas) - set(self.isr))
-        return texts.Status(len(missing), f"{_ids(missing)} not in sync" if missing else "")
+        return texts.Status(len(missing), f"{_ids(missing)} not in sync" if missing else "healthy")
 
 
 def _ids(nodes: list[int]) -> str:
@@ -84,7 +85,6 @@ COLUMNS: tuple[Column[Partition], ...] = (
         "state",
         lambda partition: partition.status,
         state=lambda partition: partition.status.severity,
-        hint="empty if the partition is healthy",
     ),
 )
 
@@ -143,6 +143,25 @@ async def add(visit: Visit) -> Response:
     name, count = visit.path["topic"], visit.form.number("partitions", least=1)
     await visit.cluster.add_partitions(name, count)
     return visit.redirect(url("topics", name), f"{name} now has {count} partitions.")
+
+
+@page.get("/topics/{topic}/purge")
+async def confirm_purge(visit: Visit) -> Response:
+    """Ask for confirmation before deleting a topic's records, and show the groups that have not consumed them."""
+    name = visit.path["topic"]
+    records = sum(partition.records or 0 for partition in await partitions_of(visit.cluster, name))
+    groups = sorted(key for key, group in (visit.overview.groups or {}).items() if group.lags.get(name))
+    return visit.render("purge_topic.html", topic=name, records=records, groups=groups)
+
+
+@page.post("/topics/{topic}/purge", on=confirm_purge)
+async def purge(visit: Visit) -> Response:
+    """Delete all records of a topic if the user has confirmed by typing its name."""
+    name = visit.path["topic"]
+    if visit.form["name"].strip() != name:
+        raise ValueError(f"No records were deleted. Type {name} to confirm.")
+    await purge_topic(visit.cluster, name)
+    return visit.redirect(url("topics", name, "messages"), f"Deleted all records of {name}.")
 
 
 @page.get("/topics/{topic}/delete")

@@ -18,13 +18,13 @@ def topic_status(topic: Topic) -> texts.Status:
     """Return a topic's health, based on its offline and under-replicated partitions."""
     if topic.leaderless:
         return texts.Status(texts.BAD + topic.leaderless, f"{topic.leaderless} without a leader")
-    return texts.Status(
-        topic.under_replicated, f"{topic.under_replicated} under-replicated" if topic.under_replicated else ""
-    )
+    if topic.under_replicated:
+        return texts.Status(topic.under_replicated, f"{topic.under_replicated} under-replicated")
+    return texts.Status(0, "healthy")
 
 
 COLUMNS: tuple[Column[Topic], ...] = (
-    Column("topic", lambda topic: topic.name, link=lambda topic: url("topics", topic.name)),
+    Column("topic", lambda topic: topic.name, link=lambda topic: url("topics", topic.name, "messages")),
     Column("partitions", lambda topic: topic.partitions, texts.count, hint="number of partitions"),
     Column("replicas", lambda topic: topic.replicas, texts.count, hint="replication factor"),
     Column(
@@ -41,9 +41,7 @@ COLUMNS: tuple[Column[Topic], ...] = (
         texts.count,
         hint="largest lag of any group on this topic",
     ),
-    Column(
-        "state", topic_status, state=lambda topic: topic_status(topic).severity, hint="empty if the topic is healthy"
-    ),
+    Column("state", topic_status, state=lambda topic: topic_status(topic).severity),
 )
 
 
