@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.testing import Cluster, Kafka
+from tests.cli.shell import blumfeld
 from tests.console.surfer import Page, Surfer
 
 PAGES = ("acls", "users", "quotas", "tokens")
@@ -42,6 +43,17 @@ def run(command: list[str], cluster: Cluster, directory: Path) -> None:
         [sys.executable, "-m", *command], capture_output=True, text=True, timeout=60, env=variables, check=False
     )
     assert done.returncode == 0, done.stderr
+
+
+async def test_displayed_commands_carry_the_client_properties(guarded: Cluster, tmp_path: Path) -> None:
+    file = tmp_path / "my client.properties"
+    file.write_text("".join(f"{name}={value}\n" for name, value in guarded.clients.security.items()))
+    paths = ("", "/delete", "/groups", "/messages/new", "/messages/0/0", "/messages")
+    async with Surfer(guarded.bootstrap_servers, security=guarded._security(), command_config=str(file)) as surfer:
+        for path in ("/new-topic", "/access/acls", *(f"/topics/orders{path}" for path in paths)):
+            page = await surfer.get(path)
+            assert page.command[-2:] == ["--command-config", str(file)], path
+    assert blumfeld(*page.command[1:]).stdout == "two coffees\n"
 
 
 def rules(page: Page) -> list[str]:

@@ -13,6 +13,7 @@ from playwright.async_api import expect
 
 from blumfeld.client.admin.group_offsets import GroupOffsets, OffsetReset
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.console.history import LagHistory
 from blumfeld.console.pages import pages
 from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster, Kafka, unique_name
@@ -29,7 +30,7 @@ OTHERS = (
     *("/new-topic", "/topics/{topic}/delete", "/config?of=topic&id={topic}&name=retention.ms", "/brokers/1"),
     *("/groups/reset?id={id}", "/groups/delete?id={id}"),
     *("/access/acls/new", "/access/users/user", "/access/quotas/quota"),
-    *("/topics/{topic}/messages/new", "/topics/{topic}/messages/schemas"),
+    *("/topics/{topic}/messages/new", "/topics/{topic}/messages/schemas", "/topics/{topic}/purge"),
 )
 """Pages that are in no menu."""
 WINDOWS = (("light", 1440), ("dark", 375))
@@ -126,6 +127,21 @@ async def test_a_search_shows_what_it_finds_and_pages_renew_themselves(browser: 
     kafka.produce(names[7], "a", "b", "c")
     await row.locator("[data-title=records]", has_text="3").wait_for()
     assert await page.locator("input[type=search]").input_value() == names[7]
+
+
+async def test_lag_chart_has_axes(browser: Browser, kafka: Kafka, monkeypatch: pytest.MonkeyPatch) -> None:
+    topic, group = kafka.topic(), unique_name("group")
+    kafka.produce(topic, "a")
+    cluster = ClusterClient(Env.real(), kafka.bootstrap_servers)
+    await GroupOffsets(cluster, group, "").reset([OffsetReset(topic, 0, -1, 0, 0)])
+    await cluster.close()
+    monkeypatch.setattr(LagHistory, "samples", lambda *_: [(15.0 * step, 600 * step) for step in range(41)])
+    for width in (1440, 375):
+        page = await browser.open(f"/groups/group?id={group}", width=width)
+        assert await page.locator(".chart .lag").all_text_contents() == ["0", "12,000", "24,000"]
+        assert await page.locator(".chart .age").all_text_contents() == ["now", "-5 min", "-10 min"]
+        assert await page.locator("#partitions td[data-title=state]").all_text_contents() == ["behind"]
+        assert (await page.evaluate(LOOK))["beyond"] == 0
 
 
 async def test_without_a_script_all_is_there(browser: Browser, kafka: Kafka) -> None:

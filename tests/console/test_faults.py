@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from blumfeld.console.active_faults import _from_cluster_fault, _from_request_fault
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.producing import Message, Producer
+from blumfeld.console.active_faults import _from_cluster_fault, _from_request_fault, merge_nodes
 from blumfeld.console.control import Controls
+from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster, Kafka
 from tests.console.surfer import Surfer
 
@@ -32,6 +35,14 @@ def test_what_is_wrong_is_said_in_words_and_by_the_command_that_does_it() -> Non
         ({"trouble": "full disk"}, "full disk"),
     ):
         assert _from_cluster_fault(1, {"id": "1", **trouble}).text == words
+
+
+def test_only_equal_faults_of_different_brokers_are_merged() -> None:
+    faults = [
+        _from_request_fault(node, {"id": name, "delay": delay, "done": 2})
+        for node, name, delay in ((1, "a", 1), (1, "b", 1), (2, "c", 1), (2, "d", 5))
+    ]
+    assert [(fault.id, fault.affected) for fault in merge_nodes(faults)] == [("1:a 2:c", 4), ("1:b", 2), ("2:d", 2)]
 
 
 async def test_a_fault_is_seen_on_every_page_until_it_is_taken_back(kafka_broker: Cluster, kafka: Kafka) -> None:
@@ -82,8 +93,20 @@ async def test_clock_and_snapshots_of_several_brokers() -> None:
             page = await surfer.send(page, "Restore")
             assert 'Restored snapshot "morning".' in page.main
             assert [record.value for record in kafka.consume("orders")] == [b"two coffees"]
+            page = await surfer.send(await surfer.get("/faults"), "Add fault", effect="delay", seconds="0.01")
+            client = ClusterClient(Env.real(), cluster.bootstrap_servers, client_id="application")
+            for partition in (0, 1, 2, 2):
+                await Producer(client).send("orders", [Message(b"a tea", partition=partition)], now_ms=0)
+            await client.close()
+            page = await surfer.until("/faults", lambda page: "4 affected so far" in page.main)
+            assert "1 active fault PRODUCE requests are delayed by 0.01 s; 4 affected so far" in page.text
+            (fault,) = page.soup.select(".disturbance")
+            assert "Brokers 1, 2, 3: " in fault.get_text()
+            assert fault.code.get_text() == "blumfeld fault add PRODUCE --delay 0.01"
+            removal = {field["name"]: field["value"] for field in fault.select("input")}
+            assert "No active faults." in (await surfer.post("/faults/undo", removal)).main
             page = await surfer.send(await surfer.get("/faults"), "Advance clock", seconds="3600")
-            assert "3 active faults" in page.text
+            assert "1 active fault the clock is 1 h ahead" in page.text
             page = await surfer.send(page, "Freeze clock")
             assert page.main.count("(frozen)") == 3
             page = await surfer.send(page, "Remove all")

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from shlex import split
 from typing import Any
+from unittest.mock import patch
 from urllib.parse import urlencode
 
 import pytest
@@ -16,7 +17,7 @@ import pytest
 from blumfeld.client.admin.bulk_queries import PartitionValue, list_offsets
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer import scan
-from blumfeld.client.consumer.consumer import LATEST
+from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
 from blumfeld.client.record_json import from_line
@@ -76,6 +77,66 @@ async def test_newest_first_and_from_wherever_one_wants(surfer: Surfer, kafka: K
     found = await surfer.get(url(name, q="order -1 -2 -3"))
     assert "matched. 250 of 250 scanned" in found.main
     assert values(found) == [each for each in newest if not set("123") & set(each)]
+
+
+@simulated(brokers=1)
+async def test_search_needs_few_round_trips_and_keeps_its_order(world: World) -> None:
+    env = world.universe.host("console").env()
+    cluster = ClusterClient(env, world.bootstrap_servers)
+    await cluster.create_topic("t", 6)
+    producer = Producer(cluster)
+    texts = [f"{'hay' if number % 25 else 'needle'} {number}" for number in range(600)]
+    for number, text in enumerate(texts):
+        await producer.send("t", [WireMessage(text.encode(), partition=number % 6)], now_ms=1000 + number)
+    async with Surfer(world.bootstrap_servers, env=env) as surfer:
+        for query, expected in (("", texts[:499:-1]), ("needle", texts[::25][::-1])):
+            # With high latency, a request's time is up after its first round trip.
+            with (
+                patch.object(search, "SCAN_TIME_S", 0),
+                patch.object(Consumer, "fetch_raw", autospec=True, side_effect=Consumer.fetch_raw) as fetch,
+            ):
+                page = await surfer.get(url("t", q=query))
+            assert (values(page), fetch.call_count) == (expected, 1)
+        assert "24 matched. 600 of 600 scanned" in page.main
+    await cluster.close()
+
+
+async def test_live_tail_of_committed_records_waits_for_the_outcome(surfer: Surfer, kafka: Kafka) -> None:
+    name = kafka.topic()
+    with kafka.transaction() as transaction:
+        transaction.produce(name, "later")
+        page = await surfer.get(url(name, only="committed", **{"from": "live"}))
+        assert values(page) == []
+    link = page.soup.select_one("a[data-follow=prepend]")
+    assert values(await surfer.until(f"{link['href']}&wait=1", values)) == ["later"]
+
+
+async def test_columns_show_fields_even_of_large_records(surfer: Surfer, kafka: Kafka) -> None:
+    name = kafka.topic()
+    kafka.produce(name, json.dumps({"pad": "x" * 50_000, "items": [{"n": 1}, {"n": 2}]}), headers={"id": "<b>"})
+    kafka.produce(name, "no JSON", key='{"id": 5}')
+    page = await surfer.get(url(name, columns="items.n, header.id key.id"))
+    found = [(row["items.n"], row["header.id"], row["key.id"]) for row in page.rows("records")]
+    assert found == [("–", "–", "5"), ("1, 2", "<b>", "–")]
+
+
+async def test_purge_needs_confirmation_and_a_delete_policy(surfer: Surfer, kafka: Kafka) -> None:
+    name = kafka.topic(config={"cleanup.policy": "compact"})
+    kafka.produce(name, "kept", key="k")
+    page = await surfer.get(f"/topics/{name}/purge")
+    assert "No records were deleted." in (await surfer.send(page, "Purge", name="other")).main
+    assert "cleanup.policy does not include delete" in (await surfer.send(page, "Purge", name=name)).main
+    async with Surfer(kafka.bootstrap_servers, is_read_only=True) as reader:
+        assert (await reader.post(f"/topics/{name}/purge", {"name": name})).status == 403
+    assert len(kafka.consume(name)) == 1
+
+
+async def test_copy_is_not_sent_to_a_missing_topic(surfer: Surfer, kafka: Kafka) -> None:
+    name = kafka.topic()
+    kafka.produce(name, "a")
+    page = await surfer.get(f"/topics/{name}/messages/new?partition=0&offset=0")
+    assert (await surfer.send(page, "Produce", topic=f"{name}-2")).status == 404
+    assert f"{name}-2" not in kafka.topics()
 
 
 async def test_new_ones_as_they_come(surfer: Surfer, kafka: Kafka) -> None:
@@ -298,6 +359,10 @@ async def test_what_kafka_keeps_for_itself_can_be_read(surfer: Surfer, kafka: Ka
         ({"on": "0-"}, ""),
         ({"on": "<b>"}, "invalid scan position"),
         ({"as": "music"}, "unsupported value"),
+        ({"only": "some"}, "unsupported value"),
+        ({"columns": "a=b"}, "is not a field"),
+        ({"columns": "a " * 9}, "at most 8 fields"),
+        ({"q": "tea OR"}, "add a term"),
         ({"q": "a " * 30}, "at most 20 terms"),
         ({"on": "0-99999999999", "read": "9" * 18}, ""),
         ({"from": "offset", "at": "9" * 19}, ""),

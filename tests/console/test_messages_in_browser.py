@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
+from playwright.async_api import expect
 
 from blumfeld.console import search
 from blumfeld.testing import Kafka
@@ -10,6 +13,8 @@ from tests.console.browser import Browser
 from tests.console.hostile import HOSTILE
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
+
+WAIT_MS = 20_000
 
 
 async def test_new_records_come_on_top(browser: Browser, kafka: Kafka) -> None:
@@ -51,6 +56,68 @@ async def test_a_search_goes_on_by_itself(browser: Browser, kafka: Kafka, monkey
     assert await page.locator("#records tbody tr").count() == 1
     await page.locator("#records summary").click()
     assert await page.locator("#records pre").inner_text() == "a needle"
+
+
+async def test_topic_opens_on_highlighted_records_with_search_and_columns(browser: Browser, kafka: Kafka) -> None:
+    name = kafka.topic()
+    orders = [("Müller", 300), ("Ada", 295), ("Bob", 5)]
+    kafka.produce(name, *(json.dumps({"to": {"name": to}, "amount": amount, "paid": True}) for to, amount in orders))
+    page = await browser.open(f"/topics?q={name}")
+    await page.get_by_role("link", name=name).click()
+    await expect(page.locator("#records tbody tr")).to_have_count(3, timeout=WAIT_MS)
+    colours = await page.locator("#records td > details > summary").first.evaluate(
+        "line => [line, ...line.children].map(each => getComputedStyle(each).color)"
+    )
+    assert len(set(colours)) == 5  # punctuation, names, strings, numbers and literals
+    await page.get_by_label("Columns").fill(".to.name, .amount")
+    await page.get_by_role("searchbox").fill("müller OR .amount < 290")
+    await page.keyboard.press("Enter")
+    await expect(page.locator("td.field")).to_have_text(["Bob", "5", "Müller", "300"], timeout=WAIT_MS)
+    await page.locator("#records td > details > summary").last.click()
+
+
+async def test_aborted_records_are_marked_and_can_be_filtered(browser: Browser, kafka: Kafka) -> None:
+    name = kafka.topic()
+    with kafka.transaction() as transaction:
+        transaction.produce(name, "cancelled")
+        transaction.abort()
+    kafka.produce(name, "served")
+    kafka.wait_until(lambda: kafka.offsets(name) == {0: 3})  # the abort marker is written asynchronously
+    with kafka.transaction() as transaction:
+        transaction.produce(name, "undecided")
+        page = await browser.open(f"/topics/{name}/messages")
+        assert await page.locator("#records .badge").all_inner_texts() == ["pending", "aborted"]
+        await browser.keep_picture(page)
+        for only, value in (("committed", "served"), ("aborted", "cancelled")):
+            await page.get_by_label("Transactions").select_option(only)
+            await page.get_by_role("button", name="Search").click()
+            await expect(page.locator("#records summary")).to_have_text([value], timeout=WAIT_MS)
+    async with page.expect_download() as download:
+        await page.get_by_role("button", name="JSON lines").click()
+    assert json.loads((await (await download.value).path()).read_text())["value"] == "cancelled"
+    await page.locator("#records time").click()
+    await page.locator(".facts .badge", has_text="aborted").wait_for()
+
+
+async def test_resend_to_another_topic_and_purge(browser: Browser, kafka: Kafka) -> None:
+    name, other = kafka.topic(partitions=3), kafka.topic()
+    kafka.produce(name, "failed", headers={"trace": "Traceback:\n  line 1\n"}, partition=2)
+    page = await browser.open(f"/topics/{name}/messages/2/0")
+    await page.get_by_role("link", name="Produce a copy").click()
+    await page.locator("input[name=topic]").fill(other)
+    await browser.keep_picture(page)
+    await page.get_by_role("button", name="Produce").click()
+    await page.get_by_text("Produced to partition 0 at offset 0.").wait_for()
+    (original,), (copy,) = kafka.consume(name), kafka.consume(other)
+    assert (copy.value, copy.headers) == (original.value, original.headers)
+    await page.goto(f"/topics/{name}/messages")
+    await page.get_by_role("link", name="Purge all records").click()
+    await page.get_by_label("Type the topic name").fill(name)
+    await browser.keep_picture(page)
+    await page.get_by_role("button", name=f"Purge {name}").click()
+    await page.get_by_text(f"Deleted all records of {name}.").wait_for()
+    assert (kafka.consume(name), kafka.offsets(name)) == ([], {0: 0, 1: 0, 2: 1})
+    assert len(kafka.consume(other)) == 1
 
 
 async def test_hostile_records_do_nothing(browser: Browser, kafka: Kafka) -> None:

@@ -27,7 +27,7 @@ async def test_a_topic_from_its_beginning_to_its_end(surfer: Surfer, kafka: Kafk
     kafka.produce(name, "two coffees", "a tea", partition=1)
     found = await surfer.until(f"/topics?q={name}", lambda page: page.rows()[0]["records"] == "2")
     assert [(row["topic"], row["partitions"], row["replicas"], row["state"]) for row in found.rows()] == [
-        (name, "2", "1", "")
+        (name, "2", "1", "healthy")
     ]
     assert f"Created topic {name}." not in found.main  # that was said once
 
@@ -133,7 +133,7 @@ async def test_what_is_not_there_is_not_kept_for_a_year(surfer: Surfer) -> None:
 async def test_brokers_their_quorum_and_their_configs(surfer: Surfer) -> None:
     page = await surfer.get("/brokers")
     broker, *others = page.rows("brokers")
-    assert (others, broker["broker"], broker["state"]) == ([], "1", "")
+    assert (others, broker["broker"], broker["state"]) == ([], "1", "online")
     assert broker["address"] == surfer.console.cluster.bootstrap_servers
     assert [(row["role"], row["lag"]) for row in page.rows("quorum")] == [("leader", "0")]
     configs = await surfer.get("/brokers/1?q=log.retention")

@@ -31,12 +31,12 @@ async def test_a_broker_that_is_lost_is_seen_on_every_page_and_holds_up_none(wor
         before = env.clock.monotonic()
         page = await surfer.get("/brokers")
         assert env.clock.monotonic() - before < 3
-        assert [row["state"] for row in page.rows("brokers")] == ["", "offline", ""]
+        assert [row["state"] for row in page.rows("brokers")] == ["online", "offline", "online"]
         assert [row["role"] for row in page.rows("quorum")] == ["leader", "voter", "voter"]
 
         await world.brokers[2].start()
         await asyncio.sleep(10)
-        await surfer.until("/topics", lambda page: page.rows()[0]["state"] == "" and "3 brokers" in page.text)
+        await surfer.until("/topics", lambda page: page.rows()[0]["state"] == "healthy" and "3 brokers" in page.text)
 
         world.brokers[3].host.pause()  # its connections stay, and nothing comes
         pages = ("/topics", "/topics/orders", "/topics/orders/messages", "/topics/orders/configs", "/brokers")
