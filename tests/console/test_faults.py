@@ -109,7 +109,7 @@ async def test_clock_and_snapshots_of_several_brokers() -> None:
             assert "1 active fault the clock is 1 h ahead" in page.text
             page = await surfer.send(page, "Freeze clock")
             assert page.main.count("(frozen)") == 3
-            page = await surfer.send(page, "Remove all")
+            page = await surfer.post("/faults/undo", {"token": page.soup.select_one("#undo input")["value"]})
             assert "No active faults." in page.main
             page = await surfer.post("/faults/restore?name=evening", {"token": page.form("Save").input["value"]})
             assert "snapshot 'evening' does not exist" in page.main

@@ -91,8 +91,11 @@ def test_with_a_login_it_wants_a_password_and_may_do_everything(tmp_path: Path) 
 
 def test_of_a_cluster_that_runs_already(kafka_broker: Cluster, tmp_path: Path) -> None:
     servers = kafka_broker.bootstrap_servers
-    with serving(servers, "--read-only") as url:
+    file = tmp_path / "client.properties"
+    file.write_text("security.protocol=PLAINTEXT\n")
+    with serving(servers, "--read-only", "--command-config", os.path.relpath(file)) as url:
         assert servers in get(url)[1]
+        assert f"-b {servers} --command-config {file}<" in get(url, "/new-topic")[1]
     (tmp_path / "password").write_text("secret\n")
     with serving("-b", servers, "--password-file", str(tmp_path / "password")) as url:
         assert get(url) == (303, "/login?to=%2Ftopics")

@@ -124,7 +124,17 @@ def command(
         server_socket = open_socket(host, port) if descriptor is None else system.receive_socket(descriptor)
         click.echo(f"blumfeld console  {url_of(server_socket)}\n  cluster  {bootstrap_servers}")
         files = [] if has_explicit_servers else ready_files
-        _run(bootstrap_servers, access, server_socket, password or "", schemas, read_only, files, stop_with_stdin)
+        _run(
+            bootstrap_servers,
+            access,
+            server_socket,
+            password or "",
+            schemas,
+            read_only,
+            files,
+            stop_with_stdin,
+            command_config,
+        )
     except (ValueError, StartError) as error:
         raise click.ClickException(str(error)) from error
 
@@ -157,6 +167,7 @@ def _run(
     read_only: bool,
     ready_files: Sequence[str],
     stop_with_stdin: bool,
+    command_config: str | None,
 ) -> None:
     """Serve the console until a shutdown is requested."""
     import asyncio
@@ -191,7 +202,14 @@ def _run(
         install_shutdown_handlers(stopping, stop_with_stdin)
         authenticator = Authenticator(env, password, server_socket.getsockname()[1])
         controls = Controls(partial(_control_ports, ready_files), ready_files)
-        console = Console(connect, authenticator, is_read_only=read_only, controls=controls, schemas=Schemas(schemas))
+        console = Console(
+            connect,
+            authenticator,
+            is_read_only=read_only,
+            controls=controls,
+            schemas=Schemas(schemas),
+            command_config=command_config,
+        )
         await serve(console, server_socket, stopping)
 
     system.run_server(main())

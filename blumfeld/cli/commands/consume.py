@@ -71,7 +71,7 @@ def parse_template(given: str) -> str:
     metavar="TEXT",
     help=(
         "Print only records that match this filter, such as 'word', 'key:table-4', '.customer.name=Ada "
-        ".amount>10' or '-cancelled'."
+        ".amount > 10', 'tea OR coffee' or '-cancelled'."
     ),
 )
 @click.option("--headers", "with_headers", is_flag=True, help="Print record headers.")
