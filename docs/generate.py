@@ -302,6 +302,10 @@ def plugin_blocks() -> Iterator[str]:
         "`@pytest.mark.kafka(**arguments)` gives the `kafka`, `kafka_topic` and `kafka_clients` fixtures a cluster "
         "that is created with these [`Cluster`](#cluster) arguments. Tests with the same arguments share one cluster."
     )
+    yield wrap(
+        'The mark\'s `isolation` argument and the ini option `kafka_isolation` are `"topics"` by default. With '
+        '`"reset"`, the cluster is [restored before each test](../guides/testing.md#isolate-tests).'
+    )
     options = {f"--kafka{suffix}": attributes for suffix, attributes in plugin.OPTIONS.items()}
     for call in ast.walk(tree):
         is_option = isinstance(call, ast.Call) and ast.unparse(call.func).endswith(".addoption")
@@ -316,10 +320,10 @@ def plugin_blocks() -> Iterator[str]:
 
 
 def type_alias_blocks() -> Iterator[str]:
-    tree = parse(Path(testing.__file__).with_name("arguments.py"))
     aliases = [
         f"{ast.unparse(node.target)} = {ast.unparse(node.value)}"
-        for node in tree.body
+        for name in ("arguments.py", "matching.py")
+        for node in parse(Path(testing.__file__).with_name(name)).body
         if isinstance(node, ast.AnnAssign) and ast.unparse(node.annotation) == "TypeAlias"
     ]
     yield "## Argument types"

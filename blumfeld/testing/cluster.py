@@ -544,6 +544,7 @@ class Cluster:
         """Inject a fault into client requests, as in `cluster.fault("produce", error="NOT_LEADER_OR_FOLLOWER")`.
 
         Keyword arguments set the effect:
+
         - `error`: Return this error code. The request is not applied unless `applied=True`.
         - `drop`: Drop the `"request"` or the `"reply"` and keep the connection open.
         - `close`: Close the connection instead of handling the `"request"` or sending the `"reply"`.
@@ -551,6 +552,7 @@ class Cluster:
         - `throttle`: Throttle the client for this many seconds, as a quota would.
 
         Other keyword arguments select the requests. Each broker counts its own requests.
+
         - `topic`, `partition`, `client_id`, `group`: Affect only matching requests.
         - `after`, `times`: Skip the first `after` matching requests, then affect at most `times` requests.
         - `nth`: Affect only the nth matching request.

@@ -13,9 +13,9 @@ from blumfeld.testing.arguments import Value
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
 
-Expected: TypeAlias = "Value | Callable[[bytes | None], object] | EllipsisType"
+Expected: TypeAlias = Value | Callable[[bytes | None], object] | EllipsisType
 """Exact bytes or text, a dict or list that is compared as JSON, a predicate on the bytes, or `...` for anything."""
-ExpectedHeaders: TypeAlias = "Mapping[str, Expected] | Iterable[tuple[str, Expected]]"
+ExpectedHeaders: TypeAlias = Mapping[str, Expected] | Iterable[tuple[str, Expected]]
 MAX_SHOWN_CHARS: Final = 100
 
 
