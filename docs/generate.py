@@ -195,6 +195,8 @@ def docstring_blocks(node: ast.ClassDef | Function, *, with_arguments: bool = Tr
                 yield "\n".join(wrap(f"- `{name}`: {escape(text)}", "  ") for name, _, text in items)
         elif paragraph.startswith("    "):
             yield code(textwrap.dedent(paragraph), "python")
+        elif paragraph.startswith("- "):
+            yield "\n".join(wrap(f"- {escape(item)}", "  ") for item in paragraph[2:].split("\n- "))
         else:
             yield wrap(escape(paragraph))
 
