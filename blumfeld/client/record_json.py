@@ -61,6 +61,11 @@ def _header_list(headers: Headers) -> dict[str, Any]:
 
 def from_line(line: bytes) -> Message:
     """Parse one line of JSON into a message. Raise InvalidRecordJson if the line is not a valid record."""
+    return from_fields(parse_line(line))
+
+
+def parse_line(line: bytes) -> dict[str, Any]:
+    """Parse one line of JSON into an object. Raise InvalidRecordJson if the line is not a JSON object."""
     try:
         fields = json.loads(line.decode("utf-8"), object_pairs_hook=_object)
     except UnicodeDecodeError as error:
@@ -77,7 +82,7 @@ def from_line(line: bytes) -> Message:
     if not isinstance(fields, dict):
         hint = "; use `jq -c '.[]'` to write one element per line" if isinstance(fields, list) else ""
         raise InvalidRecordJson(f"a JSON object was expected, not {_describe_value(fields)}{hint}")
-    return from_fields(fields)
+    return fields
 
 
 def from_fields(fields: dict[str, Any]) -> Message:
@@ -88,6 +93,10 @@ def from_fields(fields: dict[str, Any]) -> Message:
             "to send each line as a value"
         )
     unknown = sorted(fields.keys() - _METADATA_FIELDS - _CONTENT_FIELDS)
+    if {"key_schema_id", "value_schema_id"} & fields.keys():
+        raise InvalidRecordJson(
+            "the record was decoded with a schema: use --registry to encode it, or consume it with --no-registry"
+        )
     if unknown:
         raise InvalidRecordJson(
             f"unknown field {unknown[0]!r}: expected one of {', '.join(sorted(_CONTENT_FIELDS | _METADATA_FIELDS))}"

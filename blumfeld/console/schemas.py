@@ -1,4 +1,4 @@
-"""Avro and Protobuf schemas for decoding keys and values, entered in the console or read from a directory.
+"""The schemas that decode keys and values: those of a registry, and local ones from a form or a directory.
 
 Schema files are named like schema registry subjects: `orders-value.avsc` and `orders-key.avsc`, `orders-value.7.proto`
 for records written with schema ID 7, and `orders-value.shop.Order.proto` to select one of several messages. The data
@@ -6,38 +6,39 @@ may or may not start with a schema registry prefix.
 
 Invariants:
 - Data that does not match its schema is shown undecoded, with an error message.
-- The libraries of the `schemas` extra are imported, and the Protobuf compiler runs, only when a schema is used.
+- The libraries of the `schemas` extra are imported only when a schema is used.
+- `Decoder.decode` sends no request, because it runs on the event loop. `Decoder.load_missing` fetches schemas.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import re
-import subprocess
-import sys
-import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
-from importlib.util import find_spec
-from io import BytesIO
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from blumfeld.console.contents import MAX_JSON_BYTES, DecodeResult, schema_id, to_json_value
-from blumfeld.protocol.errors import ProtocolError
-from blumfeld.protocol.primitives import decode_varint
+from blumfeld.console.contents import MAX_JSON_BYTES, DecodeResult, to_json_value
+from blumfeld.env.threads import run_in_daemon_thread
+from blumfeld.schemas.codecs.codec import Codec, create_codec
+from blumfeld.schemas.dependencies import require as _require
+from blumfeld.schemas.errors import InvalidSchemaError
+from blumfeld.schemas.errors import MissingDependencyError as MissingDependency
+from blumfeld.schemas.limits import MAX_REFERENCES, MAX_SCHEMA_CHARS
+from blumfeld.schemas.registry_client import RegistryError
+from blumfeld.schemas.serde import MAX_CACHED_SCHEMAS, LoadedSchema, Serde
+from blumfeld.schemas.wire_format import Frame, Headers, read_frame
 
-PARTS: Final = ("value", "key")
+if TYPE_CHECKING:
+    from blumfeld.schemas.registry_client import RegistryClient
+
 FORMATS: Final = {"avsc": "Avro", "proto": "Protobuf"}
-MAX_SCHEMA_CHARS: Final = 1 << 20
-"""The maximum length of a schema in characters."""
 MAX_SCHEMAS: Final = 1000
 """The maximum number of in-memory schemas, and of cached readers."""
-COMPILE_TIMEOUT_S: Final = 20.0
-"""The timeout of the Protobuf compiler."""
-_PREFIX_BYTES: Final = 5
-_UNKNOWN: Final = -1
+MAX_UNKNOWN_IDS: Final = 20
+"""The number of unknown IDs after which a page stops looking up IDs, because any binary data can look like one."""
 _NAME: Final = r"-(key|value)(?:\.([0-9]{1,10}))?(?:\.([A-Za-z_][A-Za-z0-9_.]*))?\.(avsc|proto)"
 _MESSAGE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
 
@@ -69,36 +70,91 @@ class Schema(NamedTuple):
 
 
 class Decoder:
-    """A decoder for the keys and values of one topic."""
+    """A decoder for the keys and values of one topic, used for one page or download."""
 
-    def __init__(self, readers: Sequence[tuple[Schema, Reader | ValueError]]) -> None:
+    def __init__(self, readers: Sequence[tuple[Schema, Reader | ValueError]], serde: Serde | None = None) -> None:
         self._readers = readers
+        self._serde = serde
+        self._fetched: dict[int | str, LoadedSchema | str] = {}
+        """The registry's schemas by ID or GUID. A string is the error message, which is empty for an unknown ID."""
+        self._missing: dict[int | str, None] = {}
+        self._unknown_ids = 0
+        self._failure = ""
 
     def __bool__(self) -> bool:
-        return bool(self._readers)
+        return bool(self._readers) or self._serde is not None
 
-    def decode(self, part: str, data: bytes | None) -> DecodeResult | None:
-        """Decode a key or value with the first schema that fits. Return None if no schema applies."""
-        if data is None:
+    def decode(self, part: str, data: bytes | None, headers: Headers = ()) -> DecodeResult | None:
+        """Decode a key or value with the first schema that fits. Return None if no schema applies.
+
+        A local schema for the record's schema ID comes first, then the registry's, then the other local schemas.
+        """
+        if data is None or len(data) > MAX_JSON_BYTES:
             return None
-        prefix_id = schema_id(data)
-        if len(data) > MAX_JSON_BYTES:
-            return None
-        candidates = [item for item in self._readers if item[0].part == part and item[0].id in (None, prefix_id)]
-        candidates.sort(key=lambda item: item[0].id is None)
-        problem = ""
-        for schema, read in candidates:
-            if isinstance(read, ValueError):
-                problem = problem or str(read)
+        frame = read_frame(data, part, headers)
+        problem = None
+        for result in self._attempts(part, data, frame):
+            if not result.problem:
+                return result
+            problem = problem or result
+        return problem
+
+    async def load_missing(self) -> bool:
+        """Fetch the registry schemas that `decode` lacked. Return whether those records must be decoded again."""
+        missing, self._missing = list(self._missing), {}
+        return bool(missing) and await run_in_daemon_thread(partial(self._fetch, missing), "registry")
+
+    def _fetch(self, schema_ids: Sequence[int | str]) -> bool:
+        assert self._serde is not None
+        for schema_id in schema_ids:
+            if not self._can_fetch():
+                break
+            try:
+                self._fetched[schema_id] = self._serde.load(schema_id) or ""
+            except RegistryError as error:
+                self._failure = str(error)
+            except ValueError as error:
+                self._fetched[schema_id] = str(error)
+            self._unknown_ids += self._fetched.get(schema_id) == ""
+        return bool(self._failure) or any(map(self._fetched.get, schema_ids))
+
+    def _can_fetch(self) -> bool:
+        return not self._failure and self._unknown_ids < MAX_UNKNOWN_IDS and len(self._fetched) < MAX_CACHED_SCHEMAS
+
+    def _attempts(self, part: str, data: bytes, frame: Frame | None) -> Iterator[DecodeResult]:
+        if frame is not None:
+            yield from self._local_attempts(part, frame.schema_id, data, frame)
+            if result := self._registry_attempt(frame):
+                yield result
+        yield from self._local_attempts(part, None, data, frame)
+
+    def _local_attempts(
+        self, part: str, schema_id: int | str | None, data: bytes, frame: Frame | None
+    ) -> Iterator[DecodeResult]:
+        for schema, read in self._readers:
+            if (schema.part, schema.id) != (part, schema_id):
                 continue
-            for has_prefix in (True, False) if prefix_id is not None else (False,):
+            if isinstance(read, ValueError):
+                yield DecodeResult("", problem=str(read))
+                continue
+            for body, has_prefix in [(data, False)] if frame is None else [(frame.body, True), (data, False)]:
                 try:
-                    return DecodeResult(
-                        schema.kind, to_json_value(read(data[_PREFIX_BYTES:] if has_prefix else data, has_prefix))
-                    )
+                    yield DecodeResult(schema.kind, to_json_value(read(body, has_prefix)))
                 except (ValueError, RecursionError) as error:
-                    problem = problem or f"The data does not match the schema ({schema.kind}): {error}"
-        return DecodeResult("", problem=problem) if problem else None
+                    yield DecodeResult("", problem=f"The data does not match the schema ({schema.kind}): {error}")
+
+    def _registry_attempt(self, frame: Frame) -> DecodeResult | None:
+        if self._serde is None:
+            return None
+        loaded = self._fetched.get(frame.schema_id) or self._serde.cached(frame.schema_id)
+        if isinstance(loaded, LoadedSchema):
+            try:
+                return DecodeResult(loaded.title, to_json_value(loaded.decode(frame.body, as_json=True).value))
+            except (ValueError, RecursionError) as error:
+                return DecodeResult("", problem=str(error))
+        if frame.schema_id not in self._fetched and self._can_fetch() and len(self._missing) < MAX_CACHED_SCHEMAS:
+            self._missing[frame.schema_id] = None
+        return DecodeResult("", problem=loaded or self._failure) if loaded or self._failure else None
 
 
 @contextmanager
@@ -111,9 +167,10 @@ def _wrap_os_errors() -> Iterator[None]:
 
 
 class Schemas:
-    """The schemas of all topics, stored in a directory or in memory until the console stops."""
+    """The registry, if any, and the local schemas, which are stored in a directory or in memory."""
 
-    def __init__(self, directory: str | None = None) -> None:
+    def __init__(self, directory: str | None = None, registry: RegistryClient | None = None) -> None:
+        self.serde = None if registry is None else Serde(registry)
         self._directory = None if directory is None else Path(directory)
         self._texts: dict[str, str] = {}
         self._readers: dict[Schema, Reader | ValueError] = {}
@@ -139,7 +196,7 @@ class Schemas:
     def _text(self, name: str) -> str:
         if self._directory is None:
             return self._texts[name]
-        return (self._directory / name).read_text(encoding="utf-8", errors="replace")[: MAX_SCHEMA_CHARS + 1]
+        return _read_schema_file(self._directory / name)
 
     async def put(self, topic: str, schema: Schema) -> None:
         """Store a schema, replacing any with the same file name. Raises ValueError if the schema is invalid."""
@@ -170,7 +227,7 @@ class Schemas:
 
     async def decoder(self, topic: str) -> Decoder:
         """Return a decoder for the topic's current schemas."""
-        return Decoder([(schema, await self._reader(schema)) for schema in self.for_topic(topic)])
+        return Decoder([(schema, await self._reader(schema)) for schema in self.for_topic(topic)], self.serde)
 
     async def _reader(self, schema: Schema) -> Reader | ValueError:
         """Return the cached reader for a schema, or the ValueError that prevented creating it."""
@@ -183,7 +240,9 @@ class Schemas:
                 if schema.format == "avsc":
                     self._readers[schema] = avro(schema.text)
                 else:
-                    self._readers[schema] = await protobuf(schema.text, schema.message, self.location)
+                    self._readers[schema] = await asyncio.to_thread(
+                        protobuf, schema.text, schema.message, self._directory
+                    )
             except ValueError as error:
                 if isinstance(error, MissingDependency):
                     return error  # not cached, because the library may be installed later
@@ -191,171 +250,49 @@ class Schemas:
         return self._readers[schema]
 
 
-class MissingDependency(ValueError):
-    """An optional library that a schema format needs is not installed."""
-
-
-def _require(format_name: str, *modules: str) -> None:
-    """Raise `MissingDependency` unless all of the modules can be imported."""
-    try:
-        if all(map(find_spec, modules)):
-            return
-    except ModuleNotFoundError:  # the parent package is missing too
-        pass
-    raise MissingDependency(
-        f"{format_name} support requires additional packages. Install them and restart the console:"
-        " pip install 'fastavro>=1.9' 'grpcio-tools>=1.60' 'protobuf>=4.25'"
-    )
-
-
 def avro(text: str) -> Reader:
     """Create a reader for an Avro schema. Raises ValueError if the schema is invalid."""
     _require("Avro", "fastavro")
-    from fastavro import parse_schema, schemaless_reader
-    from fastavro.schema import SchemaParseException, UnknownType
-
-    sizes: dict[str, int | None] = {}
-    try:
-        schema = parse_schema(json.loads(text))
-        _min_encoded_bytes(schema, sizes)
-    except (SchemaParseException, UnknownType, ValueError, TypeError, KeyError, RecursionError) as error:
-        raise ValueError(f"Invalid Avro schema: {error or type(error).__name__}") from None
-    if None in sizes.values():  # the compiled reader crashes on deeply nested records; the Python reader raises
-        from fastavro._read_py import schemaless_reader
-
-    def read(data: bytes, has_prefix: bool) -> Any:
-        stream = BytesIO(data)
-        try:
-            value = schemaless_reader(stream, schema, None)
-        except Exception as error:  # noqa: BLE001  fastavro raises many exception types on bad data
-            raise ValueError(str(error) or type(error).__name__) from None
-        if stream.tell() != len(data):
-            raise ValueError(f"{len(data) - stream.tell()} bytes remain after the decoded value")
-        return value
-
-    return read
+    return _reader_of(create_codec("AVRO", text))
 
 
-def _min_encoded_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
-    """Return the minimum encoded size of a value in bytes.
-
-    `sizes` collects the sizes of named types, with None for recursive types. Raises ValueError for an array whose items
-    can be zero bytes long, because a few bytes could then claim any number of items.
-    """
-    if isinstance(schema, str):
-        if schema in sizes:
-            if sizes[schema] == _UNKNOWN:
-                sizes[schema] = None
-            size = sizes[schema]
-            return 1 if size is None else size
-        return int(schema != "null")
-    if isinstance(schema, list):
-        return 1 + min((_min_encoded_bytes(item, sizes) for item in schema), default=0)
-    match schema["type"]:
-        case "record" | "error":
-            sizes[schema["name"]] = _UNKNOWN
-            size = sum(_min_encoded_bytes(item["type"], sizes) for item in schema["fields"])
-            if sizes[schema["name"]] is not None:
-                sizes[schema["name"]] = size
-            return size
-        case "array":
-            if not _min_encoded_bytes(schema["items"], sizes):
-                raise ValueError("arrays of zero-length items cannot be decoded safely")
-            return 1
-        case "map":
-            _min_encoded_bytes(schema["values"], sizes)
-            return 1
-        case "fixed":
-            sizes[schema["name"]] = int(schema["size"])
-            return int(schema["size"])
-        case "enum":
-            sizes[schema["name"]] = 1
-            return 1
-        case kind:
-            return _min_encoded_bytes(kind, sizes)
-
-
-async def protobuf(text: str, message: str, imports: str = "") -> Reader:
+def protobuf(text: str, message: str, imports: Path | None = None) -> Reader:
     """Create a reader for a Protobuf message, or for the file's first message if `message` is empty.
 
     `imports` is the directory in which imported files are looked up.
     """
-    _require("Protobuf", "google.protobuf", "grpc_tools")
-    from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, unknown_fields
-    from google.protobuf.message import DecodeError
+    _require("Protobuf", "google.protobuf")
+    codec = create_codec("PROTOBUF", text, {} if imports is None else _read_imports(text, imports))
+    codec.decode(b"", message)  # rejects an unknown message type
+    return _reader_of(codec, message)
 
-    files = descriptor_pb2.FileDescriptorSet.FromString(await asyncio.to_thread(_compile, text, imports))
-    pool = descriptor_pool.DescriptorPool()
-    for file in files.file:
-        pool.AddSerializedFile(file.SerializeToString())
-    file_descriptor = pool.FindFileByName(files.file[-1].name)
-    messages = list(file_descriptor.message_types_by_name.values())
-    if not messages:
-        raise ValueError("The Protobuf file defines no message.")
-    if message:
-        try:
-            default_type = pool.FindMessageTypeByName(message)
-        except KeyError:
-            names = ", ".join(item.full_name for item in messages[:10])
-            raise ValueError(f"The Protobuf file has no message {message}. It defines: {names}") from None
-    else:
-        default_type = messages[0]
 
+def _reader_of(codec: Codec, default_message: str = "") -> Reader:
     def read(data: bytes, has_prefix: bool) -> Any:
-        kind = default_type
-        if has_prefix:
-            path, data = _message_path(data)
-            kind = messages[path[0]] if path[0] < len(messages) else default_type
-            for index in path[1:]:
-                kind = kind.nested_types[index] if index < len(kind.nested_types) else kind
-        found = message_factory.GetMessageClass(kind)()
-        try:
-            found.ParseFromString(data)
-            if data and not found.ListFields() and len(unknown_fields.UnknownFieldSet(found)):
-                raise ValueError(f"the data contains none of the fields of {kind.full_name}")
-            return json_format.MessageToDict(found, preserving_proto_field_name=True, descriptor_pool=pool)
-        except (DecodeError, json_format.Error, TypeError) as error:
-            raise ValueError(str(error) or "the data is corrupt") from None
+        message, payload = codec.read_message_type(data) if has_prefix else ("", data)
+        # Local Avro schemas show bytes as UTF-8 text or hex, which `to_json_value` derives from the Python values.
+        return codec.decode(payload, message or default_message, as_json=codec.schema_type != "AVRO")
 
     return read
 
 
-def _message_path(data: bytes) -> tuple[list[int], bytes]:
-    """Parse the message indexes that follow a schema registry prefix, and return them with the remaining data."""
-    try:
-        count, position = decode_varint(data, 0)
-        path = []
-        if not 0 <= count <= 100:
-            raise ValueError("the schema registry prefix has invalid message indexes")
-        for _ in range(count):
-            index, position = decode_varint(data, position)
-            if index < 0:
-                raise ValueError("the schema registry prefix has invalid message indexes")
-            path.append(index)
-    except (IndexError, ProtocolError):
-        raise ValueError("the schema registry prefix has invalid message indexes") from None
-    return path or [0], data[position:]
+@_wrap_os_errors()
+def _read_imports(text: str, directory: Path) -> dict[str, str]:
+    """Read the files that a Protobuf file imports directly or indirectly. Paths outside `directory` are ignored."""
+    from blumfeld.schemas.protobuf.compiler import imports_of
+
+    texts: dict[str, str] = {}
+    pending = [text]
+    while pending and len(texts) <= MAX_REFERENCES:
+        with suppress(InvalidSchemaError):  # the compiler reports it
+            for name in imports_of(pending.pop()):
+                path = directory / name
+                if name not in texts and not Path(name).anchor and ".." not in Path(name).parts and path.is_file():
+                    texts[name] = _read_schema_file(path)
+                    pending.append(texts[name])
+    return texts
 
 
-def _compile(text: str, imports: str) -> bytes:
-    """Compile a Protobuf file and its imports to a descriptor set. Raises ValueError with the compiler's errors."""
-    with tempfile.TemporaryDirectory(prefix="blumfeld-") as scratch:
-        Path(scratch, "schema.proto").write_text(text, encoding="utf-8", errors="replace")
-        include_options = ["-I.", f"-I{Path(imports).absolute()}"] if imports else ["-I."]
-        options = [*include_options, "--include_imports", "--descriptor_set_out=set", "schema.proto"]
-        try:
-            process = subprocess.run(  # noqa: S603  runs the compiler of the schemas extra
-                [sys.executable, "-P", "-m", "grpc_tools.protoc", *options],
-                cwd=scratch,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                timeout=COMPILE_TIMEOUT_S,
-                check=False,
-            )
-        except subprocess.TimeoutExpired:
-            raise ValueError(f"The Protobuf compiler timed out after {COMPILE_TIMEOUT_S:.0f} s.") from None
-        if process.returncode:
-            said = process.stderr.decode(errors="replace").splitlines()  # includes unrelated warnings
-            reason = [line.removeprefix("schema.proto:") for line in said if line.startswith("schema.proto:")] or said
-            raise ValueError(f"Invalid Protobuf file: line {'; line '.join(reason)[:500]}")
-        return Path(scratch, "set").read_bytes()
+def _read_schema_file(path: Path) -> str:
+    with path.open(encoding="utf-8", errors="replace") as file:
+        return file.read(MAX_SCHEMA_CHARS + 1)

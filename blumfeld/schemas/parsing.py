@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from importlib import import_module
 from typing import Final
 
+from blumfeld.schemas.dependencies import missing_dependency
 from blumfeld.schemas.errors import InvalidSchemaError, MissingDependencyError
 from blumfeld.schemas.limits import MAX_REFERENCES, MAX_SCHEMA_CHARS, MAX_TOTAL_CHARS
 from blumfeld.schemas.schema import Schema
@@ -52,10 +53,7 @@ def parse(
     except ModuleNotFoundError as error:
         if not (error.name or "").startswith("google"):
             raise
-        raise MissingDependencyError(
-            "Protobuf schemas require additional packages. Install them with:"
-            " pip install 'protobuf>=4.25' 'googleapis-common-protos>=1.63'"
-        ) from None
+        raise missing_dependency("Protobuf") from None
     _check_sizes([schema.text, *references.values()])  # the canonical text is stored and must parse again
     return schema
 

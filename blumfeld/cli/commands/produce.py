@@ -9,14 +9,18 @@ import stat
 import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from difflib import get_close_matches
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 import click
+from click.core import ParameterSource
 
 from blumfeld.cli.commands.completion import complete_topics
 from blumfeld.cli.input_lines import BYTES as AS_BYTES
 from blumfeld.cli.input_lines import InputLines, InvalidLine, Line, is_legacy_text
 from blumfeld.cli.line_sender import LineSender, NumberedMessage, Stopped
 from blumfeld.cli.progress import BYTES, ProgressBar
+from blumfeld.cli.registry_options import registry_options
 from blumfeld.cli.session import client_command, parse_escapes, parse_pair
 from blumfeld.client import record_json
 from blumfeld.client.cluster import ClusterClient
@@ -26,6 +30,10 @@ from blumfeld.env.clock import SystemClock
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.protocol.compression import Codec
 from blumfeld.rpc.node_client import LinkError
+
+if TYPE_CHECKING:
+    from blumfeld.cli.record_encoding import RecordEncoder
+    from blumfeld.schemas.registry_client import RegistryClient
 
 RECORDS_PER_BATCH = 500
 READ_BYTES = 64 << 10
@@ -114,6 +122,23 @@ def parse_encoding(name: str) -> str:
     help="Acknowledgements that the leader must receive before it responds.",
 )
 @click.option("-q", "--quiet", is_flag=True, help="Do not print the progress bar, hints or the summary.")
+@click.option(
+    "--value-schema",
+    metavar="SCHEMA",
+    help=(
+        "Encode values with this schema: a file to register, a schema ID, or SUBJECT[:VERSION].  [default: the "
+        "latest version of TOPIC-value, if it exists]"
+    ),
+)
+@click.option(
+    "--key-schema",
+    metavar="SCHEMA",
+    help="Encode keys with this schema.  [default: the latest version of TOPIC-key, if it exists]",
+)
+@click.option("--value-message", metavar="NAME", help="Protobuf message type of the values.  [default: the first]")
+@click.option("--key-message", metavar="NAME", help="Protobuf message type of the keys.  [default: the first]")
+@click.option("--schema-header", is_flag=True, help="Put the schema's GUID in a header instead of its ID in a prefix.")
+@registry_options
 @client_command
 async def command(
     cluster: ClusterClient,
@@ -131,15 +156,23 @@ async def command(
     codec: str,
     acks: str,
     quiet: bool,
+    value_schema: str | None,
+    key_schema: str | None,
+    value_message: str | None,
+    key_message: str | None,
+    schema_header: bool,
+    registry: RegistryClient | None,
 ) -> None:
     """Produce VALUES, or each line of standard input, to TOPIC.
 
-    A missing topic is created if the cluster allows automatic topic creation.
+    A missing topic is created if the cluster allows automatic topic creation. With a schema registry, keys and values
+    that have a schema are read as JSON and encoded.
 
     \b
     Examples:
       blumfeld produce orders first second
       blumfeld produce orders --key customer-1 '{"amount": 10}'
+      blumfeld produce orders --value-schema order.avsc '{"amount": 10}'
     """
     if from_json and (key is not None or key_separator or headers or raw):
         raise click.UsageError(
@@ -152,10 +185,28 @@ async def command(
         )
     if raw and (delimiter is not None or encoding is not None):
         raise click.UsageError("--raw sends the input unchanged and cannot be combined with --delimiter or --encoding.")
+    schemas, messages = {"key": key_schema, "value": value_schema}, {"key": key_message, "value": value_message}
+    has_schema_options = schema_header or any((*schemas.values(), *messages.values()))
+    if registry is None and has_schema_options:
+        raise click.UsageError("The schema options need a schema registry. Use --registry or set $SCHEMA_REGISTRY_URL.")
+    encoder = None
+    if registry is not None and (has_schema_options or not raw):
+        from blumfeld.cli.record_encoding import RecordEncoder
+
+        create = partial(RecordEncoder, registry, topic, schemas, messages, uses_header=schema_header)
+        encoder = await run_in_daemon_thread(create, "registry")
+        is_requested = click.get_current_context().get_parameter_source("registry") is ParameterSource.COMMANDLINE
+        if (is_requested or has_schema_options) and not (encoder.encoders or from_json):
+            raise click.ClickException(
+                f"The registry has no subject {topic}-value or {topic}-key. Select a schema with --value-schema."
+            )
     if from_json:
-        to_message = _from_json(partition, len((await cluster.topic(topic, create=True, leading=())).partitions), quiet)
+        partitions = len((await cluster.topic(topic, create=True, leading=())).partitions)
+        to_message = _from_json(partition, partitions, quiet, (encoder or record_json).from_fields)
     else:
         to_message = _from_line(key, key_separator, headers, partition, has_warned=quiet or encoding is not None)
+        if encoder is not None:
+            to_message = _with_encoder(to_message, encoder)
     input_kind = "value" if values else "line"
     failures = 0
 
@@ -198,8 +249,9 @@ async def command(
     finally:
         if not quiet and (sender.sent or not (failures or sys.exc_info()[0])):
             records = f"{sender.sent} record{'' if sender.sent == 1 else 's'}"
+            schema = f" with {encoder.encoders['value'].title}" if encoder and "value" in encoder.encoders else ""
             source = f" (converted from {lines.encoding})" if lines.encoding not in (None, AS_BYTES, encoding) else ""
-            click.echo(f"Produced {records} to {topic}{source}", err=True)
+            click.echo(f"Produced {records} to {topic}{'' if from_json else schema}{source}", err=True)
     if failures:
         raise click.exceptions.Exit(1)
 
@@ -243,7 +295,17 @@ def _from_line(
     return message
 
 
-def _from_json(partition: int | None, partitions: int, quiet: bool) -> LineConverter:
+def _with_encoder(to_message: LineConverter, encoder: RecordEncoder) -> LineConverter:
+    def message(line: bytes) -> Message | None:
+        plain = to_message(line)
+        return None if plain is None else encoder.encode(plain)
+
+    return message
+
+
+def _from_json(
+    partition: int | None, partitions: int, quiet: bool, from_fields: Callable[[dict[str, Any]], Message]
+) -> LineConverter:
     """Return a function that converts a JSON line into a message, or into None if the line is blank.
 
     A record keeps the partition given in its line, so that a copied topic has the same layout. If the topic has no such
@@ -256,7 +318,7 @@ def _from_json(partition: int | None, partitions: int, quiet: bool) -> LineConve
         plain = line.removeprefix(codecs.BOM_UTF8)  # concatenated files can have a BOM on any line
         if not plain.strip():
             return None
-        found = record_json.from_line(plain)
+        found = from_fields(record_json.parse_line(plain))
         if partition is not None:
             found.partition = partition
         elif found.partition is not None and found.partition >= partitions:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from starlette.responses import Response
 
 from blumfeld.console.page import Page
-from blumfeld.console.schemas import FORMATS, PARTS, Schema
+from blumfeld.console.schemas import FORMATS, Schema
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
+from blumfeld.schemas.wire_format import PARTS
 
 page = Page("", "/topics/{topic}/messages/schemas")
 

@@ -1,0 +1,64 @@
+"""Decoding of records with a schema registry for `blumfeld consume`."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64encode
+from dataclasses import replace
+from typing import Any, Final
+
+import click
+
+from blumfeld.client.consumer.consumer import Consumed
+from blumfeld.env.threads import run_in_daemon_thread
+from blumfeld.schemas.registry_client import RegistryClient, RegistryError
+from blumfeld.schemas.serde import Decoded, Serde
+from blumfeld.schemas.wire_format import read_frame
+
+MAX_WARNINGS: Final = 10
+
+
+class RecordDecoder:
+    """A decoder that leaves data unchanged, with a warning, if it does not match its schema."""
+
+    def __init__(self, registry: RegistryClient) -> None:
+        self._serde = Serde(registry)
+        self._warned: set[tuple[str, int | str]] = set()
+
+    async def decode(self, record: Consumed) -> tuple[Consumed, dict[str, Any]]:
+        """Return the record with its key and value as JSON text, and the fields that change in `consume --json`."""
+        texts: dict[str, Any] = {}
+        fields: dict[str, Any] = {}
+        for part, data in (("key", record.key), ("value", record.value)):
+            decoded = await self._decode_part(record, part, data)
+            if data is None or decoded is None:
+                continue
+            value, schema = decoded.value, decoded.schema
+            text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+            texts[part] = text.encode(errors="backslashreplace")
+            fields |= {part: value, f"{part}_schema_id": schema.id or schema.guid}
+            if decoded.message:
+                fields[f"{part}_message"] = decoded.message
+            fields[f"{part}_base64"] = b64encode(data).decode()
+        return replace(record, **texts), fields
+
+    async def _decode_part(self, record: Consumed, part: str, data: bytes | None) -> Decoded | None:
+        frame = read_frame(data, part, record.headers)
+        if frame is None:
+            return None
+        serde, schema_id = self._serde, frame.schema_id
+        try:
+            # A request runs in a thread, so that group heartbeats and Ctrl-C keep working.
+            loaded = serde.cached(schema_id) or await run_in_daemon_thread(lambda: serde.load(schema_id), "registry")
+            if loaded is not None:
+                return loaded.decode(frame.body, as_json=True)
+            reason = f"The registry has no schema {schema_id}."
+        except RegistryError as error:
+            raise click.ClickException(f"{error}\nUse --no-registry to print records without decoding them.") from None
+        except ValueError as error:
+            reason = str(error)
+        if (part, schema_id) not in self._warned and len(self._warned) < MAX_WARNINGS:
+            self._warned.add((part, schema_id))
+            position = f"{record.topic}-{record.partition} at offset {record.offset}"
+            click.echo(f"Warning: the {part} of {position} is not decoded. {reason}", err=True)
+        return None

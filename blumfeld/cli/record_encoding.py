@@ -1,0 +1,141 @@
+"""Encoding of records with a schema registry for `blumfeld produce`.
+
+Invariant: data that is already in the wire format is sent unchanged, so that copying records never encodes them twice.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Container, Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from blumfeld.client import record_json
+from blumfeld.client.producing import Message
+from blumfeld.client.record_json import InvalidRecordJson
+from blumfeld.launch.text_files import read_text_file
+from blumfeld.schemas.registry_client import RegistryClient, RegistryError
+from blumfeld.schemas.serde import Encoder, Serde, guess_schema_type
+from blumfeld.schemas.wire_format import HEADER_NAMES, PARTS, read_frame
+
+_SCHEMA_FILE: Final = re.compile(r".*\.(avsc|proto|json)", re.DOTALL)
+
+
+class RecordEncoder:
+    """An encoder for the records of one topic. The constructor blocks, and raises ValueError.
+
+    Args:
+        registry: The schema registry.
+        topic: The topic, whose subjects provide the default schemas.
+        schemas: The values of `--key-schema` and `--value-schema`, by part.
+        messages: The values of `--key-message` and `--value-message`, by part.
+        uses_header: Whether to identify the schema in a header instead of a prefix.
+    """
+
+    def __init__(
+        self,
+        registry: RegistryClient,
+        topic: str,
+        schemas: Mapping[str, str | None],
+        messages: Mapping[str, str | None],
+        *,
+        uses_header: bool,
+    ) -> None:
+        self._serde = Serde(registry)
+        self._uses_header = uses_header
+        self.encoders: dict[str, Encoder] = {}
+        for part in PARTS:
+            if encoder := self._select(topic, part, schemas[part], messages[part] or ""):
+                self.encoders[part] = encoder
+            elif messages[part]:
+                raise ValueError(f"--{part}-message needs a schema, but the subject {topic}-{part} does not exist.")
+
+    def _select(self, topic: str, part: str, schema: str | None, message: str) -> Encoder | None:
+        if schema is None:
+            try:
+                return self._serde.latest(topic, part, message)
+            except RegistryError as error:
+                raise ValueError(f"{error}\nUse --no-registry to send records without encoding them.") from None
+        if os.path.isfile(schema):
+            text = read_text_file(schema)
+            return self._serde.register(f"{topic}-{part}", text, guess_schema_type(text, schema), message=message)
+        if schema.isascii() and schema.isdecimal():
+            return self._serde.encoder(int(schema), message=message)
+        subject, _, version = schema.rpartition(":")
+        if not subject or not re.fullmatch("[0-9]+|latest", version):
+            subject, version = schema, "latest"
+        try:
+            return self._serde.encoder(subject, version, message)
+        except RegistryError as error:
+            if error.is_not_found and _SCHEMA_FILE.fullmatch(schema):
+                raise ValueError(f"--{part}-schema: {schema} is neither a file nor a subject.") from None
+            raise
+
+    def encode(self, message: Message) -> Message:
+        """Encode a message whose key and value are JSON text. Raises `InvalidRecordJson`."""
+        for part, encoder in self.encoders.items():
+            data = getattr(message, part)
+            if data is not None and read_frame(data, part, message.headers) is None:
+                try:
+                    message = self._with_value(message, part, encoder, encoder.parse(data.decode()))
+                except ValueError as error:
+                    raise InvalidRecordJson(f"{part}: {error}") from None
+        return message
+
+    def from_fields(self, fields: dict[str, Any]) -> Message:
+        """Convert an object in the format of `consume --json` to a message. Raises `InvalidRecordJson`."""
+        message = record_json.from_fields(_without_schemas(fields, self.encoders))
+        for part in PARTS:
+            try:
+                message = self._encode_field(message, part, fields)
+            except RegistryError as error:
+                if not error.is_not_found:
+                    raise
+                raise InvalidRecordJson(f"{part}: {error}") from None
+            except ValueError as error:
+                raise InvalidRecordJson(f"{part}: {error}") from None
+        return message
+
+    def _encode_field(self, message: Message, part: str, fields: dict[str, Any]) -> Message:
+        value, data, schema_id = fields.get(part), getattr(message, part), fields.get(f"{part}_schema_id")
+        if schema_id is None:
+            encoder = self.encoders.get(part)
+            is_encoded = fields.get(f"{part}_base64") is not None or read_frame(data, part, message.headers)
+            if encoder is None or value is None or is_encoded:
+                return message
+            is_json_text = isinstance(value, str) and not encoder.accepts(value)
+            return self._with_value(message, part, encoder, encoder.parse(value) if is_json_text else value)
+        loaded = self._serde.load(schema_id) if isinstance(schema_id, int | str) else None
+        if loaded is None:
+            raise ValueError(f"the registry has no schema {schema_id}")
+        original = self._serde.decode(data, part, message.headers, as_json=True)
+        is_same_schema = original is not None and schema_id in (original.schema.id, original.schema.guid)
+        if original is not None and is_same_schema and json.dumps(original.value) == json.dumps(value):
+            return message  # the original bytes also keep unknown Protobuf fields and the choice of union branches
+        if value is None:
+            return replace(message, **{part: None})  # type: ignore[arg-type]
+        encoder = Encoder(loaded, str(fields.get(f"{part}_message") or ""))
+        return self._with_value(message, part, encoder, value)
+
+    def _with_value(self, message: Message, part: str, encoder: Encoder, value: Any) -> Message:
+        headers = [header for header in message.headers if header[0] != HEADER_NAMES[part]]
+        if self._uses_header or not encoder.schema.id:
+            data, header = encoder.encode_with_header(value, part)
+            headers.append(header)
+        else:
+            data = encoder.encode(value)
+        changes: dict[str, Any] = {part: data, "headers": tuple(headers)}
+        return replace(message, **changes)
+
+
+def _without_schemas(fields: dict[str, Any], encoded_parts: Container[str]) -> dict[str, Any]:
+    """Remove the decoded values and schema fields from a JSON record, leaving the original bytes if it has them."""
+    plain = dict(fields)
+    for part in PARTS:
+        plain.pop(f"{part}_message", None)
+        has_schema = plain.pop(f"{part}_schema_id", None) is not None
+        if part in plain and (has_schema or (part in encoded_parts and not isinstance(plain[part], str))):
+            plain[part] = None
+    return plain

@@ -1,0 +1,123 @@
+"""The Avro codec.
+
+In the JSON form, a union is its plain value, bytes are a string of the code points 0 to 255, a decimal is a string, and
+dates and times are ISO 8601 strings.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping
+from datetime import date, time
+from decimal import Decimal
+from io import BytesIO
+from typing import Any, Final, cast
+from uuid import UUID
+
+import fastavro
+from fastavro import _read_py
+from fastavro.schema import SchemaParseException, UnknownType
+
+from blumfeld.schemas.avro.schema import AvroSchema
+from blumfeld.schemas.codecs.avro_writer import AvroWriter
+from blumfeld.schemas.codecs.codec import Codec
+from blumfeld.schemas.errors import InvalidSchemaError
+from blumfeld.schemas.parsing import parse
+
+_UNKNOWN: Final = -1
+
+
+class AvroCodec(Codec):
+    """A codec for Avro's binary encoding."""
+
+    schema_type = "AVRO"
+
+    def __init__(self, text: str, references: Mapping[str, str]) -> None:
+        sizes: dict[str, int | None] = {}
+        named: dict[str, Any] = {}
+        try:
+            # A schema without references only has to satisfy fastavro, which accepts more than a registry does.
+            definition = cast("AvroSchema", parse("AVRO", text, references)).definition if references else None
+            self._schema = fastavro.parse_schema(definition or json.loads(text), named)
+            _min_encoded_bytes(self._schema, sizes)
+        except (SchemaParseException, UnknownType, ValueError, TypeError, LookupError, AttributeError) as error:
+            raise InvalidSchemaError(f"Invalid Avro schema: {error or type(error).__name__}") from None
+        except RecursionError:
+            raise InvalidSchemaError("Invalid Avro schema: it is nested too deeply") from None
+        self._named = named
+        # The compiled reader crashes on deeply nested records; the Python reader raises an exception.
+        self._read = _read_py.schemaless_reader if None in sizes.values() else fastavro.schemaless_reader
+        self._is_bytes = self._schema in ("bytes", {"type": "bytes"})
+        """Confluent's serializers write top-level bytes without a length."""
+
+    def encode(self, value: Any, message: str = "") -> bytes:
+        writer = AvroWriter(self._named)
+        return writer.to_bytes(value) if self._is_bytes else writer.serialize(self._schema, value)
+
+    def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
+        stream = BytesIO(payload)
+        try:
+            value = stream.read() if self._is_bytes else self._read(stream, self._schema, None)
+            value = _to_json(value) if as_json else value
+        except Exception as error:  # noqa: BLE001  fastavro raises many exception types on bad data
+            raise ValueError(str(error) or type(error).__name__) from None
+        if stream.tell() != len(payload):
+            raise ValueError(f"{len(payload) - stream.tell()} bytes remain after the decoded value")
+        return value
+
+
+def _to_json(value: Any) -> Any:
+    match value:
+        case dict():
+            return {name: _to_json(item) for name, item in value.items()}
+        case list():
+            return [_to_json(item) for item in value]
+        case bytes():
+            return value.decode("latin-1")
+        case date() | time():
+            return value.isoformat()
+        case Decimal() | UUID():
+            return str(value)
+        case float() if not math.isfinite(value):
+            return json.dumps(value)
+    return value
+
+
+def _min_encoded_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
+    """Return the minimum encoded size of a value in bytes.
+
+    `sizes` collects the sizes of named types, with None for recursive types. Raises ValueError for an array whose items
+    can be zero bytes long, because a few bytes could then claim any number of items.
+    """
+    if isinstance(schema, str):
+        if schema in sizes:
+            if sizes[schema] == _UNKNOWN:
+                sizes[schema] = None
+            size = sizes[schema]
+            return 1 if size is None else size
+        return int(schema != "null")
+    if isinstance(schema, list):
+        return 1 + min((_min_encoded_bytes(item, sizes) for item in schema), default=0)
+    match schema["type"]:
+        case "record" | "error":
+            sizes[schema["name"]] = _UNKNOWN
+            size = sum(_min_encoded_bytes(item["type"], sizes) for item in schema["fields"])
+            if sizes[schema["name"]] is not None:
+                sizes[schema["name"]] = size
+            return size
+        case "array":
+            if not _min_encoded_bytes(schema["items"], sizes):
+                raise ValueError("arrays of zero-length items cannot be decoded safely")
+            return 1
+        case "map":
+            _min_encoded_bytes(schema["values"], sizes)
+            return 1
+        case "fixed":
+            sizes[schema["name"]] = int(schema["size"])
+            return int(schema["size"])
+        case "enum":
+            sizes[schema["name"]] = 1
+            return 1
+        case kind:
+            return _min_encoded_bytes(kind, sizes)

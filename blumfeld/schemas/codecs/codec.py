@@ -1,0 +1,55 @@
+"""The interface that the codecs of all formats share, and the function that creates one."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from importlib import import_module
+from typing import Any, ClassVar, Final
+
+from blumfeld.schemas.dependencies import require
+from blumfeld.schemas.errors import InvalidSchemaError
+
+FORMAT_NAMES: Final = {"AVRO": "Avro", "PROTOBUF": "Protobuf", "JSON": "JSON Schema"}
+_CODECS: Final = {
+    "AVRO": ("avro", "AvroCodec", ("fastavro",)),
+    "PROTOBUF": ("protobuf", "ProtobufCodec", ("google.protobuf",)),
+    "JSON": ("json_schema", "JsonCodec", ()),
+}
+
+
+class Codec(ABC):
+    """A codec for one schema. Its methods raise ValueError for data that does not match the schema.
+
+    `message` is the name of a Protobuf message type, or empty for the first one. Other formats ignore it.
+    """
+
+    schema_type: ClassVar[str]
+
+    @abstractmethod
+    def encode(self, value: Any, message: str = "") -> bytes:
+        """Serialize a Python value or its JSON form."""
+
+    @abstractmethod
+    def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
+        """Deserialize a payload to Python values or, with `as_json`, to their JSON form."""
+
+    def write_message_type(self, message: str) -> bytes:
+        """Return the bytes that identify a message type after the schema ID."""
+        if message:
+            raise ValueError(f"Cannot select the message {message}: only Protobuf schemas have message types.")
+        return b""
+
+    def read_message_type(self, body: bytes) -> tuple[str, bytes]:
+        """Split the bytes after the schema ID into the name of the message type and the payload."""
+        return "", body
+
+
+def create_codec(schema_type: str, text: str, references: Mapping[str, str] | None = None) -> Codec:
+    """Create the codec of a schema. Raises `InvalidSchemaError` or `MissingDependencyError`."""
+    if schema_type not in _CODECS:
+        raise InvalidSchemaError(f"Unknown schema type {schema_type[:50]!r}. Use AVRO, JSON or PROTOBUF.")
+    module, class_name, libraries = _CODECS[schema_type]
+    require(FORMAT_NAMES[schema_type], *libraries)
+    codec: Codec = getattr(import_module(f"blumfeld.schemas.codecs.{module}"), class_name)(text, references or {})
+    return codec

@@ -1,0 +1,63 @@
+"""The JSON Schema codec. It validates values when it encodes them, and resolves `$ref` only within the references."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any
+from urllib.parse import urljoin
+
+from blumfeld.schemas import json_text
+from blumfeld.schemas.codecs.codec import Codec
+from blumfeld.schemas.dependencies import require
+
+
+class JsonCodec(Codec):
+    """A codec for JSON documents."""
+
+    schema_type = "JSON"
+
+    def __init__(self, text: str, references: Mapping[str, str]) -> None:
+        self._document = json_text.load(text)
+        self._references = {name: json_text.load(reference) for name, reference in references.items()}
+
+    @cached_property
+    def _validator(self) -> Any:
+        from jsonschema import Draft7Validator, validators
+        from referencing import Registry, Resource
+        from referencing.jsonschema import DRAFT7
+
+        documents = [self._document, *self._references.values()]
+        bases = {"", *(str(item.get("$id", "")) for item in documents if isinstance(item, dict))}
+        resources = [
+            (uri, Resource.from_contents(document, DRAFT7))
+            for name, document in self._references.items()
+            for uri in (name, *(urljoin(base, name) for base in bases))
+        ]
+        # An explicit registry has no retrieval function, whereas the default one downloads unknown references.
+        registry: Any = Registry().with_resources(resources)
+        return validators.validator_for(self._document, Draft7Validator)(self._document, registry=registry)
+
+    def encode(self, value: Any, message: str = "") -> bytes:
+        require("JSON Schema", "jsonschema")
+        from jsonschema.exceptions import best_match
+
+        try:
+            text = json_text.dump(value)
+        except (TypeError, RecursionError) as error:
+            raise ValueError(str(error)) from None
+        try:
+            mismatch = best_match(self._validator.iter_errors(json.loads(text)))
+        except Exception as error:  # noqa: BLE001  jsonschema raises many exception types on an invalid schema
+            raise ValueError(f"the schema cannot be applied: {str(error)[:300]}") from None
+        if mismatch is not None:
+            path = ".".join(map(str, mismatch.absolute_path))
+            raise ValueError(f"{f'field {path}: ' if path else ''}{mismatch.message[:300]}")
+        return text.encode()
+
+    def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
+        try:
+            return json.loads(payload.decode())
+        except RecursionError:
+            raise ValueError("the value is nested too deeply") from None

@@ -1,0 +1,23 @@
+"""The check for the libraries of the `schemas` extra."""
+
+from importlib.util import find_spec
+
+from blumfeld.schemas.errors import MissingDependencyError
+
+
+def require(format_name: str, *modules: str) -> None:
+    """Raise `MissingDependencyError` unless all of the modules can be imported."""
+    try:
+        if all(map(find_spec, modules)):
+            return
+    except ModuleNotFoundError:  # the parent package is missing too
+        pass
+    raise missing_dependency(format_name)
+
+
+def missing_dependency(format_name: str) -> MissingDependencyError:
+    """Return the error that names the libraries to install."""
+    return MissingDependencyError(
+        f"{format_name} support requires additional packages. Install them with:"
+        " pip install 'fastavro>=1.9' 'googleapis-common-protos>=1.63' 'jsonschema>=4.18' 'protobuf>=4.25'"
+    )

@@ -1,0 +1,199 @@
+"""Serialization of record keys and values with the schemas of a registry. Methods block while they fetch a schema."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from time import monotonic
+from typing import Any, Final, NamedTuple
+
+from blumfeld.schemas.codecs.codec import FORMAT_NAMES, Codec, create_codec
+from blumfeld.schemas.registry_client import RegisteredSchema, RegistryClient, RegistryError
+from blumfeld.schemas.wire_format import HEADER_NAMES, Headers, read_frame, write_schema_id
+
+MAX_CACHED_SCHEMAS: Final = 1000
+UNKNOWN_ID_TTL_S: Final = 5.0
+"""How long an ID that the registry does not know is not looked up again."""
+_AVRO_TYPES: Final = ("record", "enum", "fixed", "map", "int", "long", "float", "double", "bytes")
+
+
+class Decoded(NamedTuple):
+    """A decoded key or value. `message` is the full name of its Protobuf message type, or empty."""
+
+    value: Any
+    schema: RegisteredSchema
+    message: str = ""
+
+
+class LoadedSchema(NamedTuple):
+    """A registered schema and its codec."""
+
+    schema: RegisteredSchema
+    codec: Codec
+
+    @property
+    def title(self) -> str:
+        """The format and the ID, such as `Avro schema 7`."""
+        name = FORMAT_NAMES[self.schema.schema_type].removesuffix(" Schema")
+        return f"{name} schema {self.schema.id or self.schema.guid}"
+
+    def decode(self, body: bytes, *, as_json: bool = False) -> Decoded:
+        """Decode the bytes that follow the schema ID. Raises ValueError."""
+        try:
+            message, payload = self.codec.read_message_type(body)
+            if self.schema.schema_type == "PROTOBUF" and not message:
+                raise ValueError("the message indexes match no message type")
+            return Decoded(self.codec.decode(payload, message, as_json=as_json), self.schema, message)
+        except ValueError as error:
+            raise ValueError(f"The data does not match {self.title}: {error}") from None
+
+
+class Encoder:
+    """An encoder for one schema and, for Protobuf, one message type. Its methods raise ValueError on a mismatch."""
+
+    def __init__(self, loaded: LoadedSchema, message: str = "") -> None:
+        self.schema = loaded.schema
+        self.title = loaded.title
+        self._codec = loaded.codec
+        self._message = message
+        self._message_type = loaded.codec.write_message_type(message)
+
+    def encode(self, value: Any) -> bytes:
+        """Serialize a value after the schema ID prefix."""
+        return write_schema_id(self.schema.id) + self._message_type + self._payload(value)
+
+    def encode_with_header(self, value: Any, part: str = "value") -> tuple[bytes, tuple[str, bytes]]:
+        """Serialize a key or value without a prefix. Return it and the header that holds the schema's GUID."""
+        if not self.schema.guid:
+            raise ValueError(f"The registry has no GUID for {self.title}. Use the schema ID prefix instead.")
+        return self._payload(value), (HEADER_NAMES[part], write_schema_id(self.schema.guid) + self._message_type)
+
+    def parse(self, text: str) -> Any:
+        """Parse JSON text. Text that fits the schema only as a string, such as a key, needs no quotes."""
+        try:
+            value = json.loads(text)
+        except (ValueError, RecursionError) as error:
+            if self.accepts(text) and not text.lstrip().startswith(("{", "[")):
+                return text
+            raise ValueError(f"{self.title} requires JSON, but the text is not valid JSON: {error}") from None
+        return text if self.accepts(text) and not self.accepts(value) else value
+
+    def accepts(self, value: Any) -> bool:
+        """Return whether a value matches the schema."""
+        try:
+            self._payload(value)
+        except ValueError:
+            return False
+        return True
+
+    def _payload(self, value: Any) -> bytes:
+        try:
+            return self._codec.encode(value, self._message)
+        except ValueError as error:
+            raise ValueError(f"The data does not match {self.title}: {error}") from None
+
+
+class Serde:
+    """A thread-safe serializer and deserializer that caches schemas by ID.
+
+    Its methods raise `RegistryError` if a request fails, and ValueError if a schema or the data is invalid.
+    """
+
+    def __init__(self, client: RegistryClient) -> None:
+        self.client = client
+        self._cache: dict[int | str, tuple[float, LoadedSchema | str | None]] = {}
+        """The expiry time and the schema by ID or GUID. A string is the reason why the schema is unusable."""
+        self._lock = threading.Lock()
+
+    def latest(self, topic: str, part: str = "value", message: str = "") -> Encoder | None:
+        """Return an encoder for the latest version of the subject `TOPIC-PART`, or None if there is no such subject."""
+        try:
+            schema = self.client.version(f"{topic}-{part}")
+        except RegistryError as error:
+            if error.is_not_found:
+                return None
+            raise
+        return Encoder(self._compile(schema), message)
+
+    def encoder(self, subject_or_id: str | int, version: int | str = "latest", message: str = "") -> Encoder:
+        """Return an encoder for a version of a subject, or for a schema ID."""
+        if isinstance(subject_or_id, int):
+            return Encoder(self._compile(self.client.schema(subject_or_id)), message)
+        return Encoder(self._compile(self.client.version(subject_or_id, version)), message)
+
+    def register(
+        self,
+        subject: str,
+        text: str,
+        schema_type: str | None = None,
+        references: Sequence[Mapping[str, Any]] = (),
+        message: str = "",
+    ) -> Encoder:
+        """Register a schema and return its encoder. The type is guessed from the text if it is None."""
+        schema_id = self.client.register(subject, text, schema_type or guess_schema_type(text), references)
+        return Encoder(self._compile(self.client.schema(schema_id, subject)._replace(subject=subject)), message)
+
+    def decode(
+        self, data: bytes | None, part: str = "value", headers: Headers = (), *, as_json: bool = False
+    ) -> Decoded | None:
+        """Decode a key or value to Python values or, with `as_json`, to their JSON form.
+
+        Return None if the data is not in the wire format. That includes an unknown schema ID, because other binary data
+        can start with a zero byte too.
+        """
+        frame = read_frame(data, part, headers)
+        loaded = None if frame is None else self.load(frame.schema_id)
+        return None if frame is None or loaded is None else loaded.decode(frame.body, as_json=as_json)
+
+    def load(self, schema_id: int | str) -> LoadedSchema | None:
+        """Return the schema with an ID or a GUID, or None if the registry does not know it."""
+        expiry, loaded = self._cache.get(schema_id, (0.0, None))
+        if expiry <= monotonic():
+            try:
+                loaded = self._compile(self.client.schema(schema_id))
+            except RegistryError as error:
+                if not error.is_not_found:
+                    raise
+                loaded = None
+            except ValueError as error:
+                loaded = f"Cannot use schema {schema_id}: {error}"
+            ttl_s = float("inf") if isinstance(loaded, LoadedSchema) else UNKNOWN_ID_TTL_S
+            with self._lock:
+                self._cache[schema_id] = monotonic() + ttl_s, loaded
+                if len(self._cache) > MAX_CACHED_SCHEMAS:
+                    del self._cache[next(iter(self._cache))]
+        if isinstance(loaded, str):
+            raise ValueError(loaded)
+        return loaded
+
+    def cached(self, schema_id: int | str) -> LoadedSchema | None:
+        """Return a schema if it is loaded, without sending a request."""
+        loaded = self._cache.get(schema_id, (0.0, None))[1]
+        return loaded if isinstance(loaded, LoadedSchema) else None
+
+    def _compile(self, schema: RegisteredSchema) -> LoadedSchema:
+        known = self.cached(schema.id)
+        if known is not None and known.schema[:3] == schema[:3]:
+            return LoadedSchema(schema, known.codec)
+        references = self.client.referenced_texts(schema.references)
+        return LoadedSchema(schema, create_codec(schema.schema_type, schema.text, references))
+
+
+def guess_schema_type(text: str, file_name: str = "") -> str:
+    """Return AVRO, JSON or PROTOBUF from a file's extension or else from the text. JSON that fits both is Avro."""
+    if file_name.endswith(".avsc"):
+        return "AVRO"
+    if file_name.endswith(".proto") or not text.lstrip().startswith(("{", "[", '"')):
+        return "PROTOBUF"
+    with suppress(ValueError, RecursionError):
+        document = json.loads(text)
+        if isinstance(document, dict) and document.get("type") not in _AVRO_TYPES:
+            is_avro = document.get("type") in ("string", "boolean", "null", "array") and (
+                document.keys() <= {"type", "logicalType", "items", "avro.java.string"}
+            )
+            items = document.get("items")
+            is_json = not is_avro or (isinstance(items, dict) and guess_schema_type(json.dumps(items)) == "JSON")
+            return "JSON" if is_json else "AVRO"
+    return "AVRO"
