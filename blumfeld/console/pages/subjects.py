@@ -1,0 +1,196 @@
+"""Pages that list a schema registry's subjects, show and compare versions, and check and register new ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import wraps
+from http import HTTPStatus
+from typing import Any, Final, TypeVar
+
+from starlette.responses import Response
+
+from blumfeld.console.failures import Failure
+from blumfeld.console.page import Handler, Page
+from blumfeld.console.schema_text import diff, readable_text, reference_lines
+from blumfeld.console.tables import Column, Table
+from blumfeld.console.templating import url
+from blumfeld.console.visit import Visit
+from blumfeld.env.threads import run_in_daemon_thread
+from blumfeld.schemas.codecs.codec import FORMAT_NAMES
+from blumfeld.schemas.registry_client import RegisteredSchema, RegistryClient, RegistryError
+from blumfeld.schemas.serde import guess_schema_type
+
+T = TypeVar("T")
+
+page = Page("Schemas", "/schemas", order=22, needs_registry=True)
+
+MAX_LISTED_VERSIONS: Final = 200
+"""The number of most recent versions that a subject's page offers."""
+_NO_REGISTRY: Final = Failure(
+    HTTPStatus.NOT_FOUND,
+    "No schema registry",
+    "The console is not connected to a schema registry.",
+    "Start it with `blumfeld console --registry URL`, or run `blumfeld up --console --registry`.",
+)
+
+
+def _with_registry(handler: Handler) -> Handler:
+    """Render an error page if the console has no registry, or if a request to the registry fails."""
+
+    @wraps(handler)
+    async def wrapper(visit: Visit) -> Response:
+        if visit.console.schemas.serde is None:
+            return visit.fail(_NO_REGISTRY)
+        try:
+            return await handler(visit)
+        except RegistryError as error:
+            if error.is_not_found:
+                return visit.fail(Failure(HTTPStatus.NOT_FOUND, "Not found", str(error)))
+            return visit.fail(Failure(HTTPStatus.BAD_GATEWAY, "The schema registry request failed", str(error)))
+
+    return wrapper
+
+
+def _client(visit: Visit) -> RegistryClient:
+    if visit.console.schemas.serde is None:
+        raise ValueError(_NO_REGISTRY.reason)
+    return visit.console.schemas.serde.client
+
+
+async def _call(visit: Visit, request: Callable[[RegistryClient], T]) -> T:
+    client = _client(visit)
+    return await run_in_daemon_thread(lambda: request(client), "registry")
+
+
+def _subject_url(name: str, **query: object) -> str:
+    return url("schemas", "subject", name=name, **query)
+
+
+def _topic_of(visit: Visit, subject: str) -> str | None:
+    """Return the existing topic that a subject named `TOPIC-key` or `TOPIC-value` belongs to."""
+    topic, _, part = subject.rpartition("-")
+    return topic if part in ("key", "value") and topic in visit.overview.topics else None
+
+
+@page.get("/schemas")
+@_with_registry
+async def subjects(visit: Visit) -> Response:
+    """Show all subjects."""
+    names = await _call(visit, RegistryClient.subjects)
+    columns: tuple[Column[str], ...] = (
+        Column("subject", str, link=_subject_url),
+        Column(
+            "topic",
+            lambda name: _topic_of(visit, name),
+            link=lambda name: url("topics", topic, "messages") if (topic := _topic_of(visit, name)) else "",
+        ),
+    )
+    table = Table(columns, names, visit.query, text=str)
+    return visit.render("subjects.html", subjects=table, registry=_client(visit).url)
+
+
+@page.get("/schemas/subject")
+@_with_registry
+async def subject(visit: Visit) -> Response:
+    """Show one version of a subject, and its differences from another version, by default the previous one."""
+    name = visit.query.get("name", "")
+    if not name:
+        return visit.redirect("/schemas")
+
+    def load(client: RegistryClient) -> dict[str, Any]:
+        versions = client.versions(name)
+        schema = client.version(name, visit.query.get("version") or "latest")
+        previous = max((version for version in versions if version < schema.version), default=None)
+        base_version = visit.query.get("base") or previous
+        base = None if base_version is None else client.version(name, base_version)
+        listed = {*versions[-MAX_LISTED_VERSIONS:], schema.version, (base or schema).version}
+        return {
+            "schema": schema,
+            "text": readable_text(schema),
+            "versions": sorted(listed, reverse=True),
+            "base": base,
+            "changes": [] if base is None else diff(base, schema),
+            "level": _level(client, name),
+        }
+
+    context = await _call(visit, load)
+    return visit.render("subject.html", name=name, topic=_topic_of(visit, name), formats=FORMAT_NAMES, **context)
+
+
+def _level(client: RegistryClient, name: str) -> str:
+    """Return a subject's compatibility level, or an empty string if the user may not read configs."""
+    try:
+        return client.compatibility_level(name)
+    except RegistryError as error:
+        if not error.status:
+            raise
+        return ""
+
+
+def _latest(client: RegistryClient, name: str) -> RegisteredSchema | None:
+    try:
+        return client.version(name)
+    except RegistryError as error:
+        if not error.is_not_found:
+            raise
+        return None
+
+
+@page.get("/schemas/new")
+@_with_registry
+async def new(visit: Visit) -> Response:
+    """Show the form for a new subject, or for a new version that starts from the subject's latest one."""
+    name = visit.query.get("name", "")
+    values = {"subject": name, "schema": "", "type": "", "references": ""}
+    if name and not visit.form and (latest := await _call(visit, lambda client: _latest(client, name))):
+        references = "\n".join(reference_lines(latest))
+        values |= {"schema": readable_text(latest), "type": latest.schema_type, "references": references}
+    return _render_form(visit, values | dict(visit.form))
+
+
+def _render_form(visit: Visit, values: dict[str, str], result: dict[str, Any] | None = None) -> Response:
+    types = [("", "auto-detect"), *FORMAT_NAMES.items()]
+    return visit.render("new_schema.html", name=visit.query.get("name", ""), values=values, types=types, result=result)
+
+
+def _submitted(visit: Visit) -> RegisteredSchema:
+    """Read the schema from the form. Raises ValueError."""
+    form = visit.form
+    if not form["subject"].strip() or not form["schema"].strip():
+        raise ValueError("Enter a subject and a schema.")
+    references = []
+    for name, target in form.pairs("references").items():
+        referenced, _, version = target.rpartition(":")
+        if not (referenced and version.isascii() and version.isdecimal() and len(version) < 10):
+            raise ValueError(f"references: expected NAME=SUBJECT:VERSION, got {f'{name}={target}'!r}")
+        references.append({"name": name, "subject": referenced, "version": int(version)})
+    schema_type = form["type"] or guess_schema_type(form["schema"])
+    return RegisteredSchema(form["schema"], schema_type, references, subject=form["subject"].strip())
+
+
+@page.post("/schemas/check", on=new, changes=False)
+async def check(visit: Visit) -> Response:
+    """Check a schema's compatibility without registering it, and show its differences from the latest version."""
+    schema = _submitted(visit)
+
+    def run(client: RegistryClient) -> dict[str, Any]:
+        latest = _latest(client, schema.subject)
+        return {
+            "problems": client.incompatibilities(schema.subject, schema.text, schema.schema_type, schema.references),
+            "latest": latest,
+            "level": _level(client, schema.subject),
+            "changes": [] if latest is None else diff(latest, schema),
+        }
+
+    values = {name: visit.form[name] for name in ("subject", "schema", "type", "references")}
+    return _render_form(visit, values, await _call(visit, run))
+
+
+@page.post("/schemas/new", on=new)
+async def register(visit: Visit) -> Response:
+    """Register a schema. The registry rejects it if it is invalid or incompatible."""
+    schema = _submitted(visit)
+    schema_id = await _call(
+        visit, lambda client: client.register(schema.subject, schema.text, schema.schema_type, schema.references)
+    )
+    return visit.redirect(_subject_url(schema.subject), f"Registered the schema with ID {schema_id}.")
