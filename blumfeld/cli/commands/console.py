@@ -12,6 +12,7 @@ from click.core import ParameterSource
 
 from blumfeld.cli.broker_options import Integer
 from blumfeld.cli.server_files import read_password, read_ready_files
+from blumfeld.cli.registry_options import registry_options
 from blumfeld.cli.session import (
     UNKNOWN_TOPIC_TIMEOUT_S,
     bootstrap_option,
@@ -26,6 +27,7 @@ from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
+    from blumfeld.schemas.registry_client import RegistryClient
     from blumfeld.security.client_security import ClientSecurity
 
 REQUEST_TIMEOUT_MS = 10_000
@@ -63,7 +65,7 @@ CONNECT_TIMEOUT_MS = 3_000
         "keep schemas in memory]"
     ),
 )
-@click.option("--read-only", is_flag=True, help="Disable all actions that change the cluster.")
+@click.option("--read-only", is_flag=True, help="Disable all actions that change the cluster or the schema registry.")
 @click.option(
     "--ready-file",
     "ready_files",
@@ -80,6 +82,7 @@ CONNECT_TIMEOUT_MS = 3_000
     help="File descriptor of a listening socket inherited from the parent process.",
 )
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
+@registry_options
 @click.pass_context
 def command(
     context: click.Context,
@@ -96,6 +99,7 @@ def command(
     ready_files: tuple[str, ...],
     descriptor: int | None,
     stop_with_stdin: bool,
+    registry: RegistryClient | None,
 ) -> None:
     """Serve a web console for a cluster's topics, groups, brokers and configs. Press Ctrl-C to stop.
 
@@ -117,12 +121,13 @@ def command(
             command_config = next((node.clients["java"] for node in nodes if "java" in node.clients), None)
         bootstrap_servers = ",".join(node.bootstrap_servers for node in nodes if node.brokers) or servers or bootstrap
         access = read_client_security(command_config)
-        _check_password_required(
-            host, password or "", has_credentials=access.login is not None, no_password=no_password
-        )
+        has_credentials = access.login is not None or (registry is not None and registry.has_credentials)
+        _check_password_required(host, password or "", has_credentials=has_credentials, no_password=no_password)
         parse_servers(bootstrap_servers, access)
         server_socket = open_socket(host, port) if descriptor is None else system.receive_socket(descriptor)
         click.echo(f"blumfeld console  {url_of(server_socket)}\n  cluster  {bootstrap_servers}")
+        if registry is not None:
+            click.echo(f"  registry {registry.url}")
         files = [] if has_explicit_servers else ready_files
         _run(
             bootstrap_servers,
@@ -130,6 +135,7 @@ def command(
             server_socket,
             password or "",
             schemas,
+            registry,
             read_only,
             files,
             stop_with_stdin,
@@ -148,7 +154,7 @@ def _check_password_required(host: str, password: str, *, has_credentials: bool,
         raise StartError(f"The console needs a password because {host} is reachable from other machines: {hint}.")
     if has_credentials and not no_password:
         raise StartError(
-            "The console needs a password because every local user could otherwise use its cluster "
+            "The console needs a password because every local user could otherwise use its "
             f"credentials: {hint}. To accept that risk, use --no-password."
         )
 
@@ -164,6 +170,7 @@ def _run(
     server_socket: socket.socket,
     password: str,
     schemas: str | None,
+    registry: RegistryClient | None,
     read_only: bool,
     ready_files: Sequence[str],
     stop_with_stdin: bool,
@@ -207,7 +214,7 @@ def _run(
             authenticator,
             is_read_only=read_only,
             controls=controls,
-            schemas=Schemas(schemas),
+            schemas=Schemas(schemas, registry),
             command_config=command_config,
         )
         await serve(console, server_socket, stopping)

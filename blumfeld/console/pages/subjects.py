@@ -22,7 +22,7 @@ from blumfeld.schemas.serde import guess_schema_type
 
 T = TypeVar("T")
 
-page = Page("Schemas", "/schemas", order=22, needs_registry=True)
+page = Page("Schemas", "/schemas", order=22)
 
 MAX_LISTED_VERSIONS: Final = 200
 """The number of most recent versions that a subject's page offers."""
