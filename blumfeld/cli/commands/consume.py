@@ -7,18 +7,23 @@ import shlex
 import sys
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import aclosing, contextmanager, suppress
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from blumfeld.cli.broker_options import Integer
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
 from blumfeld.cli.progress import ProgressBar
+from blumfeld.cli.registry_options import registry_options
 from blumfeld.cli.session import EMPTY_CELL, client_command, parse_escapes
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.consumer.filters import Content, Filter
 from blumfeld.client.errors import CorruptRecords
 from blumfeld.client.record_json import text, to_fields
+
+if TYPE_CHECKING:
+    from blumfeld.schemas.registry_client import RegistryClient
 
 FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
 LINE_END = b"\n"
@@ -98,6 +103,7 @@ def parse_template(given: str) -> str:
     help="Separator printed after each record, such as '\\n' or '\\0'.  [default: newline; none with --raw]",
 )
 @click.option("--read-committed", is_flag=True, help="Skip records of open and aborted transactions.")
+@registry_options
 @client_command
 async def command(
     cluster: ClusterClient,
@@ -116,8 +122,11 @@ async def command(
     raw: bool,
     delimiter: bytes | None,
     read_committed: bool,
+    registry: RegistryClient | None,
 ) -> None:
     """Print the records of TOPIC. By default, wait for new records.
+
+    With a schema registry, keys and values that have a schema are printed and filtered as JSON.
 
     \b
     Examples:
@@ -137,13 +146,25 @@ async def command(
         )
     end = delimiter if delimiter is not None else b"" if raw else LINE_END
 
-    def show(record: Consumed) -> None:
+    decoder = None
+    if registry is not None and (where or not raw):
+        from blumfeld.cli.record_decoding import RecordDecoder
+
+        decoder = RecordDecoder(registry)
+
+    async def show(record: Consumed) -> bool:
+        """Print the record if it matches the filter, and return whether it did."""
+        decoded, fields = (record, {}) if decoder is None else await decoder.decode(record)
+        if where and not where.matches(Content(decoded)):
+            return False
         if raw:
             click.echo((record.value or b"") + end, nl=False)
         else:
-            click.echo(_render(record, with_headers, template, as_json), nl=end == LINE_END)
+            line = _render_json(to_fields(record) | fields) if as_json else _render(decoded, with_headers, template)
+            click.echo(line, nl=end == LINE_END)
             if end != LINE_END:
                 click.echo(end, nl=False)
+        return True
 
     if group is not None:
         reset = EARLIEST if from_start else LATEST
@@ -152,7 +173,7 @@ async def command(
         ) as group_records:
             with _explain_corruption(group):
                 async for record in group_records:
-                    show(record)
+                    await show(record)
         return
     consumer = Consumer(cluster, read_committed=read_committed)
     partitions = None if partition is None else [partition]
@@ -177,9 +198,8 @@ async def command(
     ):
         async for record in consumer.records(topic, positions, stop_at=ends if stops_at_end else None):
             bar.advance()
-            if where and not where.matches(Content(record)):
+            if not await show(record):
                 continue
-            show(record)
             remaining = None if remaining is None else remaining - 1
             if remaining == 0:
                 break
@@ -241,9 +261,12 @@ def _print_start_hint(topic: str, *, reads_existing: bool, is_empty: bool) -> No
         )
 
 
-def _render(record: Consumed, with_headers: bool, template: str | None, as_json: bool) -> str:
-    if as_json:
-        return json.dumps(to_fields(record), ensure_ascii=sys.stdout.encoding.lower() != "utf-8")
+def _render_json(fields: Mapping[str, Any]) -> str:
+    line = json.dumps(fields, ensure_ascii=sys.stdout.encoding.lower() != "utf-8")
+    return line.encode(errors="backslashreplace").decode()  # a decoded JSON value can contain a lone surrogate
+
+
+def _render(record: Consumed, with_headers: bool, template: str | None) -> str:
     if template is not None:
         return template.format(**to_fields(record))
     value = text(record.value) if record.value is not None else "(null)"
