@@ -2,9 +2,11 @@
 # See docs/guides/containers.md.
 FROM python:3.13-slim AS build
 WORKDIR /src
-COPY pyproject.toml README.md LICENSE ./
+# The compiler stays in this stage. BLUMFELD_KERNEL=compiled fails the build if the kernel cannot be compiled.
+RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev && rm -rf /var/lib/apt/lists
+COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
-RUN pip install --no-cache-dir --prefix=/install '.[oauth,patterns,tls]'
+RUN BLUMFELD_KERNEL=compiled pip install --no-cache-dir --prefix=/install '.[oauth,patterns,tls]'
 
 FROM python:3.13-slim
 COPY --from=build /install /usr/local

@@ -17,6 +17,7 @@ import click
 
 import blumfeld
 from blumfeld.cli.option_forwarding import ForwardingGroup
+from blumfeld.kernel import FORM
 
 COMMAND_GROUPS = {
     "Run a cluster": {
@@ -113,7 +114,9 @@ class LazyGroup(ForwardingGroup):
 
 
 @click.group(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"]})
-@click.version_option(blumfeld.__version__, prog_name="blumfeld")
+@click.version_option(
+    blumfeld.__version__, prog_name="blumfeld", message=f"%(prog)s, version %(version)s\nkernel: {FORM}"
+)
 @click.option(
     "-b",
     "--bootstrap",

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 _PACKAGE = Path(__file__).parents[2] / "blumfeld"
-_EXEMPT = {"env", "console", "registry", "schemas", "web", "launch", "node", "testing", "cli", "__main__.py"}
-"""The exempt packages: `env` itself, and those that run above the broker or in another process."""
+_EXEMPT = {"env", "console", "registry", "schemas", "web", "launch", "node", "testing", "cli", "kernel", "__main__.py"}
+"""The exempt packages: `env` itself, those that run above the broker or in another process, and the kernel loader."""
 
 _PURE = {
     "__future__",
@@ -87,7 +87,8 @@ _COMPUTED_IMPORTS = {"blumfeld.protocol.keys", "blumfeld.protocol.checksum"}
 
 
 def _files() -> list[Path]:
-    return sorted(path for path in _PACKAGE.rglob("*.py") if path.relative_to(_PACKAGE).parts[0] not in _EXEMPT)
+    checked = [path for path in _PACKAGE.rglob("*.py") if path.relative_to(_PACKAGE).parts[0] not in _EXEMPT]
+    return sorted([*checked, _PACKAGE / "kernel" / "source.py"])
 
 
 def _module(path: Path) -> str:

@@ -4,6 +4,7 @@ python -m tests.sim.fuzz --frames 100000           use the current time as the s
 python -m tests.sim.fuzz --frames 100000 --seed 7  repeat the same frames (their arrival order may differ)
 python -m tests.sim.fuzz --only controller         fuzz only the controller listener of one of three nodes
 python -m tests.sim.fuzz --only logins             fuzz only SASL authentication (or: tls)
+python -m tests.sim.fuzz --only kernel         only compare the compiled kernel with the interpreted one
 """
 
 from __future__ import annotations
@@ -14,16 +15,20 @@ import tempfile
 import time
 from pathlib import Path
 
+from blumfeld.kernel import FORM, kernel
+from tests.kernel.agreement import compare
 from tests.sim.fuzz.run import Defect, FuzzStats, fuzz, fuzz_controller
 from tests.sim.fuzz.security import fuzz_sasl, fuzz_tls
 
-BROKER, CONTROLLER, LOGINS, TLS = "broker", "controller", "logins", "tls"
-SHARES = {BROKER: 1, CONTROLLER: 10, LOGINS: 10, TLS: 50}
+BROKER, CONTROLLER, LOGINS, TLS, KERNEL = "broker", "controller", "logins", "tls", "kernel"
+SHARES = {KERNEL: 2, BROKER: 1, CONTROLLER: 10, LOGINS: 10, TLS: 50}
 """The divisor of --frames for each target. The targets other than the broker have fewer message types."""
 
 
-def run(listener: str, frames: int, seed: int) -> FuzzStats:
+def run(listener: str, frames: int, seed: int) -> FuzzStats | str:
     """Fuzz one target. Raise Defect on a failure."""
+    if listener == KERNEL:
+        return f"{FORM}, {dict(compare(kernel, seed, frames))}"
     if listener == CONTROLLER:
         return fuzz_controller(frames, seed)
     with tempfile.TemporaryDirectory(prefix="blumfeld-fuzz-") as scratch:

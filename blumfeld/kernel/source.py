@@ -1,0 +1,386 @@
+"""The per-record and per-batch loops of validation, compaction, timestamp lookup and recovery.
+
+Import this module as `from blumfeld.kernel import kernel`, which prefers the compiled form. `data` is always the
+decompressed payload of a batch, and `count` is the record count from its header.
+
+Invariants:
+- Both forms give the same results. All numbers are Python integers, which cannot overflow; mypyc's fixed-width types
+  are not used. Every access to a buffer is bounds-checked.
+- Malformed records raise only ValueError, after a time that is linear in the size of `data`.
+- Compiled code never releases the GIL, so each loop calls `pause` every `STEPS_PER_PAUSE` records or headers. Calling a
+  Python function lets other threads run, and the function can raise an exception to stop the loop.
+- This module imports nothing from the package, so it is compiled alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+STEPS_PER_PAUSE: Final = 256
+_TRUNCATED: Final = "the data ends in the middle of a record"
+_MAX_TIMESTAMP: Final = 0x7FFFFFFFFFFFFFFF
+
+Pause = Callable[[], None]
+BatchHeader = tuple[int, int, int, int, int, int, int, int, int, int, int, int, int]
+
+
+# Decoding. Integers are zigzag varints. Callers decode the most common sizes inline, which the interpreted form needs.
+def _read_varint(data: bytes, position: int, bits: int) -> tuple[int, int]:
+    """Return the varint of at most `bits` bits at `position`, and the next position."""
+    raw = 0
+    shift = 0
+    while shift < bits:
+        byte = data[position]
+        position += 1
+        raw |= (byte & 0x7F) << shift
+        if byte < 0x80:
+            if shift + 7 > bits and raw >> bits:
+                break
+            return (raw >> 1) ^ -(raw & 1), position
+        shift += 7
+    raise ValueError(f"a varint has more than {bits} bits")
+
+
+def _encode_varint(value: int) -> bytes:
+    """Encode a non-negative integer."""
+    raw = value << 1
+    encoded: list[int] = []
+    while raw >= 0x80:
+        encoded.append(raw & 0x7F | 0x80)
+        raw >>= 7
+    encoded.append(raw)
+    return bytes(encoded)
+
+
+def _read_prefix(data: bytes, position: int) -> tuple[int, int, int, int]:
+    """Return a record's end, its timestamp delta, its offset delta and the position of its key length."""
+    size = data[position]
+    if not size & 0x81:
+        size >>= 1
+        position += 1
+    elif not size & 1 and data[position + 1] < 0x80:
+        size = (size >> 1) + (data[position + 1] - 1) * 64
+        position += 2
+    else:
+        size, position = _read_varint(data, position, 32)
+    end = position + size
+    if size <= 0 or end > len(data):
+        raise ValueError(f"a record declares {size} bytes, but {len(data) - position} remain")
+    timestamp_delta = data[position + 1]  # follows the unused attributes
+    if not timestamp_delta & 0x81:
+        timestamp_delta >>= 1
+        position += 2
+    else:
+        timestamp_delta, position = _read_varint(data, position + 1, 64)
+    offset_delta = data[position]
+    if not offset_delta & 0x81:
+        return end, timestamp_delta, offset_delta >> 1, position + 1
+    if not offset_delta & 1 and data[position + 1] < 0x80:
+        return end, timestamp_delta, (offset_delta >> 1) + (data[position + 1] - 1) * 64, position + 2
+    offset_delta, position = _read_varint(data, position, 32)
+    return end, timestamp_delta, offset_delta, position
+
+
+def _skip_field(data: bytes, position: int) -> int:
+    """Return the position after a key or value, which may be beyond the end of the data."""
+    size = data[position]
+    if not size & 0x81:
+        return position + 1 + (size >> 1)
+    if size == 1:  # null
+        return position + 1
+    if not size & 1 and data[position + 1] < 0x80:
+        return position + 2 + (size >> 1) + (data[position + 1] - 1) * 64
+    size, position = _read_varint(data, position, 32)
+    if size < -1:
+        raise ValueError(f"a key or value has the invalid length {size}")
+    return position + max(size, 0)
+
+
+def _read_key(data: bytes, position: int, end: int) -> tuple[bytes | None, bool]:
+    """Return the key whose length is at `position`, and whether the record has a value."""
+    size = data[position]
+    if not size & 0x81:
+        size >>= 1
+        position += 1
+    else:
+        size, position = _read_varint(data, position, 32)
+    after = position + size if size > 0 else position
+    if after >= end:
+        raise ValueError("a key extends beyond its record")
+    return (data[position:after] if size >= 0 else None), not data[after] & 1  # the lowest bit is the sign
+
+
+def _check_end(data: bytes, position: int, count: int) -> None:
+    if position != len(data):
+        raise ValueError(f"{len(data) - position} bytes follow the last of {count} records")
+
+
+# Validation
+def check_records(data: bytes, position: int, count: int, pause: Pause) -> tuple[int, int, bool, bool]:
+    """Check that exactly `count` well-formed records fill `data` from `position` on.
+
+    Returns:
+        The lowest and the highest timestamp delta, whether every record has a key, and whether the offset deltas count
+        up from 0.
+    """
+    lowest = highest = 0
+    has_keys = is_sequential = True
+    steps = index = 0
+    try:
+        while index < count:
+            end, timestamp_delta, offset_delta, position = _read_prefix(data, position)
+            if not index:
+                lowest = highest = timestamp_delta
+            elif timestamp_delta > highest:
+                highest = timestamp_delta
+            elif timestamp_delta < lowest:
+                lowest = timestamp_delta
+            if offset_delta != index:
+                is_sequential = False
+            size = data[position]
+            if size & 1:
+                has_keys = False
+            if not size & 0x81:
+                position += 1 + (size >> 1)
+            else:
+                position = position + 1 if size == 1 else _skip_field(data, position)
+            position = _skip_field(data, position)
+            if not data[position]:
+                position += 1
+            else:
+                headers, position = _read_varint(data, position, 32)
+                if headers < 0 or headers > end - position:
+                    raise ValueError(f"record {index} has the invalid header count {headers}")
+                while headers:
+                    if data[position] & 1:
+                        raise ValueError(f"a header of record {index} has no key")
+                    position = _skip_field(data, _skip_field(data, position))
+                    headers -= 1
+                    steps += 1
+                    if steps >= STEPS_PER_PAUSE:
+                        steps = 0
+                        pause()
+            if position != end:
+                raise ValueError(f"the fields of record {index} do not match its declared size")
+            index += 1
+            steps += 1
+            if steps >= STEPS_PER_PAUSE:
+                steps = 0
+                pause()
+    except IndexError:
+        raise ValueError(_TRUNCATED) from None
+    _check_end(data, position, count)
+    return lowest, highest, has_keys, is_sequential
+
+
+def find_invalid_records(
+    data: bytes, count: int, base: int, earliest: int, latest: int, needs_key: bool, limit: int, pause: Pause
+) -> tuple[list[tuple[int, int | None]], bool]:
+    """Find the records that lack a required key, or whose timestamp is neither -1 nor from `earliest` to `latest`.
+
+    `data` must have passed `check_records`, and `base` is the batch's base timestamp.
+
+    Returns:
+        The index and timestamp of the first `limit` such records, with None as the timestamp for a missing key; and
+        whether any record has an invalid timestamp.
+    """
+    found: list[tuple[int, int | None]] = []
+    has_invalid_timestamp = False
+    position = 0
+    for index in range(count):
+        if index % STEPS_PER_PAUSE == STEPS_PER_PAUSE - 1:
+            pause()
+        position, timestamp_delta, _, key_position = _read_prefix(data, position)
+        timestamp = base + timestamp_delta
+        if needs_key and data[key_position] & 1:
+            if len(found) < limit:
+                found.append((index, None))
+        elif timestamp != -1 and not earliest <= timestamp <= latest:
+            has_invalid_timestamp = True
+            if len(found) < limit:
+                found.append((index, timestamp))
+    return found, has_invalid_timestamp
+
+
+def renumber_records(data: bytes, count: int, pause: Pause) -> bytes:
+    """Return the records with offset deltas that count up from 0. `data` must have passed `check_records`."""
+    records: list[bytes] = []
+    position = 0
+    for index in range(count):
+        if index % STEPS_PER_PAUSE == STEPS_PER_PAUSE - 1:
+            pause()
+        attributes_position = _read_varint(data, position, 32)[1]
+        offset_position = _read_varint(data, attributes_position + 1, 64)[1]
+        position, _, _, key_position = _read_prefix(data, position)
+        body = data[attributes_position:offset_position] + _encode_varint(index) + data[key_position:position]
+        records.append(_encode_varint(len(body)) + body)
+    return b"".join(records)
+
+
+# Timestamp lookup. These functions read only the start of each record, because stored batches may be unvalidated.
+def find_timestamp(
+    data: bytes, count: int, base: int, timestamp: int, min_offset_delta: int, pause: Pause
+) -> tuple[int, int] | None:
+    """Return the offset delta and timestamp of the first record at or after `timestamp` and `min_offset_delta`."""
+    position = 0
+    try:
+        for index in range(count):
+            if index % STEPS_PER_PAUSE == STEPS_PER_PAUSE - 1:
+                pause()
+            position, timestamp_delta, offset_delta, _ = _read_prefix(data, position)
+            if offset_delta >= min_offset_delta and timestamp <= base + timestamp_delta <= _MAX_TIMESTAMP:
+                return offset_delta, base + timestamp_delta
+    except IndexError:
+        raise ValueError(_TRUNCATED) from None
+    return None
+
+
+def max_timestamp(data: bytes, count: int, base: int, pause: Pause) -> int:
+    """Return the largest timestamp that fits in 64 bits, or -1 if no timestamp is larger."""
+    largest = -1
+    position = 0
+    try:
+        for index in range(count):
+            if index % STEPS_PER_PAUSE == STEPS_PER_PAUSE - 1:
+                pause()
+            position, timestamp_delta, _, _ = _read_prefix(data, position)
+            if largest < base + timestamp_delta <= _MAX_TIMESTAMP:
+                largest = base + timestamp_delta
+    except IndexError:
+        raise ValueError(_TRUNCATED) from None
+    return largest
+
+
+# Compaction. `offsets` maps keys shorter than `digest_bytes` to their latest offsets; callbacks handle the other keys.
+def map_keys(
+    data: bytes,
+    count: int,
+    base_offset: int,
+    start_offset: int,
+    offsets: dict[bytes, int],
+    digest_bytes: int,
+    put: Callable[[bytes, int], bool],
+    pause: Pause,
+) -> bool:
+    """Store the offset of each key from `start_offset` on. Return False as soon as `put` rejects a new key."""
+    position = 0
+    try:
+        for index in range(count):
+            if index % STEPS_PER_PAUSE == STEPS_PER_PAUSE - 1:
+                pause()
+            position, _, offset_delta, key_position = _read_prefix(data, position)
+            key, _has_value = _read_key(data, key_position, position)
+            offset = base_offset + offset_delta
+            if key is None or offset < start_offset:
+                continue
+            if len(key) < digest_bytes and key in offsets:
+                offsets[key] = offset
+            elif not put(key, offset):
+                return False
+    except IndexError:
+        raise ValueError(_TRUNCATED) from None
+    _check_end(data, position, count)
+    return True
+
+
+def filter_records(
+    data: bytes,
+    count: int,
+    base_offset: int,
+    last_mapped_offset: int,
+    keep_tombstones: bool,
+    offsets: dict[bytes, int],
+    digest_bytes: int,
+    get: Callable[[bytes], int],
+    pause: Pause,
+) -> tuple[list[bytes], bool]:
+    """Return the encoded records that survive compaction, and whether one of them is a tombstone."""
+    records: list[bytes] = []
+    has_tombstones = False
+    end = 0
+    try:
+        for index in range(count):
+            if index % STEPS_PER_PAUSE == STEPS_PER_PAUSE - 1:
+                pause()
+            start = end
+            end, _, offset_delta, key_position = _read_prefix(data, start)
+            key, has_value = _read_key(data, key_position, end)
+            offset = base_offset + offset_delta
+            if offset <= last_mapped_offset:
+                if key is None or not (has_value or keep_tombstones):
+                    continue
+                if offset < (offsets.get(key, -1) if len(key) < digest_bytes else get(key)):
+                    continue
+            records.append(data[start:end])
+            if not has_value:
+                has_tombstones = True
+    except IndexError:
+        raise ValueError(_TRUNCATED) from None
+    _check_end(data, end, count)
+    return records, has_tombstones
+
+
+def timestamp_deltas(records: list[bytes]) -> list[int]:
+    """Return the timestamp delta of each record that `filter_records` returned."""
+    return [_read_prefix(record, 0)[1] for record in records]
+
+
+# Recovery
+class PlainBatches:
+    """Recovers the batches of a segment that need only a CRC check, an index update and a sequence update.
+
+    Attributes:
+        next_offset: The offset at which the next batch must start.
+        end: The file position after the last recovered batch.
+        recent: The headers of each producer's recovered batches, oldest first. Only the last `keep` are sure to stay.
+    """
+
+    def __init__(
+        self,
+        next_offset: int,
+        max_offset: int,
+        keep: int,
+        crc32c: Callable[[memoryview], int],
+        index_batch: Callable[[int, int, int, int], None],
+    ) -> None:
+        self.next_offset = next_offset
+        self.end = 0
+        self.recent: dict[int, list[BatchHeader]] = {}
+        self._max_offset = max_offset
+        self._keep = keep
+        self._crc32c = crc32c
+        self._index_batch = index_batch
+
+    def recover(
+        self, batches: Iterator[tuple[int, BatchHeader, memoryview]], leader_epoch: int
+    ) -> tuple[int, BatchHeader, memoryview] | None:
+        """Recover batches up to the first one that is not plain, and return that one, or None at the end."""
+        crc32c, index_batch, recent = self._crc32c, self._index_batch, self.recent
+        checksummed = slice(21, None)
+        for position, header, data in batches:
+            first, length, epoch, _, crc, attributes, delta, base_time, max_time, producer_id, _, _, _ = header
+            last = first + delta
+            if (
+                first != self.next_offset
+                or delta < 0
+                or last > self._max_offset
+                or epoch > leader_epoch
+                or attributes & 0x30  # transactional or control
+                or max_time < 0
+                or max_time < base_time
+                or crc32c(data[checksummed]) != crc
+            ):
+                return position, header, data
+            index_batch(position, length + 12, last, max_time)
+            if producer_id >= 0:
+                headers = recent.get(producer_id)
+                if headers is None:
+                    recent[producer_id] = [header]
+                else:
+                    headers.append(header)
+                    if len(headers) > 4 * self._keep:
+                        del headers[: -self._keep]
+            self.next_offset = last + 1
+            self.end = position + length + 12
+        return None

@@ -1,0 +1,134 @@
+"""Compares the compiled kernel with the interpreted one, and both with the record reader, on mutated batches."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Callable
+from types import ModuleType
+from typing import Any
+
+from blumfeld.kernel import source
+from blumfeld.protocol.batch import HEADER, HEADER_SIZE, CorruptBatch, RecordBatch
+from blumfeld.protocol.checksum import crc32c
+from blumfeld.protocol.primitives import encode_varint
+from blumfeld.protocol.records import Header, Record, build_batch, read_records
+
+EDGES = [sign * (2**bits + step) for bits in (0, 6, 13, 30, 31, 61, 62) for sign in (1, -1) for step in (-1, 0, 1)]
+EDGES += [2**63 - 1, -(2**63)]
+"""Values at which a varint grows, or at which 32-bit, 63-bit (mypyc's unboxed integers) or 64-bit arithmetic wraps."""
+
+
+def _field(rng: random.Random) -> bytes | None:
+    return rng.choice((None, b"", b"a", b"b", b"c" * 63, b"d" * 64, rng.randbytes(rng.choice((3, 45, 300, 9000)))))
+
+
+def _payload(rng: random.Random) -> tuple[bytes, int]:
+    """Return the records of a valid or mutated batch, and their declared count."""
+    count = 300 if rng.random() < 0.01 else rng.randint(1, 4)
+    records = [
+        Record(
+            index if rng.random() < 0.9 else rng.choice(EDGES[:24]),
+            rng.choice((0, index, rng.choice(EDGES))) if index else 0,
+            _field(rng),
+            _field(rng),
+            tuple(Header("h", _field(rng)) for _ in range(rng.choice((0, 0, 1, 3)))),
+        )
+        for index in range(count)
+    ]
+    data = bytearray(build_batch(records, last_offset=0)[HEADER_SIZE:])
+    for _ in range(rng.choice((0, 1, 1, 3))):
+        at = rng.randrange(min(len(data), rng.choice((12, 100, 10**6))) + 1)
+        piece = rng.choice((b"", rng.randbytes(1), encode_varint(rng.choice(EDGES)), b"\xff" * rng.randint(1, 11)))
+        data[at : at + rng.choice((0, 1, 1, 1, 10**6))] = piece
+    return bytes(data), count if rng.random() < 0.9 else rng.choice((count - 1, count + 1, -1, 2**31 - 1))
+
+
+def _outcome(function: Callable[..., Any], *arguments: Any) -> Any:
+    pauses: list[None] = []
+    try:
+        return function(*arguments, lambda: pauses.append(None)), len(pauses)
+    except ValueError as error:
+        return str(error)
+
+
+def _record_results(kernel: ModuleType, data: bytes, count: int, numbers: list[int]) -> list[Any]:
+    base, low, high, offset = numbers
+    offsets = {b"a": offset + 1}
+    long_keys: list[Any] = []
+
+    def put(key: bytes, key_offset: int) -> bool:
+        long_keys.append((key, key_offset))
+        return len(long_keys) < 3
+
+    checked = _outcome(kernel.check_records, data, 0, count)
+    kept = _outcome(kernel.filter_records, data, count, offset, offset + 2, low > 0, offsets, 40, len)
+    results = [
+        checked,
+        kept,
+        _outcome(kernel.find_timestamp, data, count, base, low, 1),
+        _outcome(kernel.max_timestamp, data, count, base),
+        _outcome(kernel.map_keys, data, count, offset, high, offsets, 40, put),
+        offsets,
+        long_keys,
+    ]
+    if not isinstance(kept, str):
+        results.append(kernel.timestamp_deltas(kept[0][0]))
+    if not isinstance(checked, str):
+        results.append(_outcome(kernel.find_invalid_records, data, count, base, low, high, low > 0, 2))
+        results.append(_outcome(kernel.renumber_records, data, count))
+    return results
+
+
+def _recovery_results(kernel: ModuleType, seed: int) -> list[Any]:
+    rng = random.Random(seed)
+    offset = first = rng.choice(EDGES)
+    data = memoryview(bytes(HEADER_SIZE))
+    batches = []
+    for number in range(12):
+        header = [offset, 49, 0, 2, crc32c(data[21:]), 0, 1, 5, 6, rng.choice((-1, 7, 2**63 - 1)), 0, number, 2]
+        if rng.random() < 0.2:
+            header[rng.randrange(len(header))] = rng.choice(EDGES)
+        batches.append((number * HEADER_SIZE, tuple(header), data))
+        offset += 2
+    indexed: list[Any] = []
+    plain = kernel.PlainBatches(first, first + 20, 1, crc32c, lambda *entry: indexed.append(entry))
+    return [plain.recover(iter(batches), 0), plain.next_offset, plain.end, plain.recent, indexed]
+
+
+def _read(data: bytes, count: int) -> list[Record] | None:
+    header = HEADER.pack(0, HEADER_SIZE - 12 + len(data), 0, 2, 0, 0, 0, 0, 0, -1, -1, -1, count)
+    try:
+        return list(read_records(RecordBatch(header + data)))
+    except CorruptBatch:
+        return None
+
+
+def _check_against_reader(data: bytes, count: int, results: list[Any]) -> bool:
+    """Assert that the kernel accepts and summarizes a batch as `read_records` does. Return whether it is valid."""
+    records = _read(data, count)
+    assert (records is None) == isinstance(results[0], str)
+    if records is None:
+        return False
+    timestamps = [record.timestamp for record in records]
+    has_keys = all(record.key is not None for record in records)
+    is_sequential = [record.offset for record in records] == list(range(count))
+    assert results[0][0] == (min(timestamps), max(timestamps), has_keys, is_sequential)
+    assert _read(results[-1][0], count) == [record._replace(offset=index) for index, record in enumerate(records)]
+    return True
+
+
+def compare(kernel: ModuleType, seed: int, batches: int) -> Counter[str]:
+    """Assert that `kernel` agrees with the source on `batches` inputs. Return the numbers of valid and invalid ones."""
+    rng = random.Random(seed)
+    tally: Counter[str] = Counter()
+    for number in range(batches):
+        data, count = _payload(rng)
+        numbers = rng.choices(EDGES, k=4)
+        results = _record_results(kernel, data, count, numbers)
+        where = f"seed {seed}, batch {number}"
+        assert results == _record_results(source, data, count, numbers), where
+        assert _recovery_results(kernel, seed + number) == _recovery_results(source, seed + number), where
+        if count > 0:
+            tally["valid" if _check_against_reader(data, count, results) else "invalid"] += 1
+    return tally
