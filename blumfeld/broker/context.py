@@ -94,6 +94,8 @@ class Broker(NodeContext):
     response_cache: ResponseCache = field(init=False)
     pace: TimeSlicer = field(init=False)
     """The time slicer for requests that cover many partitions."""
+    validation: ThreadPool = field(init=False)
+    """The thread that validates large record batches."""
     open_transactions: Callable[[], TransactionCoordinator] = _without_transactions
     """A function that returns the transaction coordinator, creating it on first use."""
     shares: ShareComponents | None = None
@@ -107,6 +109,7 @@ class Broker(NodeContext):
         NodeContext.__post_init__(self)  # super() does not work in a dataclass with slots
         self.response_cache = ResponseCache(self.env.threads)
         self.pace = TimeSlicer(self.env.clock.monotonic)
+        self.validation = ThreadPool(self.env.threads, "validation")
 
     @property
     def transactions(self) -> TransactionCoordinator:

@@ -106,7 +106,7 @@ class Api:
 class PendingResponse:
     """A response that cannot be sent yet, because it is still being produced or is queued behind earlier ones."""
 
-    __slots__ = ("_correlation_id", "_future", "_parts", "_version", "allows_pipelining")
+    __slots__ = ("_correlation_id", "_future", "_parts", "_version", "allows_pipelining", "survives_half_close")
     is_timed: ClassVar[bool] = False
     """Whether `sent` must be called once the response has been sent."""
 
@@ -116,6 +116,8 @@ class PendingResponse:
         self._parts: list[Buffer] | None = None
         self._future: asyncio.Future[AnyResponse | None] | None = None
         self.allows_pipelining = allows_pipelining
+        self.survives_half_close = False
+        """True for a Produce request with acks=0, whose client may close the connection without waiting."""
 
     @classmethod
     def completed(cls, reply: list[Buffer]) -> PendingResponse:
@@ -260,14 +262,15 @@ class Dispatcher:
                 handling = self._decode_and_handle(request_type, handler, Context(header, peer), body)
                 pending.wait_for(handling if self.is_droppable(frame) else asyncio.shield(handling))
                 return pending
-            response = handler(subject, Context(header, peer), request_type.decode(body, version))
+            request = request_type.decode(body, version)
+            response = handler(subject, Context(header, peer), request)
             if isinstance(response, _RESPONSE_TYPES):
                 return encode_response(header.correlation_id, version, response)
-            return (
-                None
-                if response is None
-                else _wait(response, version, header.correlation_id, is_produce=key == _PRODUCE)
-            )
+            if response is None:
+                return None
+            pending = _wait(response, version, header.correlation_id, is_produce=key == _PRODUCE)
+            pending.survives_half_close = key == _PRODUCE and getattr(request, "acks", None) == 0
+            return pending
 
         return start
 

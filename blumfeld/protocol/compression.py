@@ -44,6 +44,7 @@ _MAX_RATIO: Final = {Codec.GZIP: 1040, Codec.LZ4: 256, Codec.ZSTD: 65536}
 _SLACK: Final = 64 * 1024
 _INITIAL_RATIO_GUESS: Final = 4
 _GROWTH: Final = 4
+_PIECE_BYTES: Final = 1 << 20
 _MAX_INCREMENTAL_BYTES: Final = 2 << 20
 """The buffer size beyond which the next attempt allocates the full limit at once.
 
@@ -103,6 +104,25 @@ def decompress(codec: int, data: Buffer, max_bytes: int) -> Buffer:
     return _decompress_framed(codec, data, max_bytes)
 
 
+def decompress_to_bytes(codec: int, data: Buffer, max_bytes: int) -> bytes:
+    """Decompress like `decompress`, into an immutable buffer. Other threads can run while a large result is copied."""
+    result = decompress(codec, data, max_bytes)
+    if len(result) <= _MAX_INCREMENTAL_BYTES or isinstance(result, bytes):
+        return bytes(result)
+    view = memoryview(result)
+    pieces = [bytes(view[at : at + _PIECE_BYTES]) for at in range(0, len(view), _PIECE_BYTES)]
+    del result, view
+    return b"".join(pieces)  # releases the GIL
+
+
+def _allocate(size: int) -> bytearray:
+    """Return `size` zero bytes. A large buffer grows in steps, because filling it holds the GIL."""
+    buffer = bytearray(min(size, _MAX_INCREMENTAL_BYTES))
+    while len(buffer) < size:
+        buffer += bytes(min(size - len(buffer), _PIECE_BYTES))
+    return buffer
+
+
 def _library(codec: Codec) -> Any:
     import cramjam
 
@@ -121,7 +141,7 @@ def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
     ceiling = min(max_bytes, len(data) * _MAX_RATIO[codec] + _SLACK)
     size = min(ceiling, _estimated_size(codec, data))
     while True:
-        target = bytearray(size)
+        target = _allocate(size)
         try:
             written: int = library.decompress_into(data, target)
         except DecompressionError as error:
@@ -182,7 +202,7 @@ def _decompress_snappy_block(block: memoryview, remaining: int, max_bytes: int) 
         size: int = snappy.decompress_raw_len(block)
         if size > remaining:
             raise _size_limit_error(max_bytes)
-        target = bytearray(size)
+        target = _allocate(size)
         snappy.decompress_raw_into(block, target)
     except DecompressionError as error:
         raise CorruptCompression(f"snappy: {error}") from None

@@ -1,7 +1,7 @@
 """Decodes and builds the individual records of a batch (KIP-98), including control records.
 
 Coordinators, the metadata log, compaction and tools use this module. The produce and fetch paths keep records as bytes,
-and import it only when they must decode a batch, for example to check the keys for a compacted topic.
+and validate them with `blumfeld.kernel`.
 
 Invariant: for any input, reading a batch terminates, uses memory bounded by `max_bytes`, and raises only CorruptBatch.
 """
@@ -14,6 +14,7 @@ from struct import Struct
 from struct import error as struct_error
 from typing import Final, NamedTuple
 
+from blumfeld.kernel import kernel, let_threads_run
 from blumfeld.protocol.batch import (
     APPEND_TIME_FLAG,
     ATTRIBUTES_AT,
@@ -32,7 +33,7 @@ from blumfeld.protocol.batch import (
     RecordBatch,
 )
 from blumfeld.protocol.checksum import crc32c
-from blumfeld.protocol.compression import Codec, compress, decompress
+from blumfeld.protocol.compression import Codec, compress, decompress_to_bytes
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import decode_varint, decode_varlong, encode_varint
 
@@ -45,6 +46,7 @@ _CRC: Final = Struct(">I")
 _LENGTH: Final = Struct(">i")
 _LENGTH_AT: Final = 8
 _ATTRIBUTES: Final = Struct(">h")
+_BELOW_ANY_TIMESTAMP: Final = -(2**64)
 _NULL: Final = 1
 """The zigzag varint encoding of the length -1, which means null."""
 _new = tuple.__new__
@@ -143,33 +145,36 @@ def read_records(
         raise CorruptBatch(f"{len(data) - position} bytes follow the last of {batch.record_count} records")
 
 
-def read_times(
-    batch: RecordBatch, max_bytes: int = DEFAULT_MAX_BYTES, max_records: int | None = None
-) -> Iterator[tuple[int, int]]:
-    """Yield only the offset and timestamp of each record, which is at least three times faster than `read_records`."""
+def find_timestamp(
+    batch: RecordBatch, timestamp: int, min_offset: int, max_bytes: int, max_records: int
+) -> tuple[int, int] | None:
+    """Return the offset and timestamp of the first record at or after both `timestamp` and `min_offset`, or None.
+
+    Raises CorruptBatch like `read_records`.
+    """
     data = _decompressed_payload(batch, max_bytes, max_records)
-    base_offset, base_timestamp = batch.base_offset, batch.base_timestamp
-    append_time = batch.max_timestamp if batch.timestamp_type else None
-    end = 0
+    base = batch.base_timestamp
+    if batch.timestamp_type:
+        if batch.max_timestamp < timestamp:
+            return None
+        base, timestamp = _BELOW_ANY_TIMESTAMP, 2 * _BELOW_ANY_TIMESTAMP  # every record matches
     try:
-        for _ in range(batch.record_count):
-            size, start = decode_varint(data, end)
-            end = start + size
-            if not start < end <= len(data):
-                raise CorruptBatch(f"invalid record size {size} with {len(data) - start} bytes remaining")
-            low, high = data[start + 1], data[start + 2]
-            if low < 0x80:
-                delta, position = (low >> 1) ^ -(low & 1), start + 2
-            elif high < 0x80:
-                low += (high << 7) - 0x80
-                delta, position = (low >> 1) ^ -(low & 1), start + 3
-            else:
-                delta, position = decode_varlong(data, start + 1)
-            number, _ = decode_varint(data, position)
-            yield base_offset + number, base_timestamp + delta if append_time is None else append_time
-    except CorruptBatch:
-        raise
-    except (IndexError, ProtocolError) as error:
+        found = kernel.find_timestamp(
+            data, batch.record_count, base, timestamp, min_offset - batch.base_offset, let_threads_run
+        )
+    except ValueError as error:
+        raise CorruptBatch(f"{batch!r}: {error}") from error
+    if found is None:
+        return None
+    return batch.base_offset + found[0], batch.max_timestamp if batch.timestamp_type else found[1]
+
+
+def read_max_timestamp(batch: RecordBatch, max_bytes: int, max_records: int) -> int:
+    """Return the largest timestamp stored in the records, or -1. Raises CorruptBatch like `read_records`."""
+    data = _decompressed_payload(batch, max_bytes, max_records)
+    try:
+        return kernel.max_timestamp(data, batch.record_count, batch.base_timestamp, let_threads_run)
+    except ValueError as error:
         raise CorruptBatch(f"{batch!r}: {error}") from error
 
 
@@ -178,7 +183,7 @@ def _decompressed_payload(batch: RecordBatch, max_bytes: int, max_records: int |
     if max_records is not None and batch.record_count > max_records:
         raise CorruptBatch(f"the batch has {batch.record_count} records, but at most {max_records} may be decoded")
     try:
-        data = bytes(decompress(batch.codec, batch.payload, max_bytes))
+        data = decompress_to_bytes(batch.codec, batch.payload, max_bytes)
     except CorruptBatch:
         raise
     except (IndexError, ProtocolError) as error:
@@ -272,19 +277,8 @@ def build_batch(
     return b"".join((header[:CRC_AT], _CRC.pack(crc), header[ATTRIBUTES_AT:], payload))
 
 
-def recompress(
-    batch: RecordBatch, codec: int, max_bytes: int = DEFAULT_MAX_BYTES, *, level: int | None = None
-) -> bytes:
-    """Recompress a batch with another codec without decoding its records.
-
-    Raises CorruptBatch if the records cannot be decompressed or exceed `max_bytes`.
-    """
-    try:
-        payload = compress(codec, bytes(decompress(batch.codec, batch.payload, max_bytes)), level)
-    except CorruptBatch:
-        raise
-    except ProtocolError as error:
-        raise CorruptBatch(f"{batch!r}: {error}") from error
+def replace_payload(batch: RecordBatch, codec: int, payload: bytes) -> bytes:
+    """Return a copy of a batch whose records are `payload`, which is compressed with `codec`."""
     header = bytearray(batch.view[:HEADER_SIZE])
     _LENGTH.pack_into(header, _LENGTH_AT, HEADER_SIZE - PREFIX_SIZE + len(payload))
     _ATTRIBUTES.pack_into(header, ATTRIBUTES_AT, batch.attributes & ~CODEC_MASK | codec)

@@ -20,6 +20,7 @@ MAX_CACHED_CONFIGS = 256
 BROKER_WIDE = (
     "producer.id.expiration.ms",
     "blumfeld.max.decompressed.bytes",
+    "blumfeld.validate.records",
     "transaction.partition.verification.enable",
 )
 

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch
 from blumfeld.protocol.checksum import crc32c
-from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.compression import Codec, compress
 from blumfeld.protocol.records import (
     ControlType,
     Header,
@@ -24,10 +24,11 @@ from blumfeld.protocol.records import (
     control_batch,
     control_type,
     end_transaction_batch,
+    find_timestamp,
     read_control_records,
+    read_max_timestamp,
     read_records,
-    read_times,
-    recompress,
+    replace_payload,
 )
 from tests.protocol import golden_batches
 
@@ -49,6 +50,8 @@ CONTENTS = st.lists(
     min_size=1,
     max_size=20,
 )
+
+LIMITS = (1 << 20, 1 << 20)
 
 
 def records_of(contents: list[Any], base_offset: int = 0) -> list[Record]:
@@ -87,7 +90,9 @@ def test_any_records_round_trip(contents: list[Any], codec: Codec, base_offset: 
     assert (batch.base_offset, batch.last_offset, batch.record_count) == (base_offset, records[-1].offset, len(records))
     assert batch.max_timestamp == max(record.timestamp for record in records)
     assert list(read_records(batch)) == records
-    assert list(read_times(batch)) == [(record.offset, record.timestamp) for record in records]
+    for record in records:
+        assert find_timestamp(batch, record.timestamp, record.offset, *LIMITS) == (record.offset, record.timestamp)
+    assert read_max_timestamp(batch, *LIMITS) == max(-1, *(record.timestamp for record in records))
 
 
 @pytest.mark.parametrize("codec", Codec, ids=lambda codec: codec.name)
@@ -302,12 +307,19 @@ def test_invalid_utf8_in_a_header_key_is_replaced() -> None:
     assert record.headers == (Header("a\ufffd", None),)
 
 
+def read_in_every_way(batch: RecordBatch) -> None:
+    with suppress(CorruptBatch):
+        list(read_records(batch, *LIMITS))
+    with suppress(CorruptBatch):
+        find_timestamp(batch, 2**62, 0, *LIMITS)
+    with suppress(CorruptBatch):
+        read_max_timestamp(batch, *LIMITS)
+
+
 @settings(max_examples=300, deadline=None)
 @given(st.binary(max_size=300), st.integers(-2, 20), st.integers(0, 7))
 def test_random_payload_raises_only_corrupt_batch(payload: bytes, count: int, codec: int) -> None:
-    for read in (read_records, read_times):
-        with suppress(CorruptBatch):
-            list(read(with_payload(payload, count, codec)))
+    read_in_every_way(with_payload(payload, count, codec))
 
 
 @settings(max_examples=200, deadline=None)
@@ -316,9 +328,7 @@ def test_corrupted_payload_decodes_or_raises_corrupt_batch(codec: Codec, damages
     raw = bytearray(build_batch(some_records(), codec=codec))
     for position, value in damages:
         raw[61 + position % (len(raw) - 61)] = value
-    for read in (read_records, read_times):
-        with suppress(CorruptBatch):
-            list(read(RecordBatch(raw)))
+    read_in_every_way(RecordBatch(raw))
 
 
 @pytest.mark.parametrize("codec", Codec, ids=lambda codec: codec.name)
@@ -341,19 +351,12 @@ def test_recompression_preserves_the_header_and_records(codec: Codec) -> None:
         "transactional": True,
     }
     for source in Codec:
-        batch = RecordBatch(recompress(RecordBatch(build_batch(records, codec=source, **options)), codec))
+        payload = compress(codec, build_batch(records, **options)[61:])
+        batch = RecordBatch(replace_payload(RecordBatch(build_batch(records, codec=source, **options)), codec, payload))
         assert batch.codec == codec
         assert batch.is_valid_crc()
         assert list(read_records(batch)) == records
         assert bytes(batch.view) == build_batch(records, codec=codec, **options)
-
-
-def test_recompression_rejects_oversized_and_corrupt_batches() -> None:
-    batch = build_batch([Record(0, 1000, b"k", bytes(1000))], codec=Codec.ZSTD)
-    with pytest.raises(CorruptBatch, match=r"(more than|limited to) 500"):
-        recompress(RecordBatch(batch), Codec.NONE, max_bytes=500)
-    with pytest.raises(CorruptBatch):
-        recompress(RecordBatch(batch[:61] + bytes(len(batch) - 61)), Codec.GZIP)
 
 
 def test_decoded_record_count_is_limited() -> None:

@@ -6,19 +6,21 @@ KIP-951 leader hints (10), KIP-890 (11, 12) and KIP-516 topic IDs (13).
 Requests with acks=0 or acks=1 normally complete synchronously, without a task or future. With acks=all, the whole
 request is one waiter in the purgatory. Large requests are appended in parts (`broker/produce/sliced_produce.py`), and
 transactional requests may need verification by the coordinator first (`broker/produce/txn_verification.py`).
+Compressed and large batches are validated first (`broker/produce/record_validation.py`).
 
 Differences from Apache Kafka:
-- Individual records are not parsed, so records that contradict their batch header are accepted.
 - A partition that is listed twice is appended to twice.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Hashable, Mapping
+from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
+from blumfeld.broker.produce.record_validation import Reply, Validated, is_small, validate_and_append
 from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.protocol.batch import is_torn
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
 _Topic = ProduceResponse.Topic
 _PartitionResponse = ProduceResponse.Topic.Partition
 _NONE = ErrorCode.NONE
+_NOT_VALIDATED: Final[Validated] = {}
 
 NO_ACKS: Final = 0
 ALL_ACKS: Final = -1
@@ -75,11 +78,14 @@ TRANSACTIONAL: Final = 0x10
 class _ProduceOperation:
     """The state of one in-progress Produce request: its appends and the commits and flushes that it waits for."""
 
-    __slots__ = ("appended", "flushes", "hints", "response", "uncommitted", "verification")
+    __slots__ = ("appended", "flushes", "hints", "response", "uncommitted", "validated", "verification")
 
-    def __init__(self, response: ProduceResponse, verification: VerificationResult | None) -> None:
+    def __init__(
+        self, response: ProduceResponse, verification: VerificationResult | None, validated: Validated
+    ) -> None:
         self.response = response
         self.verification = verification
+        self.validated = validated
         self.appended: list[Partition] = []
         self.uncommitted: list[tuple[Partition, int, _PartitionResponse]] = []
         self.flushes: list[tuple[Future[int], _PartitionResponse]] = []
@@ -105,31 +111,41 @@ def produce(
 ) -> ProduceResponse | Awaitable[ProduceResponse | None] | None:
     """Append the batches. Respond immediately (acks=1), after replication (acks=all) or not at all (acks=0)."""
     topics = request.topic_data
+    if len(topics) == 1 and len(topics[0].partition_data) == 1 and is_small(topics[0].partition_data[0].records):
+        return _produce(broker, context, request, _NOT_VALIDATED)
+    append = partial(_produce_validated, broker, context, request)
+    return validate_and_append(broker, request, append, by_id=context.api_version >= TOPIC_ID_VERSION)
+
+
+def _produce_validated(broker: Broker, context: Context, request: ProduceRequest, validated: Validated) -> Reply:
+    topics = request.topic_data
     if len(topics) != 1 or len(topics[0].partition_data) > 1:
         from blumfeld.broker.produce.sliced_produce import is_large, produce_in_parts
 
         if is_large(request):
-            return produce_in_parts(broker, request, lambda part: _produce(broker, context, part))
-    return _produce(broker, context, request)
+            return produce_in_parts(broker, request, lambda part: _produce(broker, context, part, validated))
+    return _produce(broker, context, request, validated)
 
 
-def _produce(
-    broker: Broker, context: Context, request: ProduceRequest
-) -> ProduceResponse | Awaitable[ProduceResponse | None] | None:
+def _produce(broker: Broker, context: Context, request: ProduceRequest, validated: Validated) -> Reply:
     if request.transactional_id is None:
-        return _append(broker, context, request)
+        return _append(validated, broker, context, request)
     from blumfeld.broker.produce.txn_verification import verify_and_append
 
-    return verify_and_append(broker, context, request, _append)
+    return verify_and_append(broker, context, request, partial(_append, validated))
 
 
 def _append(
-    broker: Broker, context: Context, request: ProduceRequest, verification: VerificationResult | None = None
+    validated: Validated,
+    broker: Broker,
+    context: Context,
+    request: ProduceRequest,
+    verification: VerificationResult | None = None,
 ) -> ProduceResponse | Awaitable[ProduceResponse] | None:
     replicas = broker.replicas
     topics: list[ProduceResponse.Topic] = []
     response = ProduceResponse(responses=topics)
-    operation = _ProduceOperation(response, verification)
+    operation = _ProduceOperation(response, verification, validated)
     by_id = context.api_version >= TOPIC_ID_VERSION
     request_error = _NONE if request.acks in ACKS else ErrorCode.INVALID_REQUIRED_ACKS
     if not broker.may_accept_writes():
@@ -179,10 +195,11 @@ def _append_topic(
             if meter is not None:
                 meter.rejected(topic.name or topic.topic_id, error)
             continue
+        validated = operation.validated.get(id(data)) if operation.validated else None
         if operation.verification is None:
-            result = partition.append_as_leader(records, acks=acks, now=now, now_ms=now_ms)
+            result = partition.append_as_leader(records, acks=acks, now=now, now_ms=now_ms, validated=validated)
         else:
-            result = operation.verification.append(partition, records, acks, now, now_ms)
+            result = operation.verification.append(partition, records, acks, now, now_ms, validated)
         partition_response = _PartitionResponse(
             index=data.index, error_code=result.error, base_offset=result.base_offset
         )

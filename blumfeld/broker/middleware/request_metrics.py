@@ -170,6 +170,7 @@ class _Timed(PendingResponse):
         inner = PendingResponse.completed(reply) if isinstance(reply, list) else reply
         super().__init__(inner._version, inner._correlation_id, allows_pipelining=inner.allows_pipelining)
         self._parts, self._future = inner._parts, inner._future
+        self.survives_half_close = inner.survives_half_close
         self._requests = requests
         self._names = names
         self._waited_s = waited_s

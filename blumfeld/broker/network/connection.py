@@ -47,6 +47,8 @@ TLS_HANDSHAKE = 0x1603  # the first two bytes of a TLS handshake
 MIN_FRAME_BYTES = 8  # api key, api version, correlation id
 FIRST_ALLOCATION_BYTES = 1 << 20
 CLOSE_GRACE_S = 0.1
+APPEND_GRACE_S = 30.0
+"""The time for which a half-closed connection waits for Produce requests with acks=0 that are still being validated."""
 MAX_QUEUED_REQUESTS = 100
 MANY_REQUESTS = 5
 """The default number of in-flight requests per connection in Apache Kafka's clients."""
@@ -163,7 +165,9 @@ class Connection(asyncio.BufferedProtocol):
         """Abort a half-closed connection whose responses are still not ready after a short wait."""
         if self.closing:
             return  # already closed, or closing after its last response
-        if self._is_queued or self._send_buffer.is_full:
+        is_appending = any(reply.survives_half_close for reply in self._replies)
+        is_recent = self._listener.monotonic() - self.last_activity < APPEND_GRACE_S
+        if self._is_queued or self._send_buffer.is_full or (is_appending and is_recent):
             self._later(self._stop_waiting)
         else:
             self.abort()
@@ -424,6 +428,10 @@ class Connection(asyncio.BufferedProtocol):
         """Run the writes that were queued when the client disconnected, and discard their responses."""
         while self._arrived:
             self._start(self._arrived.popleft())
+            last = self._replies[-1] if self._replies else None
+            if last is not None and last.survives_half_close and not last.is_done and self._arrived:
+                last.when_done(self._run_remaining_requests)  # later batches must not overtake this one
+                return
         while self._replies:
             self._replies.popleft().detach()
         self._release_peer()

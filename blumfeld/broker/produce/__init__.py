@@ -1,1 +1,1 @@
-"""Support for the Produce handler: transaction verification, and requests with many partitions."""
+"""Support for the Produce handler: record validation, transaction verification, and requests with many partitions."""

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.txn.partition_verifier import Errors
     from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
     from blumfeld.protocol.primitives import Records
+    from blumfeld.storage.log.record_validator import ValidatedRecords
     from blumfeld.storage.producer_state.state_manager import Verification
 
 TOPIC_ID_VERSION: Final = 13
@@ -70,12 +71,20 @@ class VerificationResult:
             if error is not ErrorCode.NONE:
                 self.rejected[partition] = _producer_error(error, version)
 
-    def append(self, partition: Partition, records: Records, acks: int, now: float, now_ms: int) -> AppendResult:
+    def append(
+        self,
+        partition: Partition,
+        records: Records,
+        acks: int,
+        now: float,
+        now_ms: int,
+        validated: ValidatedRecords | None,
+    ) -> AppendResult:
         """Call `Partition.append_as_leader` unless the partition failed verification."""
         if self.request_error is not ErrorCode.NONE and is_transactional(records):
             return AppendResult(self.request_error)
         return self.rejected.get(partition) or partition.append_as_leader(
-            records, acks=acks, now=now, now_ms=now_ms, verification=self.guards.get(partition)
+            records, acks=acks, now=now, now_ms=now_ms, verification=self.guards.get(partition), validated=validated
         )
 
 

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.isr import Isr
     from blumfeld.protocol.primitives import Records
     from blumfeld.storage.log.log_validator import Origin
+    from blumfeld.storage.log.record_validator import ValidatedRecords
     from blumfeld.storage.log.unified_log import Log
     from blumfeld.storage.producer_state.state_manager import Verification
 
@@ -231,6 +232,7 @@ class Partition:
         leader_epoch: int | None = None,
         verification: Verification | None = None,
         transaction_version: int = 0,
+        validated: ValidatedRecords | None = None,
     ) -> AppendResult:
         """Append record batches as the leader. Errors are returned in the result, not raised.
 
@@ -245,6 +247,7 @@ class Partition:
                 UNKNOWN_LEADER_EPOCH.
             verification: The result of `start_verification`, once the coordinator has verified the transaction.
             transaction_version: The transaction version, if the batch is a transaction marker.
+            validated: The result of validating the batch's records in advance.
         """
         if self.role is not Role.LEADER:
             return AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -260,7 +263,7 @@ class Partition:
                 ),
             )
         end = log.log_end_offset
-        if verification is None and not transaction_version:
+        if verification is None and validated is None and not transaction_version:
             result = log.append_as_leader(records, self.leader_epoch, now_ms=now_ms, origin=origin)
         else:
             result = log.append_as_leader(
@@ -270,6 +273,7 @@ class Partition:
                 origin=origin,
                 verification=verification,
                 transaction_version=transaction_version,
+                validated=validated,
             )
         if result.error is ErrorCode.NONE:
             if leader_state.followers:

@@ -31,6 +31,13 @@ OPTIONS = (
         Between(1 << 20),
     ),
     Option(
+        "blumfeld.validate.records",
+        Type.BOOLEAN,
+        True,
+        "Whether a leader checks every record of a produced batch, as Apache Kafka does. If false, it trusts the batch "
+        "header unless the topic is compacted or recompresses, so a malformed batch can block consumers.",
+    ),
+    Option(
         "blumfeld.create.topics",
         Type.LIST,
         [],

@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from struct import Struct
 
+from blumfeld.kernel import kernel, let_threads_run
 from blumfeld.protocol.batch import (
     ATTRIBUTES_AT,
     CODEC_MASK,
@@ -33,20 +34,15 @@ from blumfeld.protocol.batch import (
     RecordBatch,
 )
 from blumfeld.protocol.checksum import crc32c
-from blumfeld.protocol.compression import compress, decompress
-from blumfeld.protocol.errors import ProtocolError
-from blumfeld.protocol.primitives import Buffer, decode_unsigned_varint, decode_varint, decode_varlong, encode_varint
+from blumfeld.protocol.compression import compress, decompress_to_bytes
+from blumfeld.protocol.primitives import Buffer, decode_varlong, encode_varint
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import DIGEST_BYTES, OffsetMap
 
 MAX_DECOMPRESSED_BYTES = 256 << 20
-_RECORDS_PER_YIELD = 64
+_BELOW_ANY_OFFSET = -(1 << 32)
 _SIGN = 1 << 63
 _CRC = Struct(">I")
-
-
-def _no_yield() -> None:
-    """Do nothing. This is the default `yield_cpu` callback."""
 
 
 class BatchFilter:
@@ -79,7 +75,7 @@ class BatchFilter:
         upper: int,
         now_ms: int,
         delete_retention_ms: int,
-        yield_cpu: Callable[[], None] = _no_yield,
+        yield_cpu: Callable[[], None] = let_threads_run,
     ) -> None:
         self.offsets = offsets
         self.transactions = transactions
@@ -120,29 +116,31 @@ class BatchFilter:
         self.records_kept += batch.record_count
         if horizon is not None:
             return batch.view
-        payload = bytes(decompress(batch.codec, batch.payload, MAX_DECOMPRESSED_BYTES))
-        records = [payload[start:end] for _, _, _, start, end in read_slices(payload, batch.record_count)]
+        records, _ = self._filter(batch, _BELOW_ANY_OFFSET, keep_tombstones=True)
         return self._rebuild(batch, records, needs_horizon=True)
 
+    def _filter(self, batch: RecordBatch, last_mapped: int, *, keep_tombstones: bool) -> tuple[list[bytes], bool]:
+        """Return the surviving records, and whether one is a tombstone. All records after `last_mapped` survive."""
+        offsets = self.offsets
+        try:
+            return kernel.filter_records(
+                _payload(batch),
+                batch.record_count,
+                batch.base_offset,
+                last_mapped,
+                keep_tombstones,
+                offsets.offsets,
+                DIGEST_BYTES,
+                offsets.get,
+                self.yield_cpu,
+            )
+        except ValueError as error:
+            raise CorruptBatch(f"{batch!r}: {error}") from None
+
     def _clean_data(self, batch: RecordBatch) -> Buffer | None:
-        payload = bytes(decompress(batch.codec, batch.payload, MAX_DECOMPRESSED_BYTES))
         horizon = batch.delete_horizon
         keep_tombstones = horizon is None or self.now_ms < horizon
-        base_offset, latest = batch.base_offset, self.offsets.latest_offset
-        newest, short = self.offsets.get, self.offsets.offsets.get
-        records = []
-        tombstones = False
-        for count, (delta, key, has_value, start, end) in enumerate(read_slices(payload, batch.record_count)):
-            if not count % _RECORDS_PER_YIELD:
-                self.yield_cpu()
-            offset = base_offset + delta
-            if offset <= latest:
-                if key is None or not (has_value or keep_tombstones):
-                    continue
-                if offset < (short(key, -1) if len(key) < DIGEST_BYTES else newest(key)):
-                    continue
-            records.append(payload[start:end])
-            tombstones = tombstones or not has_value
+        records, tombstones = self._filter(batch, self.offsets.latest_offset, keep_tombstones=keep_tombstones)
         if not records:
             return self._remove_records(batch)
         self.records_kept += len(records)
@@ -175,7 +173,7 @@ class BatchFilter:
         """Build a copy of `batch` with the given records, adding a delete horizon if `needs_horizon` is true."""
         attributes, base_timestamp, max_timestamp = batch.attributes, batch.base_timestamp, batch.max_timestamp
         if not batch.timestamp_type:
-            deltas = list(map(timestamp_delta, records))
+            deltas = kernel.timestamp_deltas(records)
             max_timestamp = base_timestamp + max(deltas)
             if not -_SIGN <= max_timestamp < _SIGN:
                 max_timestamp = max(_wrap_int64(base_timestamp + delta) for delta in deltas)
@@ -188,61 +186,9 @@ class BatchFilter:
         return _encode_batch(batch, attributes, base_timestamp, max_timestamp, len(records), payload)
 
 
-def read_slices(payload: bytes, count: int) -> list[tuple[int, bytes | None, bool, int, int]]:
-    """Return (offset delta, key, has value, start, end) for each record in a decompressed payload.
-
-    Raises:
-        CorruptBatch: The payload does not contain exactly `count` records.
-    """
-    found: list[tuple[int, bytes | None, bool, int, int]] = []
-    append = found.append
-    position = 0
-    try:
-        for _ in range(count):
-            start = position
-            size = payload[position]
-            if size < 0x80:
-                position += 1
-            elif (high := payload[position + 1]) < 0x80:
-                size += (high << 7) - 0x80
-                position += 2
-            else:
-                size, position = decode_unsigned_varint(payload, position)
-            end = position + (size >> 1 ^ -(size & 1))
-            position += 1
-            while payload[position] >= 0x80:
-                position += 1
-            position += 1
-            delta = payload[position]
-            if delta < 0x80:
-                position += 1
-            elif (high := payload[position + 1]) < 0x80:
-                delta += (high << 7) - 0x80
-                position += 2
-            else:
-                delta, position = decode_unsigned_varint(payload, position)
-            length = payload[position]
-            if length < 0x80:
-                length = length >> 1 ^ -(length & 1)
-                position += 1
-            else:
-                length, position = decode_varint(payload, position)
-            key = None
-            if length >= 0:
-                key = payload[position : position + length]
-                position += length
-            has_value = not payload[position] & 1  # The lowest bit of a zigzag varint is its sign; null has length -1.
-            if not start < position < end <= len(payload):
-                raise CorruptBatch(f"the record at position {start} has an invalid length")
-            append((delta >> 1 ^ -(delta & 1), key, has_value, start, end))
-            position = end
-    except CorruptBatch:
-        raise
-    except (IndexError, ProtocolError):
-        raise CorruptBatch(f"cannot decode {count} records from {len(payload)} bytes") from None
-    if position != len(payload):
-        raise CorruptBatch(f"{len(payload) - position} unexpected bytes follow the last of {count} records")
-    return found
+def _payload(batch: RecordBatch) -> bytes:
+    codec = batch.attributes & CODEC_MASK
+    return decompress_to_bytes(codec, batch.payload, MAX_DECOMPRESSED_BYTES) if codec else batch.payload.tobytes()
 
 
 def _timestamp_position(record: bytes) -> int:
@@ -251,11 +197,6 @@ def _timestamp_position(record: bytes) -> int:
     while record[position] >= 0x80:
         position += 1
     return position + 2
-
-
-def timestamp_delta(record: bytes) -> int:
-    """Return an encoded record's timestamp relative to the base timestamp of its batch."""
-    return decode_varlong(record, _timestamp_position(record))[0]
 
 
 def _with_base_timestamp(record: bytes, difference: int) -> bytes:
@@ -302,16 +243,20 @@ def add_to_offset_map(offsets: OffsetMap, batch: RecordBatch, start: int, transa
     if batch.is_control:
         transactions.on_control_batch(batch)
     elif not transactions.on_data_batch(batch) and batch.record_count:
-        payload = bytes(decompress(batch.codec, batch.payload, MAX_DECOMPRESSED_BYTES))
-        base_offset = batch.base_offset
-        put, known = offsets.put, offsets.offsets
-        for delta, key, _, _, _ in read_slices(payload, batch.record_count):
-            offset = base_offset + delta
-            if key is None or offset < start:
-                continue
-            if key in known and len(key) < DIGEST_BYTES:
-                known[key] = offset
-            elif not put(key, offset):
-                return False
+        try:
+            has_room = kernel.map_keys(
+                _payload(batch),
+                batch.record_count,
+                batch.base_offset,
+                start,
+                offsets.offsets,
+                DIGEST_BYTES,
+                offsets.put,
+                let_threads_run,
+            )
+        except ValueError as error:
+            raise CorruptBatch(f"{batch!r}: {error}") from None
+        if not has_room:
+            return False
     offsets.latest_offset = max(offsets.latest_offset, batch.last_offset)
     return True

@@ -40,6 +40,7 @@ from blumfeld.storage.segment.log_segment import Segment
 
 if TYPE_CHECKING:
     from blumfeld.storage.directories.memory_bound import MemoryBound
+    from blumfeld.storage.log.record_validator import ValidatedRecords
     from blumfeld.storage.log.unified_log import Log
 
 _logger = logging.getLogger("blumfeld.storage.appending")
@@ -64,13 +65,16 @@ def append_as_leader(
     origin: Origin,
     verification: Verification | None,
     transaction_version: int,
+    validated: ValidatedRecords | None,
 ) -> AppendResult:
     """Implement `Log.append_as_leader` for all cases that its fast path does not handle."""
     if log.log_dir.error is not None:
         return storage_error(log)
     try:
         batches = log_validator.split(records)
-        log_validator.check(batches, log.config, origin=origin, leader_epoch=leader_epoch, now_ms=now_ms)
+        results = log_validator.check(
+            batches, log.config, origin=origin, leader_epoch=leader_epoch, now_ms=now_ms, validated=validated
+        )
         duplicate = _find_duplicate(log, batches) if origin == "client" else None
         if duplicate is not None:
             return duplicate
@@ -83,7 +87,7 @@ def append_as_leader(
                 )
             data: Buffer = records
         else:
-            data, batches = _prepare(log, batches, records, leader_epoch, now_ms)
+            data, batches = _prepare(log, batches, results, records, leader_epoch, now_ms)
         bound = log.log_dir.memory
         if bound is not None and origin != "raft" and bound.rejects(len(data), reserve=origin == "coordinator"):
             return memory_limit_error(log, bound)
@@ -149,34 +153,37 @@ def _find_original_batch(log: Log, batch: RecordBatch) -> WrittenBatch | None:
 
 
 def _prepare(
-    log: Log, batches: list[RecordBatch], records: Buffer, leader_epoch: int, now_ms: int
+    log: Log,
+    batches: list[RecordBatch],
+    results: list[ValidatedRecords | None],
+    records: Buffer,
+    leader_epoch: int,
+    now_ms: int,
 ) -> tuple[bytearray | memoryview, list[RecordBatch]]:
     """Return the bytes and batches to write, recompressed if needed and with offsets, epoch and timestamps set."""
     config = log.config
-    codecs = [log_validator.target_codec(config, batch) for batch in batches]
     view = memoryview(records)
     data: bytearray | memoryview
-    if any(codec != batch.codec for codec, batch in zip(codecs, batches, strict=True)):
+    if any(result is not None and result.rewritten for result in results):
         data = bytearray()
-        for codec, batch in zip(codecs, batches, strict=True):
-            data += batch.view if codec == batch.codec else log_validator.recompress(batch, codec, config)
+        for batch, result in zip(batches, results, strict=True):
+            data += batch.view if result is None or result.rewritten is None else result.rewritten
     else:
         data = bytearray(view) if view.readonly else view
     prepared = []
     position = 0
     offset = log.log_end_offset
-    while position < len(data):
+    for result in results:
         set_offset_and_epoch(data, offset, leader_epoch, position)
         batch = RecordBatch(data, position)
         if config.log_append_time:
             set_append_time(data, now_ms, position)
             batch = RecordBatch(data, position)
-        elif batch.attributes & APPEND_TIME_FLAG:
-            set_max_timestamp(data, batch.max_timestamp, position)
-            batch = RecordBatch(data, position)
-        if max_timestamps.is_unset(batch.attributes, batch.base_timestamp, batch.max_timestamp):
-            set_max_timestamp(data, log_validator.derive_max_timestamp(batch, config, now_ms), position)
-            batch = RecordBatch(data, position)
+        else:
+            max_timestamp = batch.max_timestamp if result is None else result.max_timestamp
+            if batch.attributes & APPEND_TIME_FLAG or max_timestamp != batch.max_timestamp:
+                set_max_timestamp(data, max_timestamp, position)
+                batch = RecordBatch(data, position)
         prepared.append(batch)
         offset = batch.next_offset
         position += batch.length

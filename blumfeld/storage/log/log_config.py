@@ -45,6 +45,7 @@ class LogConfig:
     segment_ms: int = 604_800_000
     max_decompressed_bytes: int = 64 << 20
     producer_id_expiration_ms: int = 86_400_000
+    validate_records: bool = True
     verify_transactions: bool = False
 
     @property
@@ -92,5 +93,6 @@ _NAMES = tuple(field.name for field in fields(LogConfig))
 _OPTIONS: dict[str, str] = {
     "compression_gzip_level": "compression.gzip.level",
     "max_decompressed_bytes": "blumfeld.max.decompressed.bytes",
+    "validate_records": "blumfeld.validate.records",
     "verify_transactions": "transaction.partition.verification.enable",
 }

@@ -1,9 +1,7 @@
-"""Validates and recompresses record batches before a leader appends them (Kafka's `LogValidator`).
+"""Validates record batches before a leader appends them (Kafka's `LogValidator`).
 
-These checks do not depend on the log's contents; the producer state checks sequences. Most of them use only batch
-headers. Records are decoded only to check keys for compacted topics, to change the compression type, and to identify
-the invalid records of a rejected batch. Unlike Kafka, which inspects every compressed batch, this module trusts the
-header's record count and timestamps unless the max timestamp is unset (`max_timestamps.py`).
+These checks do not depend on the log's contents; the producer state checks sequences. This module checks batch headers,
+and `record_validator.py` checks the records. Followers and recovery check neither, so stored batches stay readable.
 
 Invariant: validation modifies neither the buffer nor the log.
 """
@@ -12,23 +10,27 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
+from blumfeld.kernel import kernel, let_threads_run
 from blumfeld.protocol.batch import (
     APPEND_TIME_FLAG,
-    CONTROL_FLAG,
+    ATTRIBUTES,
+    BASE_TIMESTAMP,
+    CODEC_MASK,
     HEADER,
     HEADER_SIZE,
     MAGIC,
+    MAX_TIMESTAMP,
     PREFIX_SIZE,
+    RECORD_COUNT,
     TRANSACTIONAL_FLAG,
     CorruptBatch,
     RecordBatch,
     UnsupportedMagic,
 )
 from blumfeld.protocol.checksum import crc32c
-from blumfeld.protocol.compression import Codec
-from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.storage.log.log_config import FOREVER
-from blumfeld.storage.log.max_timestamps import MAX_DECODED_RECORDS, NO_TIMESTAMP, from_records
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.log.max_timestamps import MAX_DECODED_RECORDS, NO_TIMESTAMP
+from blumfeld.storage.log.record_validator import ValidatedRecords, must_validate, validate_records
 
 if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
@@ -36,13 +38,12 @@ if TYPE_CHECKING:
     from blumfeld.storage.segment.scan import HeaderFields
 
 Origin: TypeAlias = Literal["client", "coordinator", "raft"]
-_MAX_RECORD_ERRORS = 1000
-"""The maximum number of invalid records that a response lists for one batch."""
 _MAX_CODEC = 4
 _ALL_BUT_TRANSACTIONAL = ~TRANSACTIONAL_FLAG
 _MAGIC_AT = 16
 _ATTRIBUTES_AT = 21
 _unpack_header = HEADER.unpack_from
+_check_structure = kernel.check_records
 
 
 class AppendRejected(Exception):
@@ -58,8 +59,8 @@ class AppendRejected(Exception):
 def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFields | None:
     """Return the header of `view` if it is a single client batch whose header and CRC pass all checks.
 
-    Return None if the batch needs full validation. Use this only for logs that need not decode records and that keep
-    the producer's timestamps.
+    Return None if the batch needs full validation. Use this only for logs that keep the producer's compression and
+    timestamps.
     """
     size = len(view)
     if size < HEADER_SIZE:
@@ -84,6 +85,29 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
     return None
 
 
+def has_plain_records(
+    view: memoryview, header: HeaderFields, config: LogConfig, now_ms: int, validated: ValidatedRecords | None
+) -> bool:
+    """Return whether the records of a batch that passed `plain_header` can be stored without any change."""
+    if validated is not None:
+        return not validated.error and validated.rewritten is None and validated.max_timestamp == header[MAX_TIMESTAMP]
+    if not (config.validate_records or config.compact):
+        return True
+    count, base = header[RECORD_COUNT], header[BASE_TIMESTAMP]
+    if header[ATTRIBUTES] & CODEC_MASK or count > MAX_DECODED_RECORDS:
+        return False
+    try:
+        lowest, highest, has_keys, is_sequential = _check_structure(view.tobytes(), HEADER_SIZE, count, let_threads_run)
+    except ValueError:
+        return False
+    return (
+        is_sequential
+        and base + highest == header[MAX_TIMESTAMP]
+        and now_ms - base - lowest <= config.message_timestamp_before_max_ms
+        and (has_keys or not config.compact)
+    )
+
+
 def split(records: Buffer) -> list[RecordBatch]:
     """Split a buffer into batches. Raise `AppendRejected` unless it consists of one or more complete batches."""
     if not len(records):
@@ -104,17 +128,31 @@ def split(records: Buffer) -> list[RecordBatch]:
     return batches
 
 
-def check(batches: list[RecordBatch], config: LogConfig, *, origin: Origin, leader_epoch: int, now_ms: int) -> None:
-    """Validate the batches in the same order as Kafka, and raise `AppendRejected` for the first error."""
+def check(
+    batches: list[RecordBatch],
+    config: LogConfig,
+    *,
+    origin: Origin,
+    leader_epoch: int,
+    now_ms: int,
+    validated: ValidatedRecords | None = None,
+) -> list[ValidatedRecords | None]:
+    """Validate the batches in the same order as Kafka, and raise `AppendRejected` for the first error.
+
+    `validated` is the result for the first batch's records, if the caller has it. Return that result for each batch, or
+    None for a batch whose records were not read.
+    """
     for batch in batches:
         _check_bytes(batch, config, origin, leader_epoch)
+    results = []
     for batch in batches:
         if origin == "client":
             _check_client(batch)
         if batch.codec > _MAX_CODEC:
             raise AppendRejected(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {batch.codec} is unknown")
-        if origin != "raft":
-            _check_records(batch, config, origin, now_ms)
+        results.append(None if origin == "raft" else _check_records(batch, config, origin, now_ms, validated))
+        validated = None
+    return results
 
 
 def _check_bytes(batch: RecordBatch, config: LogConfig, origin: Origin, leader_epoch: int) -> None:
@@ -156,88 +194,27 @@ def _check_client(batch: RecordBatch) -> None:
     raise AppendRejected(ErrorCode.INVALID_RECORD, message)
 
 
-def _check_records(batch: RecordBatch, config: LogConfig, origin: Origin, now_ms: int) -> None:
-    """Check a batch's timestamps and, for a compacted topic, that every record has a key."""
-    if config.log_append_time:
-        if batch.attributes & APPEND_TIME_FLAG:
-            errors = ((0, "the producer must not set the timestamp type to LogAppendTime"),)
-            raise AppendRejected(ErrorCode.INVALID_TIMESTAMP, errors[0][1], errors)
-        suspect = False
-    else:
-        earliest = now_ms - config.message_timestamp_before_max_ms
-        latest = now_ms + config.message_timestamp_after_max_ms
-        suspect = not earliest <= batch.base_timestamp <= latest or not earliest <= batch.max_timestamp <= latest
-    keyed = config.compact and origin == "client"
-    if suspect or keyed:
-        _check_decoded_records(batch, config, keyed=keyed, now_ms=now_ms)
+def _check_records(
+    batch: RecordBatch, config: LogConfig, origin: Origin, now_ms: int, validated: ValidatedRecords | None
+) -> ValidatedRecords | None:
+    """Return the result of validating a batch's records, or None if its header can be trusted."""
+    if batch.attributes & APPEND_TIME_FLAG:
+        _check_append_time(batch, config, now_ms)
+    from_client = origin == "client"
+    if validated is None and must_validate(batch, config, now_ms, from_client=from_client):
+        validated = validate_records(batch, config, now_ms, from_client=from_client)
+    if validated is not None and validated.error:
+        raise AppendRejected(validated.error, validated.message, validated.record_errors)
+    return validated
 
 
-def _check_decoded_records(batch: RecordBatch, config: LogConfig, *, keyed: bool, now_ms: int) -> None:
-    from blumfeld.protocol.records import read_records
-
-    earliest = now_ms - config.message_timestamp_before_max_ms
-    latest = min(now_ms + config.message_timestamp_after_max_ms, FOREVER)
-    timed = not config.log_append_time
-    errors: list[tuple[int, str]] = []
-    has_invalid_timestamp = False
-    try:
-        for index, record in enumerate(read_records(batch, config.max_decompressed_bytes, MAX_DECODED_RECORDS)):
-            if keyed and record.key is None:
-                error = "a compacted topic cannot accept a record without a key"
-            elif timed and record.timestamp != NO_TIMESTAMP and not earliest <= record.timestamp <= latest:
-                has_invalid_timestamp = True
-                error = f"timestamp {record.timestamp} is outside the allowed range [{earliest}, {latest}]"
-            else:
-                continue
-            if len(errors) < _MAX_RECORD_ERRORS:
-                errors.append((index, error))
-    except ProtocolError as error:
-        raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
-    if has_invalid_timestamp:
-        raise AppendRejected(
-            ErrorCode.INVALID_TIMESTAMP,
-            "one or more records have a timestamp that the topic does not allow",
-            tuple(errors),
-        )
-    if errors:
-        raise AppendRejected(
-            ErrorCode.INVALID_RECORD, "one or more records were rejected: " + errors[0][1], tuple(errors)
-        )
-
-
-def derive_max_timestamp(batch: RecordBatch, config: LogConfig, now_ms: int) -> int:
-    """Return the largest timestamp of the records, for a header that lacks it.
-
-    Raises `AppendRejected` if the records cannot be decoded, or if that timestamp is too far in the future.
-    """
-    try:
-        largest = from_records(batch, config)
-    except ProtocolError as error:
-        raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
-    if largest > now_ms + config.message_timestamp_after_max_ms:
-        _check_decoded_records(batch, config, keyed=False, now_ms=now_ms)
-    return largest
-
-
-def target_codec(config: LogConfig, batch: RecordBatch) -> int:
-    """Return the compression codec with which a batch must be stored."""
-    if config.compression_type == "producer" or batch.attributes & CONTROL_FLAG:
-        return batch.codec
-    return Codec.NONE if config.compression_type == "uncompressed" else Codec[config.compression_type.upper()]
-
-
-def recompress(batch: RecordBatch, codec: int, config: LogConfig) -> bytes:
-    """Recompress a batch with another codec. Raise `AppendRejected` if it is corrupt or becomes too large."""
-    from blumfeld.protocol.records import recompress
-
-    try:
-        rebuilt = recompress(batch, codec, config.max_decompressed_bytes, level=config.compression_level(codec))
-    except CorruptBatch as error:
-        raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
-    if len(rebuilt) > config.max_message_bytes:
-        raise AppendRejected(
-            ErrorCode.MESSAGE_TOO_LARGE,
-            f"after recompression the batch has {len(rebuilt)} bytes, which exceeds "
-            f"max.message.bytes={config.max_message_bytes}",
-        )
-    return rebuilt
+def _check_append_time(batch: RecordBatch, config: LogConfig, now_ms: int) -> None:
+    """Check a batch that its producer marked as LogAppendTime. Kafka accepts one only as a valid CreateTime batch."""
+    timestamp = batch.max_timestamp
+    if (
+        config.log_append_time
+        or timestamp == NO_TIMESTAMP
+        or not -config.message_timestamp_before_max_ms <= timestamp - now_ms <= config.message_timestamp_after_max_ms
+    ):
+        errors = ((0, "the producer must not set the timestamp type to LogAppendTime"),)
+        raise AppendRejected(ErrorCode.INVALID_TIMESTAMP, errors[0][1], errors)

@@ -23,7 +23,6 @@ from blumfeld.protocol.batch import (
     RecordBatch,
 )
 from blumfeld.protocol.errors import ProtocolError
-from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.segment.scan import BadBatch, HeaderFields
 
 if TYPE_CHECKING:
@@ -56,10 +55,9 @@ def is_unset_in(header: HeaderFields) -> bool:
 
 def from_records(batch: RecordBatch, config: LogConfig) -> int:
     """Return the largest timestamp of the batch's records. Raises ProtocolError if they cannot be decoded."""
-    from blumfeld.protocol.records import read_times
+    from blumfeld.protocol.records import read_max_timestamp
 
-    times = read_times(batch, config.max_decompressed_bytes, MAX_DECODED_RECORDS)
-    return max((timestamp for _, timestamp in times if 0 <= timestamp <= FOREVER), default=NO_TIMESTAMP)
+    return read_max_timestamp(batch, config.max_decompressed_bytes, MAX_DECODED_RECORDS)
 
 
 def of_batch(batch: RecordBatch, config: LogConfig) -> int:

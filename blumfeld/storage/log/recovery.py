@@ -23,6 +23,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from blumfeld.kernel import kernel
 from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH, PRODUCER_ID, RecordBatch
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories.checkpoint import (
@@ -38,7 +39,7 @@ from blumfeld.storage.log.leader_epoch_cache import LeaderEpochs, MalformedCheck
 from blumfeld.storage.log.results import AbortedTransaction
 from blumfeld.storage.log.verification import find_intact_batch
 from blumfeld.storage.producer_state import snapshots
-from blumfeld.storage.producer_state.state_manager import replay
+from blumfeld.storage.producer_state.state_manager import BATCHES_KEPT, replay, replay_plain
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET
 from blumfeld.storage.segment.log_segment import (
     INDEX_SUFFIX,
@@ -359,11 +360,15 @@ def _recover_segment(
     states = log.producers
     epochs = log.epochs
     latest_epoch = epochs.latest
-    good_end = 0
+    plain = kernel.PlainBatches(expected, base_offset + MAX_RELATIVE_OFFSET, BATCHES_KEPT, crc32c, segment.index_batch)
     damage: BadBatch | None = None
     file = log.log_dir.disk.open(segment.data.path, read_only=True)
     try:
-        for position, header, data in scan(file, 0, segment.size):
+        batches = scan(file, 0, segment.size)
+        while (other := plain.recover(batches, latest_epoch)) is not None:
+            replay_plain(states, plain.recent)
+            position, header, data = other
+            expected = plain.next_offset
             first, _, epoch, _, crc, _, delta, _, _, producer_id, _, _, _ = header
             last = first + delta
             if crc32c(data[_ATTRIBUTES_AT:]) != crc:
@@ -383,15 +388,17 @@ def _recover_segment(
                 latest_epoch = epoch
             if producer_id >= 0:
                 _replay(log, segment, RecordBatch(data))
-            states.end_offset = expected = last + 1
-            good_end = position + len(data)
+            plain.next_offset, plain.end = last + 1, position + len(data)
     except BadBatch as error:
         damage = error
     finally:
         file.close()
-    if damage is None and good_end < segment.size:
-        damage = BadBatch(good_end, "the file ends within a batch")
-    return damage, expected
+    replay_plain(states, plain.recent)
+    if plain.end:
+        states.end_offset = plain.next_offset
+    if damage is None and plain.end < segment.size:
+        damage = BadBatch(plain.end, "the file ends within a batch")
+    return damage, plain.next_offset
 
 
 def _next_base_offset(log: Log, segment: Segment, file: Readable, position: int) -> int:

@@ -29,7 +29,6 @@ from blumfeld.protocol.batch import (
 )
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.storage.errors import WouldBlock
-from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.log.max_timestamps import MAX_DECODED_RECORDS, is_unset_in, of_scanned
 from blumfeld.storage.log.results import LookupResult, TimestampOffset
 from blumfeld.storage.segment.index import CorruptIndex
@@ -114,7 +113,7 @@ def _search(
 
     `check_batch` is called before a batch is decoded, and can raise an exception to prevent it.
     """
-    from blumfeld.protocol.records import read_times
+    from blumfeld.protocol.records import find_timestamp
 
     for position, header, data in scan(file, start, end, chunk_bytes=_CHUNK_BYTES):
         last_offset = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA]
@@ -123,9 +122,9 @@ def _search(
         check_batch(header)
         batch = RecordBatch(data)
         try:
-            for offset, record_timestamp in read_times(batch, log.config.max_decompressed_bytes, MAX_DECODED_RECORDS):
-                if timestamp <= record_timestamp <= FOREVER and offset >= earliest:
-                    return TimestampOffset(record_timestamp, offset, batch.leader_epoch)
+            found = find_timestamp(batch, timestamp, earliest, log.config.max_decompressed_bytes, MAX_DECODED_RECORDS)
+            if found is not None:
+                return TimestampOffset(found[1], found[0], batch.leader_epoch)
         except ProtocolError as error:
             _logger.error("%s: cannot decode the batch at byte %d: %s", log.topic_partition, position, error)
     return None

@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
     from blumfeld.env.disk import Disk
     from blumfeld.storage.log.log_config import LogConfig
+    from blumfeld.storage.log.record_validator import ValidatedRecords
     from blumfeld.storage.segment.log_segment import Segment
     from blumfeld.storage.segment.scan import HeaderFields
 
@@ -261,9 +262,7 @@ class Log:
             self.log_dir.dirty.pop(self, None)
         elif self.unflushed:
             self.log_dir.dirty.setdefault(self, self.log_dir.clock.time_ms())
-        self._client_fast_path = (
-            not config.compact and config.compression_type == "producer" and not config.log_append_time
-        )
+        self._client_fast_path = config.compression_type == "producer" and not config.log_append_time
         self._coordinator_fast_path = (
             config.compression_type in ("producer", "uncompressed") and not config.log_append_time
         )
@@ -281,6 +280,7 @@ class Log:
         origin: Origin = "client",
         verification: Verification | None = None,
         transaction_version: int = 0,
+        validated: ValidatedRecords | None = None,
     ) -> AppendResult:
         """Validate one or more batches, assign offsets and `leader_epoch` to them, and write them.
 
@@ -293,11 +293,12 @@ class Log:
             verification: The guard that `producers.start_verification` returned (KIP-890).
             transaction_version: The version of any transaction markers. From version 2, markers bump the producer
                 epoch.
+            validated: The result of `validate_records` for the first batch. Without it, this call reads the records.
         """
         if origin == "client" and self._client_fast_path and self.log_dir.error is None:
             view = records if type(records) is memoryview else memoryview(records)
             header = log_validator.plain_header(view, self.config, now_ms)
-            if header is not None:
+            if header is not None and log_validator.has_plain_records(view, header, self.config, now_ms, validated):
                 producer = None
                 producer_id = header[PRODUCER_ID]
                 if producer_id >= 0:
@@ -325,7 +326,9 @@ class Log:
             header = log_validator.plain_header(view, self.config, now_ms)
             if header is not None and header[ATTRIBUTES] == 0 and header[PRODUCER_ID] < 0:
                 return self._append_plain(view, header, None, leader_epoch, now_ms, reserve=True)
-        return append.append_as_leader(self, records, leader_epoch, now_ms, origin, verification, transaction_version)
+        return append.append_as_leader(
+            self, records, leader_epoch, now_ms, origin, verification, transaction_version, validated
+        )
 
     def _append_plain(
         self,

@@ -16,11 +16,20 @@ from collections import deque
 from struct import Struct
 from typing import TYPE_CHECKING
 
-from blumfeld.protocol.batch import APPEND_TIME_FLAG, CODEC_MASK, CONTROL_FLAG, TRANSACTIONAL_FLAG, RecordBatch
+from blumfeld.protocol.batch import (
+    APPEND_TIME_FLAG,
+    CODEC_MASK,
+    CONTROL_FLAG,
+    NO_SEQUENCE,
+    TRANSACTIONAL_FLAG,
+    RecordBatch,
+)
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+
+    from blumfeld.storage.segment.scan import HeaderFields
 
 BATCHES_KEPT = 5
 MAX_SEQUENCE = 0x7FFFFFFF
@@ -308,6 +317,13 @@ class ProducerStates:
             return
         del self.verifications[batch.producer_id]
 
+    def get_or_create(self, producer_id: int) -> Producer:
+        """Return a producer's current state, for replaying a batch that is already in the log."""
+        producer = self.by_id.get(producer_id)
+        if producer is None:
+            producer = self.by_id[producer_id] = Producer(producer_id)
+        return producer
+
     # Appends validate batches on staged copies, write them, and then adopt the copies.
     def stage(self, producer_id: int, staged: dict[int, Producer]) -> Producer:
         """Return the copy of a producer's state in `staged`, creating it for the producer's first batch."""
@@ -462,18 +478,27 @@ def replay(states: ProducerStates, batch: RecordBatch) -> tuple[CompletedTransac
     """
     result = None
     if batch.producer_id >= 0:
-        staged: dict[int, Producer] = {}
-        producer = states.stage(batch.producer_id, staged)
+        producer = states.get_or_create(batch.producer_id)
         if batch.attributes & CONTROL_FLAG:
             completed = stage_marker(producer, batch, batch.base_offset, fenced=False)
-            states.adopt(staged)
             if isinstance(completed, CompletedTransaction):
                 result = completed, states.last_stable_offset_after(completed)
                 states.complete(completed)
         else:
             stage_data(producer, batch, batch.base_offset, sequences=False, fenced=False)
-            states.adopt(staged)
+            if producer.txn_first_offset >= 0:
+                states.ongoing.setdefault(producer.txn_first_offset, batch.producer_id)
         if batch.attributes & TRANSACTIONAL_FLAG:
             states.end_verification(batch)
     states.end_offset = batch.last_offset + 1
     return result
+
+
+def replay_plain(states: ProducerStates, recent: dict[int, list[HeaderFields]]) -> None:
+    """Apply the headers of each producer's latest non-transactional data batches, like `replay`, and clear `recent`."""
+    for producer_id, headers in recent.items():
+        producer = states.get_or_create(producer_id)
+        for first, _, _, _, _, _, delta, _, timestamp, _, epoch, sequence, _ in headers[-BATCHES_KEPT:]:
+            last_sequence = NO_SEQUENCE if sequence == NO_SEQUENCE else (sequence + delta) & MAX_SEQUENCE
+            producer.add(epoch, last_sequence, first + delta, delta, timestamp)
+    recent.clear()

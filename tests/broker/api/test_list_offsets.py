@@ -142,7 +142,7 @@ def test_duplicate_partition_is_rejected(world: FakeCluster) -> None:
 
 # Lookups that decompress a batch or read from disk
 class Gate:
-    """A barrier that blocks worker threads in `read_times` until `opened` is set."""
+    """A barrier that blocks worker threads in `find_timestamp` until `opened` is set."""
 
     def __init__(self) -> None:
         self.reached = threading.Event()
@@ -156,15 +156,15 @@ class Gate:
 @pytest.fixture
 def gate(monkeypatch: pytest.MonkeyPatch) -> Iterator[Gate]:
     gate = Gate()
-    read_times = records_module.read_times
+    find_timestamp = records_module.find_timestamp
 
     def read_later(*args: Any) -> Any:
         gate.threads.append(threading.current_thread())
         gate.reached.set()
         assert gate.threads[-1] is threading.main_thread() or gate.opened.wait(30)
-        return read_times(*args)
+        return find_timestamp(*args)
 
-    monkeypatch.setattr(records_module, "read_times", read_later)
+    monkeypatch.setattr(records_module, "find_timestamp", read_later)
     yield gate
     gate.opened.set()
 

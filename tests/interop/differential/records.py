@@ -62,6 +62,12 @@ BATCHES: dict[str, bytes | None] = {
     "a batch and garbage": batch() + b"garbage",
     "count too large": patched(batch(2), COUNT_AT, ">i", 3),
     "count and offsets too large": patched(patched(batch(2), COUNT_AT, ">i", 3), LAST_DELTA_AT, ">i", 2),
+    "count and offsets too small": patched(patched(batch(2), COUNT_AT, ">i", 1), LAST_DELTA_AT, ">i", 0),
+    "a truncated record": patched(batch()[:-1], LENGTH_AT, ">i", len(batch()) - 13),
+    "lz4 with too few records": patched(patched(batch(2, codec=Codec.LZ4), COUNT_AT, ">i", 3), LAST_DELTA_AT, ">i", 2),
+    "wrong offset deltas": build_batch([Record(7, T0, b"k", b""), Record(1, T0, b"k", b"")]),
+    "lz4 with wrong offset deltas": build_batch([Record(7, T0, b"k", b""), Record(1, T0, b"k", b"")], codec=Codec.LZ4),
+    "a hidden timestamp": build_batch([Record(0, T0, b"k", b""), Record(1, 20 * T0, b"k", b"")], max_timestamp=T0),
     "count 0": patched(batch(), COUNT_AT, ">i", 0),
     "count negative": patched(batch(), COUNT_AT, ">i", -1),
     "last offset too large": patched(batch(2), LAST_DELTA_AT, ">i", 5),
@@ -88,12 +94,6 @@ BATCHES: dict[str, bytes | None] = {
 }
 
 
-UNOPENED = ("count and offsets too large", "codec of another")
-"""Batches that are detectably invalid only when their records are parsed. They go to a separate topic, because later
-offsets depend on whether the broker accepts them.
-"""
-
-
 SILENT = ("no records",)
 """Steps to which Apache Kafka never responds. They use a short timeout."""
 SILENT_S = 5.0
@@ -106,7 +106,7 @@ def topic_data(name: str, records: bytes | None, *, index: int = 0, topic_id: by
 
 def produce(script: Script) -> None:
     (topic_id,) = create_topics(script, "produced", partitions=2)
-    create_topics(script, "unopened")
+    create_topics(script, "repeated")
     create_topics(script, "compacted", configs={"cleanup.policy": "compact"})
     create_topics(script, "stamped", configs={"message.timestamp.type": "LogAppendTime"})
     create_topics(script, "gzipped", configs={"compression.type": "gzip"})
@@ -119,7 +119,7 @@ def produce(script: Script) -> None:
         script.record(f"produce/{step}", request, version, SILENT_S if step in SILENT else RESPONSE_TIMEOUT_S)
 
     for title, data in BATCHES.items():
-        ask(title, topic_data("unopened" if title in UNOPENED else "produced", data))
+        ask(title, topic_data("produced", data))
     for name in ("compacted", "stamped", "gzipped", "small", "strict"):
         for title in ("without a key", "append time", "of the far future", "zstd", "wrong CRC"):
             ask(f"{name}: {title}", topic_data(name, BATCHES[title]))
@@ -139,7 +139,7 @@ def produce(script: Script) -> None:
     ask("unknown partition", topic_data("produced", batch(), index=7))
     ask("negative partition", topic_data("produced", batch(), index=-1))
     ask("good and bad", topic_data("produced", batch()), topic_data("nothing", batch()))
-    ask("a partition twice", topic_data("unopened", batch()), topic_data("unopened", batch()))
+    ask("a partition twice", topic_data("repeated", batch()), topic_data("repeated", batch()))
     ask("unknown id", topic_data("", batch(), topic_id=UNKNOWN_ID), version=13)
     ask("no id", topic_data("", batch()), version=13)
     ask("by id", topic_data("", batch(), topic_id=topic_id), version=13)

@@ -8,9 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from blumfeld.protocol.batch import CorruptBatch, RecordBatch
-from blumfeld.protocol.records import Header, Record, build_batch, read_records
-from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map, read_slices, timestamp_delta
+from blumfeld.kernel import kernel, let_threads_run
+from blumfeld.protocol.batch import HEADER_SIZE, CorruptBatch, RecordBatch
+from blumfeld.protocol.records import Header, Record, build_batch, read_records, replace_payload
+from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
 
@@ -150,24 +151,33 @@ def test_record_slices_agree_with_the_record_reader(parts: list[tuple[int, int, 
         return
     batch = RecordBatch(build_batch(records))
     payload = bytes(batch.payload)
-    slices = read_slices(payload, batch.record_count)
-    assert [(delta, key, has_value) for delta, key, has_value, _, _ in slices] == [
-        (record.offset, record.key, record.value is not None) for record in records
-    ]
-    assert b"".join(payload[start:end] for *_, start, end in slices) == payload
-    assert [batch.base_timestamp + timestamp_delta(payload[start:end]) for *_, start, end in slices] == [
+    offsets = OffsetMap(1 << 20)
+    assert add_to_offset_map(offsets, batch, 0, CleanedTransactions([]))
+    latest = {record.key: record.offset for record in records if record.key is not None}
+    assert {key: offsets.get(key) for key in latest} == latest
+    slices, has_tombstones = kernel.filter_records(payload, len(records), 0, -1, True, {}, 0, len, let_threads_run)
+    assert b"".join(slices) == payload
+    assert has_tombstones == any(record.value is None for record in records)
+    assert [batch.base_timestamp + delta for delta in kernel.timestamp_deltas(slices)] == [
         record.timestamp for record in records
     ]
 
 
+def with_payload(payload: bytes, count: int) -> RecordBatch:
+    template = build_batch([Record(offset, 0, b"a", b"1") for offset in range(count)])
+    return RecordBatch(replace_payload(RecordBatch(template), 0, payload))
+
+
 @pytest.mark.parametrize("count", [1, 3])
 def test_wrong_record_count_is_corruption(count: int) -> None:
-    payload = bytes(RecordBatch(build_batch([Record(0, 0, b"a", b"1"), Record(1, 0, b"b", b"2")])).payload)
+    batch = with_payload(build_batch([Record(0, 0, b"a", b"1"), Record(1, 0, b"b", b"2")])[HEADER_SIZE:], count)
     with pytest.raises(CorruptBatch):
-        read_slices(payload, count)
+        cleaning({}).clean(batch)
+    with pytest.raises(CorruptBatch):
+        add_to_offset_map(OffsetMap(1 << 20), batch, 0, CleanedTransactions([]))
 
 
 @given(st.binary(max_size=60), st.integers(1, 5))
 def test_random_bytes_raise_only_corrupt_batch(payload: bytes, count: int) -> None:
     with suppress(CorruptBatch):
-        read_slices(payload, count)
+        cleaning({}).clean(with_payload(payload, count))

@@ -174,7 +174,7 @@ def test_corrupt_log_is_marked_uncleanable_and_others_are_cleaned() -> None:
 
 def test_record_with_an_overflowing_timestamp_is_compacted() -> None:
     """Such a record can predate the compact policy or come from another leader."""
-    strange = History(cleanup_policy=("delete",))
+    strange = History(cleanup_policy=("delete",), validate_records=False)
     assert strange.log.append_as_leader(far_future(), 0, now_ms=NOW).error is ErrorCode.NONE
     strange.log.update_config(dirty().log.config)
     for number in range(400):

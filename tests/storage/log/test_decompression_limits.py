@@ -10,11 +10,12 @@ import pytest
 from blumfeld.protocol.batch import HEADER_SIZE
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.log import log_validator
+from blumfeld.storage.log import log_validator, record_validator
 from tests.storage.builders import NOW, LogHarness, batch
 
 CODECS = [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD]
 OPENING: list[dict[str, Any]] = [
+    {"validate_records": True},
     {"cleanup_policy": ("compact",)},
     {"compression_type": "uncompressed"},
 ]
@@ -39,7 +40,8 @@ def test_decompressed_size_limit_is_exact(bench: LogHarness, settings: dict[str,
 
 
 def test_batch_with_too_many_records_is_rejected(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_validator, "MAX_DECODED_RECORDS", 100)
+    for module in (log_validator, record_validator):
+        monkeypatch.setattr(module, "MAX_DECODED_RECORDS", 100)
     bench.configure(cleanup_policy=("compact",))
     bench.append(batch(count=100))
     result = bench.try_append(batch(count=101))
@@ -55,7 +57,7 @@ def test_number_of_record_errors_is_limited(bench: LogHarness) -> None:
 
 
 def test_timestamp_lookup_skips_a_decompression_bomb_in_bounded_memory(bench: LogHarness) -> None:
-    bench.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB)
+    bench.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB, validate_records=False)
     bench.append(bomb(64 * MIB, Codec.ZSTD))
     bench.append(batch(b"after", timestamp=NOW + 1))
     tracemalloc.start()

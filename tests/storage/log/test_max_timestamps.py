@@ -74,7 +74,7 @@ def test_time_indexes_of_an_earlier_release_are_rebuilt(disk, clock, tmp_path, m
         earlier_release.setattr(max_timestamps, "is_unset", lambda *_: False)
         log = office.manager.create("t", 0, ID_A)
         log.append_as_leader(timed(now - 30 * DAY_MS), 0, now_ms=now)
-        log.append_as_leader(timed(now - 12_000, header=-1), 0, now_ms=now)
+        log.append_as_follower(timed(now - 12_000, header=-1, base_offset=1, leader_epoch=0))
         log.roll()
         log.update_high_watermark(2)
         office.restart()

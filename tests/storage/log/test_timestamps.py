@@ -101,7 +101,7 @@ def test_after_a_truncation_the_dropped_times_are_gone(filled: LogHarness) -> No
 
 
 def test_record_with_an_overflowing_timestamp_is_skipped(bench: LogHarness) -> None:
-    bench.append(far_future())
+    bench.configure(validate_records=False).append(far_future())
     bench.append(timed(5))
     found = bench.look_up(NOW)
     assert found is not None

@@ -1,0 +1,95 @@
+"""Validate the records of a Produce request before it is appended, in a thread if that would block the event loop.
+
+A request gets one `Budget` on the event loop. Its remaining batches go to the broker's validation thread, a few at a
+time, so that requests take turns and only one batch is held decompressed. Later requests on the connection wait.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from blumfeld.broker.context import OrderedResponse
+from blumfeld.protocol.batch import CorruptBatch, RecordBatch
+from blumfeld.storage.errors import WouldBlock
+from blumfeld.storage.log.record_validator import Budget, ValidatedRecords, must_validate, validate_records
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Broker
+    from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
+    from blumfeld.protocol.primitives import Records
+    from blumfeld.storage.log.log_config import LogConfig
+
+Reply: TypeAlias = "ProduceResponse | Awaitable[ProduceResponse | None] | None"
+Validated: TypeAlias = dict[int, ValidatedRecords]
+"""The results for a request, by the `id` of each element of its `partition_data`."""
+_Pending: TypeAlias = "deque[tuple[int, Records, LogConfig]]"
+
+_SMALL_BATCH_BYTES: Final = 1024
+_CODEC_AT: Final = 22
+
+
+def validate_and_append(
+    broker: Broker, request: ProduceRequest, append: Callable[[Validated], Reply], *, by_id: bool
+) -> Reply:
+    """Validate the request's batches, except the small ones that the log validates itself, then call `append`."""
+    replicas = broker.replicas
+    pending: _Pending = deque()
+    for topic in request.topic_data:
+        local_partitions = replicas.partitions_of_id(topic.topic_id) if by_id else replicas.partitions_of(topic.name)
+        for data in topic.partition_data:
+            records = data.records
+            if records is not None and not is_small(records):
+                partition = local_partitions.get(data.index)
+                if partition is not None:
+                    pending.append((id(data), records, partition.log.config))
+    validated: Validated = {}
+    if pending:
+        now_ms = broker.env.clock.time_ms()
+        _validate_within_budget(pending, validated, now_ms)
+        if pending:
+            return OrderedResponse(_append_later(broker, pending, validated, now_ms, append))
+    return append(validated)
+
+
+def is_small(records: Records | None) -> bool:
+    """Return whether a partition's records are uncompressed and so short that they cannot be slow to validate."""
+    if records is None or len(records) <= _CODEC_AT:
+        return True
+    return len(records) <= _SMALL_BATCH_BYTES and not records[_CODEC_AT] & 7
+
+
+async def _append_later(
+    broker: Broker, pending: _Pending, validated: Validated, now_ms: int, append: Callable[[Validated], Reply]
+) -> ProduceResponse | None:
+    while pending:
+        await broker.validation.do(_validate_in_thread, pending, validated, now_ms)
+    reply = append(validated)
+    return await reply if inspect.isawaitable(reply) else reply
+
+
+def _validate_in_thread(pending: _Pending, validated: Validated, now_ms: int) -> None:
+    _validate_next(pending, validated, now_ms, None)
+    _validate_within_budget(pending, validated, now_ms)
+
+
+def _validate_within_budget(pending: _Pending, validated: Validated, now_ms: int) -> None:
+    budget = Budget()
+    with suppress(WouldBlock):
+        while pending:
+            _validate_next(pending, validated, now_ms, budget)
+
+
+def _validate_next(pending: _Pending, validated: Validated, now_ms: int, budget: Budget | None) -> None:
+    key, records, config = pending[0]
+    try:
+        batch = RecordBatch(records)
+    except CorruptBatch:
+        pass  # The append rejects this batch, and an oversized one, without reading its records.
+    else:
+        if batch.length <= config.max_message_bytes and must_validate(batch, config, now_ms, from_client=True):
+            validated[key] = validate_records(batch, config, now_ms, from_client=True, budget=budget)
+    pending.popleft()

@@ -1,0 +1,192 @@
+"""Validates the records inside one batch, and rewrites the batch if it cannot be stored as it is.
+
+This is the part of Kafka's `LogValidator` whose cost depends on the records. The Produce handler runs it before the
+append, in a thread if the batch exceeds a `Budget`, and passes the result to the log.
+
+Invariants:
+- `validate_records` reads only its arguments and modifies only the budget, so it can run in any thread.
+- An accepted client batch has exactly the declared number of well-formed records, with consecutive offsets.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from blumfeld.kernel import IS_COMPILED, kernel, let_threads_run
+from blumfeld.protocol.batch import APPEND_TIME_FLAG, CONTROL_FLAG, HEADER_SIZE, RecordBatch
+from blumfeld.protocol.compression import Codec, CorruptCompression, compress, decompress_to_bytes
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.errors import WouldBlock
+from blumfeld.storage.log.log_config import FOREVER
+from blumfeld.storage.log.max_timestamps import MAX_DECODED_RECORDS, NO_TIMESTAMP, is_unset
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from blumfeld.storage.log.log_config import LogConfig
+
+_MAX_RECORD_ERRORS: Final = 1000
+"""The maximum number of invalid records that a response lists for one batch."""
+_BUDGET_STEPS: Final = 16_384 if IS_COMPILED else 2_048
+_BUDGET_BYTES: Final = 1 << 20
+_STEPS_PER_BATCH: Final = _BUDGET_STEPS // 128
+_GZIP_COST: Final = 4
+"""The time to decompress a byte with gzip, relative to the other codecs."""
+_COMPRESSION_COST: Final = 32
+"""The time to compress a byte, relative to decompressing it."""
+_MAX_BUDGET_SNAPPY_BYTES: Final = 64 << 10
+"""Snappy's blocks are decompressed in a Python loop, and a block can be as small as five bytes."""
+
+
+class Budget:
+    """One or two milliseconds of validation, counted in bytes and in steps (records or headers)."""
+
+    __slots__ = ("bytes_left", "steps_left")
+
+    def __init__(self) -> None:
+        self.bytes_left = _BUDGET_BYTES
+        self.steps_left = _BUDGET_STEPS
+
+    def spend(self, steps: int, size: int) -> None:
+        """Deduct work from the budget. Raises WouldBlock if the budget does not cover it."""
+        self.steps_left -= steps
+        self.bytes_left -= size
+        if self.steps_left < 0 or self.bytes_left < 0:
+            raise WouldBlock
+
+    def pause(self) -> None:
+        """Deduct the work between two of the kernel's `pause` calls."""
+        self.spend(kernel.STEPS_PER_PAUSE, 0)
+
+
+class ValidatedRecords(NamedTuple):
+    """The result of validating the records of one batch."""
+
+    error: ErrorCode = ErrorCode.NONE
+    max_timestamp: int = NO_TIMESTAMP
+    rewritten: bytes | None = None
+    """The batch to store instead, if it had to be recompressed or renumbered."""
+    message: str = ""
+    record_errors: tuple[tuple[int, str], ...] = ()
+
+
+def target_codec(config: LogConfig, batch: RecordBatch) -> int:
+    """Return the compression codec with which a batch must be stored."""
+    if config.compression_type == "producer" or batch.attributes & CONTROL_FLAG:
+        return batch.codec
+    return Codec.NONE if config.compression_type == "uncompressed" else Codec[config.compression_type.upper()]
+
+
+def must_validate(batch: RecordBatch, config: LogConfig, now_ms: int, *, from_client: bool) -> bool:
+    """Return whether the records of a batch must be read before it is appended."""
+    if (from_client and (config.validate_records or config.compact)) or target_codec(config, batch) != batch.codec:
+        return True
+    if config.log_append_time:
+        return False
+    earliest, latest = _allowed_timestamps(config, now_ms)
+    return (
+        not earliest <= batch.base_timestamp <= latest
+        or not earliest <= batch.max_timestamp <= latest
+        or is_unset(batch.attributes & ~APPEND_TIME_FLAG, batch.base_timestamp, batch.max_timestamp)
+    )
+
+
+def validate_records(
+    batch: RecordBatch, config: LogConfig, now_ms: int, *, from_client: bool, budget: Budget | None = None
+) -> ValidatedRecords:
+    """Check the structure, keys and timestamps of a batch's records. Raises WouldBlock if `budget` is too small."""
+    count = batch.record_count
+    if count > MAX_DECODED_RECORDS:
+        message = f"the batch has {count} records, but at most {MAX_DECODED_RECORDS} are allowed"
+        return ValidatedRecords(ErrorCode.CORRUPT_MESSAGE, message=message)
+    pause = let_threads_run if budget is None else budget.pause
+    try:
+        data = _payload(batch, config) if budget is None else _payload_within(batch, config, budget)
+        lowest, highest, has_keys, is_sequential = kernel.check_records(data, 0, count, pause)
+    except CorruptCompression as error:
+        return ValidatedRecords(ErrorCode.CORRUPT_MESSAGE, message=f"the records cannot be decompressed: {error}")
+    except ValueError as error:
+        return ValidatedRecords(ErrorCode.INVALID_RECORD, message=f"the records do not match the batch header: {error}")
+    base = batch.base_timestamp
+    needs_key = from_client and config.compact
+    earliest, latest = _allowed_timestamps(config, now_ms)
+    if (needs_key and not has_keys) or base + lowest < earliest or base + highest > latest:
+        rejection = _reject_records(batch, data, earliest, latest, pause, needs_key=needs_key)
+        if rejection is not None:
+            return rejection
+    max_timestamp = max(base + highest, NO_TIMESTAMP) if base + highest <= FOREVER else NO_TIMESTAMP
+    codec = target_codec(config, batch)
+    must_renumber = from_client and not is_sequential
+    if codec == batch.codec and not must_renumber:
+        return ValidatedRecords(ErrorCode.NONE, max_timestamp)
+    if budget is not None:
+        budget.spend(0, len(data) * _COMPRESSION_COST)
+    if must_renumber:
+        data = kernel.renumber_records(data, count, pause)
+    return _rewrite(batch, data, codec, config, max_timestamp)
+
+
+def _allowed_timestamps(config: LogConfig, now_ms: int) -> tuple[int, int]:
+    if config.log_append_time:  # Consumers never see the records' own timestamps.
+        return -4 * FOREVER, 4 * FOREVER
+    return now_ms - config.message_timestamp_before_max_ms, min(now_ms + config.message_timestamp_after_max_ms, FOREVER)
+
+
+def _payload(batch: RecordBatch, config: LogConfig) -> bytes:
+    if not batch.codec:
+        return bytes(batch.payload)
+    return decompress_to_bytes(batch.codec, batch.payload, config.max_decompressed_bytes)
+
+
+def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> bytes:
+    codec, size = batch.codec, batch.length - HEADER_SIZE
+    if batch.record_count > budget.steps_left or (codec == Codec.SNAPPY and size > _MAX_BUDGET_SNAPPY_BYTES):
+        raise WouldBlock
+    cost = _GZIP_COST if codec == Codec.GZIP else 1
+    budget.spend(_STEPS_PER_BATCH + batch.record_count % kernel.STEPS_PER_PAUSE, size * cost)
+    if not codec:
+        return bytes(batch.payload)
+    try:
+        data = decompress_to_bytes(codec, batch.payload, min(budget.bytes_left // cost, config.max_decompressed_bytes))
+    except CorruptCompression:
+        raise WouldBlock from None  # The data may only be too large for the budget.
+    budget.spend(0, len(data) * cost)
+    return data
+
+
+def _reject_records(
+    batch: RecordBatch, data: bytes, earliest: int, latest: int, pause: Callable[[], None], *, needs_key: bool
+) -> ValidatedRecords | None:
+    """Return the error that lists a batch's invalid records, or None if they only lack timestamps."""
+    found, has_invalid_timestamp = kernel.find_invalid_records(
+        data, batch.record_count, batch.base_timestamp, earliest, latest, needs_key, _MAX_RECORD_ERRORS, pause
+    )
+    if not found:
+        return None
+    errors = tuple(
+        (index, "a compacted topic cannot accept a record without a key")
+        if timestamp is None
+        else (index, f"timestamp {timestamp} is outside the allowed range [{earliest}, {latest}]")
+        for index, timestamp in found
+    )
+    if has_invalid_timestamp:
+        error, message = (
+            ErrorCode.INVALID_TIMESTAMP,
+            "one or more records have a timestamp that the topic does not allow",
+        )
+    else:
+        error, message = ErrorCode.INVALID_RECORD, "one or more records were rejected: " + errors[0][1]
+    return ValidatedRecords(error, message=message, record_errors=errors)
+
+
+def _rewrite(batch: RecordBatch, data: bytes, codec: int, config: LogConfig, max_timestamp: int) -> ValidatedRecords:
+    from blumfeld.protocol.records import replace_payload
+
+    payload = compress(codec, data, config.compression_level(codec))
+    if HEADER_SIZE + len(payload) > config.max_message_bytes:
+        message = (
+            f"after recompression the batch has {HEADER_SIZE + len(payload)} bytes, which exceeds "
+            f"max.message.bytes={config.max_message_bytes}"
+        )
+        return ValidatedRecords(ErrorCode.MESSAGE_TOO_LARGE, message=message)
+    return ValidatedRecords(ErrorCode.NONE, max_timestamp, replace_payload(batch, codec, payload))
