@@ -46,10 +46,8 @@ class Schema(ABC):
         try:
             return list(dict.fromkeys(islice(self._compare(writer), MAX_MESSAGES)))
         except ComparisonLimitError as error:
-            return [
-                f"The compatibility check exceeded its limit of {error}."
-                " Simplify the schema, or set the subject's compatibility level to NONE."
-            ]
+            advice = "Simplify the schema, or set the subject's compatibility level to NONE."
+            return [f"The compatibility check exceeded its limit of {error}. {advice}"]
 
     @abstractmethod
     def _compare(self, writer: Self) -> Iterable[str]:

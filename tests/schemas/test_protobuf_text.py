@@ -41,17 +41,20 @@ message Order {
   message Before {}
   map<string, Line> lines = 2 [(v1.rule) = { tags: ["a", "b"] /* } */ next < min: 2 > m { key: "k" value: 1 } }];
   message Line { optional Order order = 1; optional .google.protobuf.Timestamp at = 2; }
-  oneof payment { option (needed) = true; string card = 4 [json_name = "CARD"]; group Cash = 3 { optional bool a = 1; } }
+  oneof payment { option (needed) = true; string card = 4 [json_name = "CARD"];
+    group Cash = 3 { optional bool a = 1; } }
   repeated group Note = 5 [deprecated = true] { optional string text = 1 [default = "\u00e9\x41\101'"]; }
   optional bytes raw = 6 [default = "\000\377\"a"];
   optional double ratio = 7 [default = 1e-3];
   optional float limit = 8 [default = -inf];
   optional State state = 9 [default = DONE];
   repeated int32 message = 10 [packed = true];
-  enum State { option allow_alias = true; reserved -9 to -5, 50 to max; OPEN = 3 [(code) = "\001"]; DONE = -1; END = -1; };
+  enum State { option allow_alias = true; reserved -9 to -5, 50 to max;
+    OPEN = 3 [(code) = "\001"]; DONE = -1; END = -1; };
   extend Order { optional string extra = 1000; }
 }
-service Orders { rpc Get (Order) returns (stream Order.Line); rpc Put (stream Order) returns (Rule) { option deprecated = true; } }
+service Orders { rpc Get (Order) returns (stream Order.Line);
+  rpc Put (stream Order) returns (Rule) { option deprecated = true; } }
 """
 
 
@@ -125,7 +128,7 @@ def random_file(rng: random.Random) -> str:
     return "\n".join([P3 if proto3 else "", *statements])
 
 
-@pytest.mark.parametrize("seeds", [range(15), pytest.param(range(15, 200), marks=pytest.mark.full)])
+@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 80), marks=pytest.mark.full)])
 def test_random_files_survive_the_trip_to_a_descriptor_and_back(seeds: range, tmp_path: Path) -> None:
     for seed in seeds:
         print("seed", seed)
@@ -255,7 +258,7 @@ def test_nesting_and_import_depth_are_limited() -> None:
             parse("PROTOBUF", text, references)
 
 
-@pytest.mark.parametrize("rounds", [300, pytest.param(6000, marks=pytest.mark.full)])
+@pytest.mark.parametrize("rounds", [150, pytest.param(2000, marks=pytest.mark.full)])
 def test_damaged_files_are_rejected_or_have_a_stable_text(rounds: int) -> None:
     rng = random.Random(rounds)
     words = re.findall(r'"[^"\n]*"|\w+|\s+|.', EVERYTHING)

@@ -108,7 +108,8 @@ def _compare_oneofs(name: str, read: Proto, written: Proto) -> Iterator[str]:
         oneof = read_oneofs[field.number]
         if oneof is None or field.number not in written_oneofs:
             continue
-        previous, first = written_oneofs[field.number], first_members.setdefault(oneof, field)
+        first_members.setdefault(oneof, field)
+        previous, first = written_oneofs[field.number], first_members[oneof]
         if oneof in shared:
             if previous != oneof:
                 yield f"{_label(name, field)} is part of the existing oneof '{oneof}' only in the reader's schema."

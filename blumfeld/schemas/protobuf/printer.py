@@ -151,11 +151,14 @@ class _Printer:
         return self._name(field.type_name, scope) if field.type_name else TYPE_NAMES[field.type]
 
     def _name(self, qualified: str, scope: str) -> str:
-        name = qualified if self._normalize else self._compiled.spellings[scope, qualified]
-        self._name_chars += len(name)
-        if self._name_chars > MAX_SCHEMA_CHARS:  # qualifying short names can multiply the size of a file
+        return self._counted(qualified if self._normalize else self._compiled.spellings[scope, qualified])
+
+    def _counted(self, text: str) -> str:
+        """Return text that contains qualified names, which can be far longer than the names that the file used."""
+        self._name_chars += len(text)
+        if self._name_chars > MAX_SCHEMA_CHARS:
             raise InvalidSchemaError(f"The printed schema exceeds the limit of {MAX_SCHEMA_CHARS:,} characters.")
-        return name
+        return text
 
     def _enums(self, owner: Proto) -> list[str]:
         lines = []
@@ -196,7 +199,7 @@ class _Printer:
         return _block(f"service {service.name}", self._option_statements(service), lines)
 
     def _options(self, owner: Proto) -> list[str]:
-        return print_options(owner, self._compiled.file.pool, sort=self._normalize)
+        return [self._counted(item) for item in print_options(owner, self._compiled.file.pool, sort=self._normalize)]
 
     def _option_statements(self, owner: Proto) -> list[str]:
         return [f"option {option};" for option in self._options(owner)]
