@@ -242,6 +242,18 @@ def test_invalid_files_are_rejected_as_by_protoc(text: str, message: str, tmp_pa
         parse("PROTOBUF", text)
 
 
+def test_javas_lists_set_repeated_options() -> None:
+    start = 'import "google/protobuf/descriptor.proto"; extend google.protobuf.FileOptions { repeated int32 a = 5000; }'
+    listed, repeated = (f"{start} {options}" for options in ("option (a) = [1, 2];", "option (a) = 1; option (a) = 2;"))
+    assert parse("PROTOBUF", listed).text == parse("PROTOBUF", repeated).text
+
+
+def test_long_runs_of_backslashes_are_parsed() -> None:
+    literal = '"' + "\\" * 200_000 + '"'  # quadratic unescaping would take minutes
+    text = f"option java_package = {literal}; message A {{ optional bytes a = 1 [default = {literal}]; }}"
+    assert parse("PROTOBUF", text).text.count(literal) == 2
+
+
 def test_nesting_and_import_depth_are_limited() -> None:
     def chain(length: int) -> dict[str, str]:  # every file imports all later ones, so the paths are exponential
         return {str(i): P3 + "".join(f'import "{j}";' for j in range(i + 1, length)) for i in range(length)}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from google.protobuf import message_factory, text_format
 
@@ -11,6 +11,8 @@ from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.limits import MAX_MESSAGE_DEPTH
 from blumfeld.schemas.protobuf.descriptors import Proto
 from blumfeld.schemas.protobuf.tokens import Tokens
+
+_OCTAL_ESCAPES: Final = {code: f"\\{code:03o}" for code in (*range(32), *b'"\\', *range(127, 256))}
 
 
 class Option(NamedTuple):
@@ -38,9 +40,14 @@ def read_option(tokens: Tokens, owner: Proto, scope: str) -> Option:
     tokens.expect("=")
     parts: list[str] = []
     depth = end = 0
-    while not parts or depth > 0 or parts[-1] == "-" or tokens.peek().kind == "string":
-        token = tokens.take()
-        depth += (token.text in ("{", "<")) - (token.text in ("}", ">"))
+    while not parts or depth > 0 or parts[-1] == "-":
+        token = tokens.peek()
+        if token.kind == "string":
+            # The library needs quadratic time for a run of backslashes, which octal escapes cannot form.
+            parts.append(f' "{tokens.data().decode("latin-1").translate(_OCTAL_ESCAPES)}"')
+            continue
+        tokens.take()
+        depth += (token.text in ("{", "<", "[")) - (token.text in ("}", ">", "]"))  # Java writes `(name) = [1, 2]`
         if depth + len(path) > MAX_MESSAGE_DEPTH:
             raise tokens.error(f"an option exceeds the limit of {MAX_MESSAGE_DEPTH} levels of nesting")
         if parts and token.start > end and parts[-1] != "-":

@@ -28,6 +28,7 @@ from blumfeld.schemas.protobuf.descriptors import (
     oneof_name,
 )
 from blumfeld.schemas.protobuf.options import print_options
+from blumfeld.schemas.protobuf.tokens import Tokens
 
 _LABEL_NAMES: Final = {number: name for name, number in LABELS.items()}
 _ESCAPES: Final = {code: f"\\{code:03o}" for code in (*range(32), 127)} | {10: "\\n", 34: '\\"', 92: "\\\\"}
@@ -235,5 +236,6 @@ def _quote(text: str) -> str:
 
 def _default(field: Proto) -> str:
     if field.type == Field.TYPE_BYTES:
-        return f'"{text_encoding.CEscape(text_encoding.CUnescape(field.default_value), False)}"'
+        data = Tokens(f'"{field.default_value}"').data()  # the library's CUnescape can take quadratic time
+        return f'"{text_encoding.CEscape(data, False)}"'
     return _quote(field.default_value) if field.type == Field.TYPE_STRING else str(field.default_value)
