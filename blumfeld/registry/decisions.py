@@ -60,7 +60,7 @@ def register(
         if number not in (None, next_number):
             raise RegistryError(Code.INVALID_SCHEMA, f"The next version of '{subject}' is {next_number}, not {number}.")
         _require_compatible(state, results, subject, content)
-        same = matches[-1] if matches else state.by_content.first((context, content))
+        same = matches[-1] if matches else _in_another_subject(state, candidate, content)
         if same is None:
             new = Version(subject, next_number, state.highest_ids.get(context, 0) + 1, content.guid(), content)
         else:
@@ -68,6 +68,15 @@ def register(
     if max(new.id, new.version) > MAX_INT:
         raise _not_permitted(f"IDs or versions have reached the limit of {MAX_INT}. Use another context.")
     return Decision(_registration_records(state, new, matches), new)
+
+
+def _in_another_subject(state: State, candidate: queries.Candidate, content: Content) -> Version | None:
+    context = context_of(candidate.subject)
+    found = state.by_content.first((context, content))
+    if found is None and not queries.is_normalized(state, candidate):
+        # Another registry may have stored the submitted text, which is not canonical.
+        return state.by_content.first((context, content._replace(text=candidate.content.text)))
+    return found
 
 
 def _imported_version(

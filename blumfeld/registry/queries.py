@@ -126,6 +126,11 @@ def look_up(state: State, results: Results, candidate: Candidate, *, deleted: bo
     return max(found, key=lambda match: (not match.deleted, match.version))
 
 
+def is_normalized(state: State, candidate: Candidate) -> bool:
+    """Return whether the request or the subject's config asks for normalization."""
+    return candidate.normalize or state.config(candidate.subject).get("normalize") is True
+
+
 def identify(state: State, results: Results, candidate: Candidate) -> tuple[Content, list[Version]]:
     """Return a candidate's canonical content, and the versions of its subject, soft-deleted or not, that equal it."""
     subject = candidate.subject
@@ -137,7 +142,7 @@ def identify(state: State, results: Results, candidate: Candidate) -> tuple[Cont
     if any(not found.deleted for found in matches):
         return content, matches
     source = resolve(state, subject, content)
-    normalize = candidate.normalize or state.config(subject).get("normalize") is True
+    normalize = is_normalized(state, candidate)
     text = results.get(Canonicalize(source, normalize=normalize))
     matches = [found for found in similar if found.content.text in (text, content.text)]
     if similar and all(found.deleted for found in matches):
