@@ -39,7 +39,7 @@ def test_jaas_file_sections_apply_to_their_listeners(tmp_path: Path) -> None:
     assert served(path, "INNER").step(b"\0bob\0other").principal.name == "bob"
 
 
-@pytest.mark.parametrize(("text", "says"), [(None, "No such file"), ("KafkaServer { x }", "`required` behind x")])
+@pytest.mark.parametrize(("text", "says"), [(None, "No such file"), ("KafkaServer { x }", "`required` after x")])
 def test_missing_or_invalid_jaas_file_is_named_in_the_error(tmp_path: Path, text: str | None, says: str) -> None:
     path = tmp_path / "jaas.conf"
     if text is not None:

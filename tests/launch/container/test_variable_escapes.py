@@ -71,5 +71,5 @@ def test_escapes_are_applied_except_in_passwords_and_paths(variable: str, value:
 
 
 def test_a_malformed_unicode_escape_names_the_variable() -> None:
-    with pytest.raises(ConfigError, match=r"KAFKA_BROKER_RACK.*four-digit Unicode escape"):
+    with pytest.raises(ConfigError, match=r"KAFKA_BROKER_RACK.*four hexadecimal digits"):
         with_escapes_applied({"KAFKA_BROKER_RACK": r"\\\u12"})
