@@ -72,7 +72,7 @@ async def brokers(visit: Visit) -> Response:
     columns: tuple[Column[Broker], ...] = (
         Column("broker", lambda broker: broker.id, link=lambda broker: url("brokers", broker.id)),
         Column("address", lambda broker: f"{broker.host}:{broker.port}" if broker.is_alive else None),
-        Column("rack", lambda broker: broker.rack),
+        Column("rack", lambda broker: broker.rack or None),
         Column("leaders", lambda broker: broker.leads, texts.count, hint="number of partitions that this broker leads"),
         Column(
             "replicas", lambda broker: broker.replicas, texts.count, hint="number of partition replicas on this broker"
