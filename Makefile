@@ -47,11 +47,11 @@ test-fast: venv  ## run the unit tests: about a minute, without Java or a browse
 test-full: venv  ## run the test suite with its long variants
 	$(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal --full $(ARGS)
 
-test-install:  ## test the built wheel with the lowest dependencies, as a regular user; needs Python 3.11
-	$(PYTHON) -m tests.smoke minimal
+test-install: venv  ## test the built wheel with the lowest dependencies, as a regular user; needs Python 3.11
+	$(BIN)/python -m tests.smoke minimal
 
 smoke: check-platforms  ## test the built wheel in several environments; needs micromamba and Wine (ARGS="latest conda")
-	$(PYTHON) -m tests.smoke $(ARGS)
+	$(BIN)/python -m tests.smoke $(ARGS)
 
 check-platforms: venv  ## run mypy for macOS and Windows
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin

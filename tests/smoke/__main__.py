@@ -94,10 +94,9 @@ def minimal(directory: Path, wheel: Path) -> None:
     run_tests(directory, "every_platform", python, **user)
 
 
-def latest(directory: Path, wheel: Path, interpreter: str = sys.executable) -> None:
+def latest(directory: Path, wheel: Path) -> None:
     """This Python with the newest dependencies."""
-    python = new_environment(directory, interpreter)
-    run(python, "--version")
+    python = new_environment(directory)
     pip("install", f"{wheel}[{','.join(EXTRAS)}]", "pytest", *TEST_TOOLS, python=python)
     run_tests(directory, "every_platform", python)
 
@@ -105,8 +104,12 @@ def latest(directory: Path, wheel: Path, interpreter: str = sys.executable) -> N
 def conda(directory: Path, wheel: Path) -> None:
     """The newest Python of conda-forge with the newest dependencies."""
     require("micromamba")
-    run("micromamba", "create", "-qy", "-p", directory / "conda", "-c", "conda-forge", "python")
-    latest(directory, wheel, str(directory / "conda/bin/python"))
+    run("micromamba", "create", "-qy", "-p", directory / "conda", "-c", "conda-forge", "python", "pip")
+    python = directory / "conda/bin/python"
+    run(python, "--version")
+    # An older pip may not run on this Python, so its own pip is used.
+    run(python, "-m", "pip", "--quiet", "install", f"{wheel}[{','.join(EXTRAS)}]", "pytest", *TEST_TOOLS)
+    run_tests(directory, "every_platform", python)
 
 
 def wine(directory: Path, wheel: Path) -> None:

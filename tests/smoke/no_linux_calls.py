@@ -1,4 +1,4 @@
-"""Imported at interpreter startup to remove the calls that are Linux-only or that some other platform lacks."""
+"""Imported at interpreter startup to remove the calls that macOS lacks or that are unsafe there."""
 
 import os
 import resource
@@ -7,8 +7,8 @@ import socket
 import sys
 
 REMOVED = {
-    os: "eventfd fdatasync fork memfd_create pidfd_open pipe2 posix_fadvise posix_fallocate preadv pwritev RWF_NOWAIT"
-    " sched_getaffinity sendfile splice",
+    os: "eventfd fdatasync fork memfd_create pidfd_open pipe2 posix_fadvise posix_fallocate RWF_NOWAIT"
+    " sched_getaffinity splice",
     resource: "prlimit RUSAGE_THREAD",
     select: "epoll",
     socket: "MSG_MORE SO_PEERCRED TCP_CORK TCP_INFO TCP_KEEPIDLE TCP_NOTSENT_LOWAT TCP_QUICKACK TCP_USER_TIMEOUT",
