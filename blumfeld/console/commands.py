@@ -17,7 +17,13 @@ def command(visit: Visit, *args: object) -> str:
     has a client properties file, the command names the file, so that no credentials appear on the page.
     """
     file = visit.console.command_config
-    options = ("--command-config", file) if file else ()
+    options: tuple[str, ...] = ("--command-config", file) if file else ()
+    serde = visit.console.schemas.serde
+    if serde is not None and (args[0] == "consume" or (args[0] == "produce" and "--json" in args)):
+        client = serde.client
+        options += ("--registry", client.url)
+        options += ("--registry-ca", os.path.abspath(client.ca_file)) if client.ca_file else ()
+        options += ("--registry-cert", os.path.abspath(client.cert_file)) if client.cert_file else ()
     return shlex.join(("blumfeld", *map(str, args), "-b", visit.servers, *options))
 
 

@@ -39,14 +39,25 @@ class Page:
         order: The position in the menu, from left to right.
         menu: "" for the main menu, or "topic", "group" or "access" for the tabs of those pages.
         needs_control: Whether to show the menu entry only if the cluster has control ports.
+        needs_registry: Whether to show the menu entry only if the console has a schema registry.
     """
 
-    def __init__(self, title: str, path: str, *, order: int = 0, menu: str = "", needs_control: bool = False) -> None:
+    def __init__(
+        self,
+        title: str,
+        path: str,
+        *,
+        order: int = 0,
+        menu: str = "",
+        needs_control: bool = False,
+        needs_registry: bool = False,
+    ) -> None:
         self.title = title
         self.path = path
         self.order = order
         self.menu = menu
         self.needs_control = needs_control
+        self.needs_registry = needs_registry
         self.routes: list[Route] = []
 
     def get(self, path: str) -> Callable[[Handler], Handler]:

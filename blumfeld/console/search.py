@@ -212,12 +212,21 @@ class DecodedContent(Content):
     def __init__(self, topic: str, record: Consumed | Record, decoder: Decoder) -> None:
         super().__init__(record)
         known = decode_internal(topic, record.key, record.value)
-        key, value = known or (decoder.decode("key", record.key), decoder.decode("value", record.value))
+        key, value = known or (
+            decoder.decode("key", record.key, record.headers),
+            decoder.decode("value", record.value, record.headers),
+        )
         self.decoded: dict[str, DecodeResult | None] = {"key": key, "value": value}
 
     def _value(self, part: str) -> Any:
         found = self.decoded[part]
         return None if found is None or found.problem else found.value
+
+    def raw(self, part: str) -> bytes | None:
+        value = self._value(part)
+        if value is None:
+            return super().raw(part)
+        return (value if isinstance(value, str) else to_json_text(value)).encode(errors="replace")
 
     def text(self, part: str) -> str:
         value = self._value(part)
@@ -366,9 +375,12 @@ async def run_search(visit: Visit, search: Search) -> Result:
             return topic, positions, await scan.next_page(positions, ROWS, SCAN_TIME_S)
 
     topic, start_positions, batch = await visit.cluster.retry(attempt)
+    while await decoder.load_missing():  # the scan has met records that it could not decode yet
+        topic, start_positions, batch = await visit.cluster.retry(attempt)
     rows = []
     for kept in batch.found:
-        rows.append(kept.row(decoder, search.view, fields=fields))
+        row = kept.row(decoder, search.view, fields=fields)
+        rows.append(kept.row(decoder, search.view, fields=fields) if await decoder.load_missing() else row)
         await yield_to_loop()  # decoding can be slow, so yield to other requests
     left = sum(_remaining(at, topic.extents.get(index), search.is_backward) for index, at in batch.positions.items())
     read, found = search.read + batch.passed, search.found + len(rows)

@@ -63,6 +63,7 @@ class Templates:
             (page.title, page.path.format_map(words))
             for page in self._pages
             if page.title and page.menu == name and (not page.needs_control or visit.controls)
+            if not page.needs_registry or visit.console.schemas.serde is not None
         ]
         current_path = quote(visit.request.scope["path"])
         matching = [link for _, link in links if f"{current_path}/".startswith(f"{link.partition('?')[0]}/")]

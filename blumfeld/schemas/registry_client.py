@@ -93,6 +93,8 @@ class RegistryClient:
         self._timeout_s = timeout_s
         self.url = ",".join(server.url for server in self._servers)
         """The URL without credentials."""
+        self.ca_file = ca_file
+        self.cert_file = cert_file
         self.has_credentials = bool(cert_file) or any(server.authorization for server in self._servers)
         uses_tls = [server.url.startswith("https:") for server in self._servers]
         if (ca_file or cert_file) and not all(uses_tls):

@@ -43,8 +43,6 @@ class LoadedSchema(NamedTuple):
         """Decode the bytes that follow the schema ID. Raises ValueError."""
         try:
             message, payload = self.codec.read_message_type(body)
-            if self.schema.schema_type == "PROTOBUF" and not message:
-                raise ValueError("the message indexes match no message type")
             return Decoded(self.codec.decode(payload, message, as_json=as_json), self.schema, message)
         except ValueError as error:
             raise ValueError(f"The data does not match {self.title}: {error}") from None

@@ -80,7 +80,10 @@ async def message(visit: Visit) -> Response:
     if view not in VIEWS:
         raise ValueError(f"Unknown view: expected one of {', '.join(filter(None, VIEWS))}.")
     record = await fetch_record(visit, name, partition, offset)
-    row = TruncatedRecord(record, size_of(record)).row(await visit.console.schemas.decoder(name), view, MAX_VALUE_CHARS)
+    whole, decoder = TruncatedRecord(record, size_of(record)), await visit.console.schemas.decoder(name)
+    row = whole.row(decoder, view, MAX_VALUE_CHARS)
+    if await decoder.load_missing():
+        row = whole.row(decoder, view, MAX_VALUE_CHARS)
     consume = command(visit, "consume", name, "-p", partition, "--offset", offset, "-n", 1, "--json")
     commands = consume, f"{consume} | {command(visit, 'produce', name, '--json')}"
     return visit.render("message.html", topic=name, row=row, view=view, views=VIEWS, commands=commands)
@@ -128,7 +131,8 @@ def _as_file(name: str, media_type: str) -> dict[str, str]:
 
 async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int], kind: Format) -> AsyncIterator[bytes]:
     """Yield the download file in chunks, and stop if the browser disconnects."""
-    matcher = build_matcher(search.filter, await visit.console.schemas.decoder(search.topic), search.topic)
+    decoder = await visit.console.schemas.decoder(search.topic)
+    matcher = build_matcher(search.filter, decoder, search.topic)
     buffered, size = [kind.head], 0
     async with Scan(
         visit.cluster, topic, keep_whole, *matcher, only=search.only, fetch_slots=visit.console.scan_slots
@@ -137,6 +141,8 @@ async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int]
             offset = max(low[partition], extent.start)
             while offset < extent.end and not await visit.request.is_disconnected():
                 batch = await scan.next_page({partition: offset}, DOWNLOAD_BATCH_RECORDS, 0)
+                if await decoder.load_missing():
+                    continue  # filter the same records again, now that they can be decoded
                 offset = batch.positions[partition]
                 for record in batch.found:
                     for part in kind.line(record):

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from starlette.responses import Response
 
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.producing import IdempotentProducer, Message
-from blumfeld.console import texts
+from blumfeld.console import schema_fields, texts
 from blumfeld.console.commands import command
 from blumfeld.console.page import Page
 from blumfeld.console.search import fetch_record
 from blumfeld.console.templating import url
 from blumfeld.console.visit import WRITE_RETRY_S, Visit
+from blumfeld.env.threads import run_in_daemon_thread
+from blumfeld.schemas.wire_format import HEADER_NAMES
 
 page = Page("", "/topics/{topic}/messages/new")
 
@@ -45,8 +48,16 @@ async def new(visit: Visit) -> Response:
         values["value"], values["value_as"] = _to_field(record.value)
         values["headers"] = _lines(record.headers) or ""
         values["same_headers"] = "" if visit.form else "1"
+    serde, warning = visit.console.schemas.serde, ""
+    if serde is not None and not visit.form:
+        try:
+            values |= await run_in_daemon_thread(partial(schema_fields.initial_values, serde, name, record), "registry")
+        except ValueError as error:
+            warning = f"Failed to load the topic's schemas. {error}"
     values |= dict(visit.form)
     forms = {form: title for form, title in ENCODINGS.items() if form != "same" or record is not None}
+    if serde is not None:
+        forms["schema"] = "JSON, by schema"
     topics = sorted(topic.name for topic in visit.overview.topics.values() if not topic.is_internal)
     return visit.render(
         "new_message.html",
@@ -54,6 +65,7 @@ async def new(visit: Visit) -> Response:
         record=record,
         values=values,
         forms=forms,
+        warning=warning,
         has_odd_headers=record is not None and _lines(record.headers) is None,
         topics=topics[:MAX_SUGGESTED_TOPICS],
         command_line=command(visit, "produce", name, "two coffees", "-k", "table 4"),
@@ -70,13 +82,13 @@ async def send(visit: Visit) -> Response:
     partition = form.number("partition", default=-1) if form["partition"].strip() else None
     if partition is not None and partition >= count:
         raise ValueError(f"Partition {partition} does not exist: {name} has partitions 0 to {count - 1}.")
-    key = _from_field("key", form["key"], form["key_as"], None if record is None else record.key)
-    if form["key_as"] == "text" and not form["key"]:
-        key = None
-    value = _from_field("value", form["value"], form["value_as"], None if record is None else record.value)
     headers = _headers(form["headers"])
     if record is not None and form["same_headers"]:
         headers = (*record.headers, *headers)
+    key = None
+    if form["key"] or form["key_as"] not in ("text", "schema"):
+        key, headers = await _encode(visit, name, "key", record, headers)
+    value, headers = await _encode(visit, name, "value", record, headers)
     if record is not None and partition is None and (name, key) == (record.topic, record.key):
         partition = record.partition  # the original's producer may have used another partitioner
     producer = IdempotentProducer(visit.cluster, delivery_timeout_s=WRITE_RETRY_S)
@@ -88,6 +100,21 @@ async def send(visit: Visit) -> Response:
     return visit.redirect(
         url("topics", name, "messages", *position), f"Produced to partition {position[0]} at offset {position[1]:,}."
     )
+
+
+async def _encode(
+    visit: Visit, topic: str, part: str, record: Consumed | None, headers: tuple[tuple[str, bytes | None], ...]
+) -> tuple[bytes | None, tuple[tuple[str, bytes | None], ...]]:
+    """Convert the form's key or value to bytes. Return them with the headers, whose schema header may have changed."""
+    text, encoding, serde = visit.form[part], visit.form[f"{part}_as"], visit.console.schemas.serde
+    if encoding != "schema":
+        return _from_field(part, text, encoding, None if record is None else getattr(record, part)), headers
+    if serde is None:
+        raise ValueError(f"{part}: the console is not connected to a schema registry")
+    data, added = await run_in_daemon_thread(
+        partial(schema_fields.encode, serde, topic, part, text, record), "registry"
+    )
+    return data, (*(header for header in headers if header[0] != HEADER_NAMES[part]), *added)
 
 
 async def _source_record(visit: Visit) -> Consumed | None:

@@ -22,12 +22,12 @@ from blumfeld.schemas.serde import guess_schema_type
 
 T = TypeVar("T")
 
-page = Page("Schemas", "/schemas", order=22)
+page = Page("Schemas", "/schemas", order=22, needs_registry=True)
 
 MAX_LISTED_VERSIONS: Final = 200
 """The number of most recent versions that a subject's page offers."""
 _NO_REGISTRY: Final = Failure(
-    HTTPStatus.NOT_FOUND,
+    HTTPStatus.OK,
     "No schema registry",
     "The console is not connected to a schema registry.",
     "Start it with `blumfeld console --registry URL`, or run `blumfeld up --console --registry`.",

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
@@ -55,9 +56,10 @@ class ProtobufCodec(Codec):
         return write_indexes(self._indexes[name])
 
     def read_message_type(self, body: bytes) -> tuple[str, bytes]:
-        """Return an empty name if the indexes match no message type of this file."""
-        indexes, payload = read_indexes(body)
-        return self._names.get(tuple(indexes), ""), payload
+        with suppress(ValueError, KeyError):
+            indexes, payload = read_indexes(body)
+            return self._names[tuple(indexes)], payload
+        return "", body  # KafkaJS's registry client writes no indexes
 
     def encode(self, value: Any, message: str = "") -> bytes:
         descriptor = self.message_type(message)

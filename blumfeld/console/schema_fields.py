@@ -1,0 +1,70 @@
+"""Keys and values of the produce form that are edited as JSON and encoded with a registry's schema.
+
+The functions block on the registry, so pages call them in a thread.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from typing import NamedTuple
+
+from blumfeld.client.consumer.consumer import Consumed
+from blumfeld.console.contents import MAX_JSON_BYTES
+from blumfeld.schemas.serde import Encoder, Serde
+from blumfeld.schemas.wire_format import HEADER_NAMES, PARTS, Headers, read_frame
+
+
+class _Original(NamedTuple):
+    data: bytes
+    text: str
+    encoder: Encoder
+
+
+def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | None:
+    """Decode the key or value of the record that the form copies. Return None if no schema applies."""
+    data = None if record is None else getattr(record, part)
+    if record is None or data is None or len(data) > MAX_JSON_BYTES:
+        return None
+    frame = read_frame(data, part, record.headers)
+    with suppress(ValueError):  # the form then offers the bytes
+        if frame is not None and (loaded := serde.load(frame.schema_id)):
+            decoded = loaded.decode(frame.body, as_json=True)
+            text = json.dumps(decoded.value, indent=2, ensure_ascii=False)
+            if not text.replace("\n", "").isprintable():  # pages show such characters as escapes
+                text = json.dumps(decoded.value, indent=2)
+            return _Original(data, text, Encoder(loaded, decoded.message))
+    return None
+
+
+def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[str, str]:
+    """Return the form values of the parts that have a schema. Raises ValueError."""
+    values = {}
+    for part in PARTS:
+        if original := _original(serde, record, part):
+            values |= {part: original.text, f"{part}_as": "schema"}
+        elif record is None and serde.latest(topic, part):
+            values[f"{part}_as"] = "schema"
+    return values
+
+
+def encode(serde: Serde, topic: str, part: str, text: str, record: Consumed | None) -> tuple[bytes, Headers]:
+    """Encode a key or value, and return it with its schema header, if it needs one. Raises ValueError.
+
+    An unchanged copy keeps its bytes. An edited copy keeps its schema if the text fits it. Otherwise the schema is the
+    latest version of the topic's subject.
+    """
+    original = _original(serde, record, part)
+    if record is not None and original is not None and text == original.text:
+        return original.data, [header for header in record.headers if header[0] == HEADER_NAMES[part]]
+    error = ValueError(f"the registry has no subject {topic}-{part}")
+    for find_encoder in (lambda: original and original.encoder, lambda: serde.latest(topic, part)):
+        try:
+            if encoder := find_encoder():
+                if encoder.schema.id:
+                    return encoder.encode(encoder.parse(text)), []
+                data, header = encoder.encode_with_header(encoder.parse(text), part)
+                return data, [header]
+        except ValueError as mismatch:
+            error = mismatch
+    raise ValueError(f"{part}: {error}")
