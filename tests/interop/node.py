@@ -20,18 +20,24 @@ FETCH_TIMEOUT_S = 120
 
 def require_kafkajs() -> Path:
     """Return the node_modules directory, or skip the test if KafkaJS cannot be installed."""
+    return require_packages(PROGRAMS, MODULES)
+
+
+def require_packages(programs: Path, cache: Path) -> Path:
+    """Install the packages of `programs` into `cache` and return its node_modules directory, or skip the test."""
     for program in ("node", "npm"):
         if shutil.which(program) is None:
             pytest.skip(f"needs Node: no `{program}` on the path")
-    wanted, there = (PROGRAMS / "package.json").read_text(), MODULES / "package.json"
-    if not (MODULES / "node_modules" / "kafkajs").exists() or there.read_text() != wanted:
-        MODULES.mkdir(parents=True, exist_ok=True)
+    wanted, there = (programs / "package.json").read_text(), cache / "package.json"
+    if not (cache / "node_modules" / ".package-lock.json").exists() or there.read_text() != wanted:
+        cache.mkdir(parents=True, exist_ok=True)
         there.write_text(wanted)
-        fetch = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(MODULES)]
+        fetch = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(cache)]
         done = subprocess.run(fetch, capture_output=True, text=True, timeout=FETCH_TIMEOUT_S, check=False)
         if done.returncode:
-            pytest.skip(f"needs KafkaJS, which npm could not fetch: {done.stderr.strip()[-300:]}")
-    return MODULES / "node_modules"
+            (cache / "node_modules" / ".package-lock.json").unlink(missing_ok=True)
+            pytest.skip(f"needs packages that npm could not fetch: {done.stderr.strip()[-300:]}")
+    return cache / "node_modules"
 
 
 def run_node(program: str, words: Any) -> Any:

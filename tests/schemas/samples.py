@@ -30,7 +30,7 @@ def _avro(name: str, *fields: dict[str, Any]) -> str:
     return json.dumps({"type": "record", "name": name, "namespace": "shop", "fields": fields})
 
 
-def _json(name: str, **properties: Any) -> str:
+def _json(name: str, /, **properties: Any) -> str:
     closed = {"type": "object", "additionalProperties": False}
     return json.dumps({"$id": f"https://shop.example/{name}", **closed, "properties": properties})
 

@@ -11,6 +11,7 @@ import math
 from collections.abc import Mapping
 from datetime import date, time
 from decimal import Decimal
+from functools import cache
 from io import BytesIO
 from typing import Any, Final, cast
 from uuid import UUID
@@ -25,6 +26,8 @@ from blumfeld.schemas.codecs.codec import Codec
 from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.parsing import parse
 
+MAX_VALUES_PER_BYTE: Final = 10_000
+"""The limit on a record type's nested fields per encoded byte. Fields such as nulls take no bytes."""
 _UNKNOWN: Final = -1
 
 
@@ -41,6 +44,7 @@ class AvroCodec(Codec):
             definition = cast("AvroSchema", parse("AVRO", text, references)).definition if references else None
             self._schema = fastavro.parse_schema(definition or json.loads(text), named)
             _min_encoded_bytes(self._schema, sizes)
+            _check_expansion(named, sizes)
         except (SchemaParseException, UnknownType, ValueError, TypeError, LookupError, AttributeError) as error:
             raise InvalidSchemaError(f"Invalid Avro schema: {error or type(error).__name__}") from None
         except RecursionError:
@@ -82,6 +86,20 @@ def _to_json(value: Any) -> Any:
         case float() if not math.isfinite(value):
             return json.dumps(value)
     return value
+
+
+def _check_expansion(named: Mapping[str, Any], sizes: Mapping[str, int | None]) -> None:
+    """Raise ValueError if nested records would expand a few bytes into a huge value."""
+
+    @cache
+    def count_values(name: str) -> int:
+        types = [field["type"] for field in named.get(name, {}).get("fields", ())]
+        names = [kind.get("name") if isinstance(kind, dict) else kind for kind in types]
+        return 1 + sum(count_values(name) if isinstance(name, str) else 1 for name in names)
+
+    for name in named:
+        if count_values(name) > MAX_VALUES_PER_BYTE * (1 + (sizes.get(name) or 0)):
+            raise ValueError(f"{name} has too many zero-length fields and cannot be decoded safely")
 
 
 def _min_encoded_bytes(schema: Any, sizes: dict[str, int | None]) -> int:

@@ -1,0 +1,82 @@
+"""Tests of `blumfeld produce` and `blumfeld consume` with a schema registry."""
+
+from __future__ import annotations
+
+import json
+import socket
+from pathlib import Path
+
+import pytest
+
+from blumfeld.schemas.registry_client import RegistryClient
+from blumfeld.testing import Kafka
+from tests.cli.shell import Shell, blumfeld
+from tests.schemas.registry_fixture import registry_fixture  # noqa: F401
+from tests.schemas.samples import ORDERS, SAMPLES
+
+FIRST, SECOND = (json.dumps(order, ensure_ascii=False) for order in ORDERS)
+
+
+@pytest.mark.parametrize("name", ["AVRO", *(pytest.param(n, marks=pytest.mark.full) for n in ("PROTOBUF", "JSON"))])
+def test_round_trip(shell: Shell, kafka: Kafka, registry: RegistryClient, name: str):
+    topic, copy, option = kafka.topic(), kafka.topic(), f"--registry={registry.url}"
+    ids = SAMPLES[name].register(registry, topic)
+    registry.register(f"{topic}-key", '"string"')
+    shell("produce", topic, option, "--value-schema", f"{topic}-value:1", "-k", "12", FIRST)
+    shell("produce", topic, option, "--schema-header", "-k", "table 4", SECOND)
+    first, second = kafka.consume(topic)
+    assert (first.value[:5], first.key[5:]) == (b"\0" + ids[0].to_bytes(4), b"\x0412")
+    assert second.key == b"\x0etable 4"
+
+    assert shell("consume", topic, "--from-start", option) == f"12\t{FIRST}\ntable 4\t{SECOND}\n"
+    assert shell("consume", topic, "--from-start", option, "--where", ".amount > 290").count("\n") == 1
+    lines = shell("consume", topic, "--from-start", option, "--json")
+    fields = json.loads(lines.splitlines()[0])
+    assert (fields["key"], fields["value"], fields["value_schema_id"]) == ("12", ORDERS[0], ids[0])
+
+    fields["value"]["amount"] = 8
+    shell("produce", copy, option, "--json", stdin=lines + json.dumps(fields))
+    assert [record.value for record in kafka.consume(copy)][:2] == [first.value, second.value]
+    assert shell("consume", copy, "--offset", "2", option) == f"12\t{FIRST.replace('7', '8')}\n"
+
+
+def test_the_variable_affects_only_topics_with_a_subject(kafka: Kafka, registry: RegistryClient, tmp_path: Path):
+    def run(*arguments: str, stdin: str | None = None):
+        return blumfeld(*arguments, stdin=stdin, bootstrap=kafka.bootstrap_servers, SCHEMA_REGISTRY_URL=registry.url)
+
+    topic, file = kafka.topic(), tmp_path / "order.proto"
+    file.write_text('syntax = "proto3"; message A {} message B { int32 amount = 1; }')
+    assert run("produce", topic, "plain").returncode == 0
+    assert "has no subject" in run("produce", topic, "--registry", registry.url, "plain").stderr
+    options = ("--value-schema", str(file), "--value-message", "B", "--on-error", "skip")
+    done = run("produce", topic, *options, '{"amount": "x"}', '{"amount": 5}', "{")
+    assert (done.returncode, done.stderr.count("was not sent")) == (1, 2)
+    kafka.produce(topic, b"\0\x7f\0\0\0x")
+    done = run("consume", topic, "--from-start")
+    assert (done.returncode, done.stdout) == (0, 'plain\n{"amount": 5}\n\0\x7f\0\0\0x\n')
+    assert "at offset 2 is not decoded. The registry has no schema" in done.stderr
+
+
+@pytest.mark.full
+def test_copying_undecoded_records_does_not_encode_them_again(shell: Shell, kafka: Kafka, registry: RegistryClient):
+    topic, option = kafka.topic(), f"--registry={registry.url}"
+    SAMPLES["JSON"].register(registry, topic)
+    shell("produce", topic, option, "--json", stdin=json.dumps({"value": ORDERS[1]}))
+    undecoded = shell("consume", topic, "--from-start", option, "--no-registry", "--json")
+    shell("produce", topic, option, "--json", stdin=undecoded)
+    first, second = kafka.consume(topic)
+    assert first.value == second.value
+    decoded = shell("consume", topic, "--from-start", option, "--json")
+    assert "use --registry" in blumfeld("produce", topic, "--json", stdin=decoded, bootstrap=shell.servers).stderr
+
+
+def test_an_unreachable_registry_is_an_error(shell: Shell, kafka: Kafka):
+    topic = kafka.topic()
+    kafka.produce(topic, b"\0\0\0\0\1x")
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        option = f"--registry=http://ada:s3cret@127.0.0.1:{reserved.getsockname()[1]}"
+        for error in (shell.fails("produce", topic, "x", option), shell.fails("consume", topic, "--offset=0", option)):
+            assert "Cannot reach the schema registry" in error
+            assert "s3cret" not in error
+        assert "needs a password" in shell.fails("console", option)

@@ -1,0 +1,128 @@
+"""Tests of the console with a schema registry: decoding, searching, producing and the schema pages."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from blumfeld.console.schemas import Schemas
+from blumfeld.schemas.registry_client import RegistryClient
+from blumfeld.schemas.serde import Serde
+from blumfeld.testing import Kafka
+from tests.console.surfer import Surfer, site_of
+from tests.console.test_browser import LOOK, WINDOWS
+from tests.console.test_messages import url, values
+from tests.schemas.registry_fixture import registry_fixture  # noqa: F401
+from tests.schemas.samples import ORDERS, SAMPLES
+
+if TYPE_CHECKING:
+    from playwright.async_api import Page
+
+    from tests.console.browser import Browser
+
+FIRST, SECOND = (json.dumps(order, ensure_ascii=False) for order in ORDERS)
+
+
+def console(kafka: Kafka, registry: RegistryClient, **options: bool) -> Surfer:
+    return Surfer(kafka.bootstrap_servers, schemas=Schemas(registry=registry), **options)
+
+
+@pytest.mark.parametrize("name", ["AVRO", *(pytest.param(n, marks=pytest.mark.full) for n in ("PROTOBUF", "JSON"))])
+async def test_records_are_decoded_searched_and_produced(kafka: Kafka, registry: RegistryClient, name: str) -> None:
+    topic, serde = kafka.topic(), Serde(registry)
+    old, new = map(serde.encoder, SAMPLES[name].register(registry, topic))
+    kafka.produce(topic, old.encode(ORDERS[0]))
+    data, header = new.encode_with_header(ORDERS[1])
+    kafka.produce(topic, data, headers=[header])
+    messages = f"/topics/{topic}/messages"
+    # Each console starts without cached schemas.
+    async with console(kafka, registry) as surfer:
+        assert values(await surfer.get(url(topic, q=".amount > 290"))) == [SECOND]
+    async with console(kafka, registry) as surfer:
+        assert (await surfer.get(f"{messages}/download?format=jsonl&all=1&q=.amount=7")).html.count("\n") == 1
+        assert old.title in (await surfer.get(f"{messages}/0/0")).main
+        assert values(await surfer.get(url(topic))) == [SECOND, FIRST]
+
+        form = await surfer.get(f"{messages}/new")
+        assert "amount" in (await surfer.send(form, "Produce", value='{"amount": "x"}')).soup.select_one(".bad").text
+        await surfer.send(form, "Produce", value=SECOND)
+        copy = await surfer.get(f"{messages}/new?partition=0&offset=1")
+        await surfer.send(copy, "Produce")
+        await surfer.send(copy, "Produce", value=SECOND.replace("300", "301"))
+    sent, same, edited = kafka.consume(topic)[2:]
+    assert (sent.value, same.value, list(same.headers)) == (new.encode(ORDERS[1]), data, [header])
+    assert serde.decode(edited.value, "value", edited.headers).value["amount"] == 301
+
+
+async def test_an_unreachable_registry_does_not_hide_records(kafka: Kafka, refusing_address: str) -> None:
+    topic = kafka.topic()
+    kafka.produce(topic, b'\0\0\0\0\7{"a": 1}', b"\0\0\0\0\7\2", "plain")
+    async with console(kafka, RegistryClient(f"http://ada:s3cret@{refusing_address}")) as surfer:
+        pages = [await surfer.get(path) for path in (url(topic), "/schemas", f"/topics/{topic}/messages/new")]
+    assert values(pages[0]) == ["plain", "00 00 00 00 07 02", '{"a": 1}']
+    assert [page.status for page in pages] == [200, 502, 200]
+    assert all("Cannot reach the schema registry" in page.main and "s3cret" not in page.html for page in pages)
+
+
+async def test_a_read_only_console_checks_but_does_not_register(kafka: Kafka, registry: RegistryClient) -> None:
+    subject = f"{kafka.topic()}/a b"
+    async with console(kafka, registry, is_read_only=True) as surfer:
+        form = await surfer.get("/schemas/new")
+        assert not form.soup.select("[formaction]")
+        assert "Compatible" in (await surfer.send(form, "Check", subject=subject, schema='"int"')).main
+        fields = {"token": form.soup.select_one("[name=token]")["value"], "subject": subject, "schema": '"int"'}
+        assert "read-only" in (await surfer.post("/schemas/new", fields)).main
+        assert (await surfer.get("/schemas/subject?name=missing")).status == 404
+    assert subject not in registry.subjects()
+
+
+async def test_local_protobuf_schemas_import_files_of_their_directory(tmp_path: Path) -> None:
+    sample = SAMPLES["PROTOBUF"]
+    (tmp_path / "shop").mkdir()
+    (tmp_path / sample.reference_name).write_text(sample.reference)
+    (tmp_path / "orders-value.proto").write_text(sample.versions[0])
+    decoder = await Schemas(str(tmp_path)).decoder("orders")
+    assert decoder.decode("value", b"\x12\x05\x0a\x03Ada").value == [("customer", [("name", "Ada")])]
+
+
+@pytest.mark.asyncio(loop_scope="session")
+async def test_schema_pages_in_a_browser(browser: Browser, kafka: Kafka, registry: RegistryClient) -> None:
+    async def check_layout(page: Page) -> None:
+        for colours, width in WINDOWS:
+            await page.emulate_media(color_scheme=colours)
+            await page.set_viewport_size({"width": width, "height": 900})
+            await browser.keep_picture(page)
+            assert await page.evaluate(LOOK) == {"titles": 1, "beyond": 0, "unnamed": []}, (page.url, width)
+
+    topic, sample = kafka.topic(), SAMPLES["AVRO"]
+    subject = f"{topic}-value"
+    sample.register(registry, topic, count=1)
+    async with site_of(kafka.bootstrap_servers, schemas=Schemas(registry=registry)) as site:
+        page = await browser.open(f"{site}/topics")
+        await page.get_by_role("link", name="Schemas", exact=True).click()
+        await page.goto(f"{page.url}?q={topic}")
+        await check_layout(page)
+        await page.get_by_role("link", name=subject).click()
+        await page.get_by_role("link", name="New version").click()
+
+        await page.fill("[name=schema]", sample.versions[1].replace(', "default": ""', ""))
+        await page.get_by_role("button", name="Check compatibility").click()
+        assert "note" in await page.get_by_role("alert").inner_text()
+        await check_layout(page)
+        await page.fill("[name=schema]", sample.versions[1])
+        await page.get_by_role("button", name="Check compatibility").click()
+        await page.get_by_text("Compatible (BACKWARD).", exact=True).wait_for()
+        assert registry.versions(subject) == [1]
+
+        await page.get_by_role("button", name="Register").click()
+        await page.get_by_text("Registered the schema").wait_for()
+        assert registry.versions(subject) == [1, 2]
+        await check_layout(page)
+        assert '"note"' in "".join(await page.locator(".diff ins").all_inner_texts())
+        await page.get_by_role("link", name="Version 1", exact=True).click()
+        await page.get_by_role("button", name="Compare").click()
+        await page.locator(".diff del", has_text='"note"').wait_for()
+        await browser.close()
