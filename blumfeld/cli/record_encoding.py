@@ -45,6 +45,7 @@ class RecordEncoder:
     ) -> None:
         self._serde = Serde(registry)
         self._uses_header = uses_header
+        self._selected_parts = {part for part in PARTS if schemas[part] is not None}
         self.encoders: dict[str, Encoder] = {}
         for part in PARTS:
             if encoder := self._select(topic, part, schemas[part], messages[part] or ""):
@@ -59,7 +60,10 @@ class RecordEncoder:
             except RegistryError as error:
                 raise ValueError(f"{error}\nUse --no-registry to send records without encoding them.") from None
         if os.path.isfile(schema):
-            text = read_text_file(schema)
+            try:
+                text = read_text_file(schema)
+            except OSError as error:
+                raise ValueError(f"Cannot read the schema file {schema}: {error.strerror}") from None
             return self._serde.register(f"{topic}-{part}", text, guess_schema_type(text, schema), message=message)
         if schema.isascii() and schema.isdecimal():
             return self._serde.encoder(int(schema), message=message)
@@ -107,6 +111,8 @@ class RecordEncoder:
                 return message
             is_json_text = isinstance(value, str) and not encoder.accepts(value)
             return self._with_value(message, part, encoder, encoder.parse(value) if is_json_text else value)
+        if part in self._selected_parts:
+            return self._with_value(message, part, self.encoders[part], value)
         loaded = self._serde.load(schema_id) if isinstance(schema_id, int | str) else None
         if loaded is None:
             raise ValueError(f"the registry has no schema {schema_id}")

@@ -39,7 +39,7 @@ def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | N
 
 def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[str, str]:
     """Return the form values of the parts that have a schema. Raises ValueError."""
-    values = {}
+    values: dict[str, str] = {}
     for part in PARTS:
         if original := _original(serde, record, part):
             values |= {part: original.text, f"{part}_as": "schema"}
@@ -58,9 +58,9 @@ def encode(serde: Serde, topic: str, part: str, text: str, record: Consumed | No
     if record is not None and original is not None and text == original.text:
         return original.data, [header for header in record.headers if header[0] == HEADER_NAMES[part]]
     error = ValueError(f"the registry has no subject {topic}-{part}")
-    for find_encoder in (lambda: original and original.encoder, lambda: serde.latest(topic, part)):
+    for preferred in [None] if original is None else [original.encoder, None]:
         try:
-            if encoder := find_encoder():
+            if encoder := preferred or serde.latest(topic, part):
                 if encoder.schema.id:
                     return encoder.encode(encoder.parse(text)), []
                 data, header = encoder.encode_with_header(encoder.parse(text), part)

@@ -29,7 +29,7 @@ from blumfeld.schemas.errors import MissingDependencyError as MissingDependency
 from blumfeld.schemas.limits import MAX_REFERENCES, MAX_SCHEMA_CHARS
 from blumfeld.schemas.registry_client import RegistryError
 from blumfeld.schemas.serde import MAX_CACHED_SCHEMAS, LoadedSchema, Serde
-from blumfeld.schemas.wire_format import Frame, Headers, read_frame
+from blumfeld.schemas.wire_format import Frame, Headers, read_frame, read_indexes
 
 if TYPE_CHECKING:
     from blumfeld.schemas.registry_client import RegistryClient
@@ -270,6 +270,9 @@ def protobuf(text: str, message: str, imports: Path | None = None) -> Reader:
 def _reader_of(codec: Codec, default_message: str = "") -> Reader:
     def read(data: bytes, has_prefix: bool) -> Any:
         message, payload = codec.read_message_type(data) if has_prefix else ("", data)
+        if has_prefix and codec.schema_type == "PROTOBUF" and not message:
+            with suppress(ValueError):  # a local file may lack other messages of the registered file
+                return codec.decode(read_indexes(data)[1], default_message, as_json=True)
         # Local Avro schemas show bytes as UTF-8 text or hex, which `to_json_value` derives from the Python values.
         return codec.decode(payload, message or default_message, as_json=codec.schema_type != "AVRO")
 

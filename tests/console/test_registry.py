@@ -85,7 +85,8 @@ async def test_local_protobuf_schemas_import_files_of_their_directory(tmp_path: 
     (tmp_path / sample.reference_name).write_text(sample.reference)
     (tmp_path / "orders-value.proto").write_text(sample.versions[0])
     decoder = await Schemas(str(tmp_path)).decoder("orders")
-    assert decoder.decode("value", b"\x12\x05\x0a\x03Ada").value == [("customer", [("name", "Ada")])]
+    for prefix in (b"", b"\0\0\0\0\7\0", b"\0\0\0\0\7\2\x10"):  # the last index matches no message
+        assert decoder.decode("value", prefix + b"\x12\x05\x0a\x03Ada").value == [("customer", [("name", "Ada")])]
 
 
 @pytest.mark.asyncio(loop_scope="session")

@@ -12,6 +12,7 @@ from tests.registry.process import RegistryProcess
 
 
 @pytest.fixture(scope="module", name="registry")
-def registry_fixture(kafka_broker: Cluster) -> Iterator[RegistryClient]:
-    with RegistryProcess(kafka_broker.bootstrap_servers) as process:
+def registry_fixture() -> Iterator[RegistryClient]:
+    """A registry on its own broker, so that its subjects do not reach the tests of the session's broker."""
+    with Cluster() as cluster, RegistryProcess(cluster.bootstrap_servers) as process:
         yield RegistryClient(process.url, timeout_s=60)

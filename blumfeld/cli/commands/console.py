@@ -11,8 +11,8 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.broker_options import Integer
-from blumfeld.cli.server_files import read_password, read_ready_files
 from blumfeld.cli.registry_options import registry_options
+from blumfeld.cli.server_files import read_password, read_ready_files
 from blumfeld.cli.session import (
     UNKNOWN_TOPIC_TIMEOUT_S,
     bootstrap_option,

@@ -40,6 +40,7 @@ def test_round_trip(shell: Shell, kafka: Kafka, registry: RegistryClient, name: 
     assert shell("consume", copy, "--offset", "2", option) == f"12\t{FIRST.replace('7', '8')}\n"
 
 
+@pytest.mark.full
 def test_the_variable_affects_only_topics_with_a_subject(kafka: Kafka, registry: RegistryClient, tmp_path: Path):
     def run(*arguments: str, stdin: str | None = None):
         return blumfeld(*arguments, stdin=stdin, bootstrap=kafka.bootstrap_servers, SCHEMA_REGISTRY_URL=registry.url)
@@ -67,6 +68,9 @@ def test_copying_undecoded_records_does_not_encode_them_again(shell: Shell, kafk
     first, second = kafka.consume(topic)
     assert first.value == second.value
     decoded = shell("consume", topic, "--from-start", option, "--json")
+    other = registry.register(f"{topic}-other", "{}", "JSON")
+    shell("produce", topic, option, "--json", "--value-schema", str(other), stdin=decoded)
+    assert kafka.consume(topic)[-1].value == b"\0" + other.to_bytes(4) + first.value[5:]
     assert "use --registry" in blumfeld("produce", topic, "--json", stdin=decoded, bootstrap=shell.servers).stderr
 
 
