@@ -3,7 +3,8 @@
 This covers `listeners` when only `advertised.listeners` is set, the `--port` option, and several brokers that are
 started from one configuration.
 
-Invariant: a broker listens on the port that was requested and on every unprivileged port that it advertises.
+Invariant: if `listeners` is derived, the broker listens on the requested port and on every unprivileged port that it
+advertises.
 """
 
 from __future__ import annotations

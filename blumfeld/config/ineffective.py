@@ -1,7 +1,7 @@
 """Warnings about settings that the user gave and that have no effect.
 
-A missing feature gets a line of its own. Tuning of Java threads, buffers and timers shares one line. Settings that
-would restrict access stop the start instead: see `restrictions.py`. Pure.
+Each missing feature gets its own warning. The tuning settings for Java threads, buffers and timers share one. Settings
+that would restrict access stop the start instead: see `restrictions.py`. This module does no I/O.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Translate Java regular expressions in broker properties into Python's syntax.
 
-For patterns that an operator writes, not for those that clients send: matching can backtrack. Pure.
+Matching can backtrack, so use this only for patterns that an operator writes, never for patterns that clients send.
 
 Invariant: syntax that cannot be translated is an error, and never matches something else.
 """

@@ -1,8 +1,8 @@
 """The syntax of config provider placeholders: `${provider:key}` and `${provider:path:key}` (KIP-421).
 
-`launch/providers.py` resolves them. This module decides which unresolved ones are errors. Pure.
+`launch/providers.py` resolves them. This module decides which unresolved ones are errors, and does no I/O.
 
-Invariant: the text of a placeholder is never accepted as a password.
+Invariant: a placeholder that is a whole password, or that names a usual provider, is never accepted as literal text.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ From lowest to highest precedence, the sources are: defaults, the profile, the c
 properties file, the environment, the command line and dynamic configs.
 
 Invariants:
-- Every value in a `Config` has been parsed and validated.
-- An unknown property is kept and produces a warning, never an error.
+- Every option that is given as text has been parsed and validated. A value that is given as a list is used unchanged.
+- An unknown property is kept and produces a warning. Only later checks, such as `unsupported.py`, can reject it.
 - A `Config` is immutable; `with_dynamic` returns a new one.
 """
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 PARTITIONS_PER_REQUEST: Final = 1000
-"""A controller rejects a request that would write more than 10,000 records."""
+"""The maximum number of partitions per request. A controller rejects a request that writes over 10,000 records."""
 _RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 _SENDERS: Final = "leader.replication.throttled.replicas"
 _RECEIVERS: Final = "follower.replication.throttled.replicas"

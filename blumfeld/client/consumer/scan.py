@@ -318,7 +318,7 @@ class Scan(Generic[T]):
         for cursor in cursors:
             step = cursor.step = cursor.step or self._next_step(cursor)
             steps[cursor.partition] = cursor, step
-            # Only a read_committed fetch lists aborted transactions, and only the other kind passes an open one.
+            # Only a read_committed fetch lists aborted transactions, but it cannot read past the last stable offset.
             is_stable = step.next_offset < cursor.last_stable
             requests.setdefault((cursor.extent.leader, is_stable), {})[cursor.partition] = step.next_offset
         async with self._fetch_slots:
