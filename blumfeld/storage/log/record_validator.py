@@ -119,6 +119,8 @@ def validate_records(
     must_renumber = from_client and not is_sequential
     if codec == batch.codec and not must_renumber:
         return ValidatedRecords(ErrorCode.NONE, max_timestamp)
+    if codec == batch.codec != Codec.NONE:  # Kafka accepts wrong offset deltas in all other cases.
+        return ValidatedRecords(ErrorCode.INVALID_RECORD, message="the records' offset deltas do not count up from 0")
     if budget is not None:
         budget.spend(0, len(data) * _COMPRESSION_COST)
     if must_renumber:

@@ -58,12 +58,16 @@ def test_records_that_do_not_match_their_codec_are_rejected(bench: LogHarness) -
 
 
 @CODECS
-def test_wrong_offset_deltas_are_corrected(bench: LogHarness, codec: Codec) -> None:
+def test_wrong_offset_deltas_are_rejected_or_corrected(bench: LogHarness, codec: Codec) -> None:
     records = [Record(offset, NOW, b"k", b"%d" % offset, (Header("h", None),)) for offset in (900, -3, 900)]
     bench.append()
-    bench.append(build_batch(records, codec=codec, last_offset=2))
+    data = build_batch(records, codec=codec, last_offset=2)
+    if codec is not Codec.NONE:
+        assert bench.try_append(data).error is ErrorCode.INVALID_RECORD
+        bench.configure(compression_type="uncompressed")
+    bench.append(data)
     stored = RecordBatch(bench.read(1).records)
-    assert (stored.codec, stored.is_valid_crc()) == (codec, True)
+    assert (stored.codec, stored.is_valid_crc()) == (Codec.NONE, True)
     assert list(read_records(stored)) == [each._replace(offset=n) for n, each in enumerate(records, 1)]
 
 
