@@ -351,6 +351,9 @@ class FaultyDisk(TreeDisk[FaultyNode]):
             self._faults = faults
             self._power_until = None if power is None else max(power, self.calls)
 
+    calm = faults_suspended
+    """The earlier name, which is public through the simulation's `Host.disk`."""
+
     def kill(self) -> None:
         """Simulate a process crash: drop all handles and locks, but keep all written data."""
         self.handles.clear()

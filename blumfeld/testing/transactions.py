@@ -29,14 +29,14 @@ class OpenTransaction:
     def __init__(
         self,
         producer: TransactionalProducer,
-        now_ms: Callable[[], int],
+        clock: Callable[[], int],
         run: Callable[[Coroutine[Any, Any, Any]], Any],
         note: Callable[[str], Awaitable[None]],
         ended: Callable[[str], Awaitable[None]],
     ) -> None:
         self.transactional_id = producer.transactional_id
         self._producer = producer
-        self._now_ms = now_ms
+        self._now_ms = clock
         self._run = run
         self._track_creation = note
         self._wait_for_end = ended

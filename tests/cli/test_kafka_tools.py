@@ -109,7 +109,7 @@ def test_entrypoint_runs_up_options_blumfeld_commands_and_other_programs(tools: 
     assert "Usage: blumfeld up" in tools("./opt/bitnami/scripts/kafka/entrypoint.sh ./etc/kafka/docker/run --help")
     missing = tools.call(f"{start} kafka-mirror-maker")
     assert missing.returncode == 1
-    assert missing.stderr.startswith("kafka-mirror-maker: No such file or directory; ")
+    assert missing.stderr.startswith("Cannot run kafka-mirror-maker: No such file or directory. ")
 
 
 @pytest.mark.java

@@ -185,7 +185,7 @@ def test_acls_command_adds_lists_and_removes_acls(guarded: SecuredBroker, shell:
     assert shell.json("acls", "list", "--group", "dd", "--resource-pattern-type", "match") == rows[:2]
     assert shell.json("acls", "remove", "dora", "--operation", "read") == rows[1:2]
     assert shell.json("acls", "remove", "dora") == [rows[0], rows[2]]
-    assert "there" in shell.fails("acls", "add", "dora", "--group", "d", "--operation", "fly")
+    assert "describe_configs" in shell.fails("acls", "add", "dora", "--group", "d", "--operation", "fly")
     assert "is not a valid operation on a group" in shell.fails(
         "acls", "add", "dora", "--group", "d", "--operation", "write"
     )
