@@ -18,12 +18,18 @@ import struct
 from typing import Final, NamedTuple
 
 LOG_ENDS_TAG: Final = 10_000
-"""The tag of the report field. It is far above Apache Kafka's tags, which count up from 0."""
+"""The number of the tagged field in BrokerHeartbeat that holds the broker's log end offsets.
+
+It is far above Apache Kafka's tags, which count up from 0.
+"""
 UNUSABLE: Final = -2
-"""`LogEnd.last_epoch` of a replica that lost records. Its `end_offset` is where the log ended before the loss."""
+"""The value of `LogEnd.last_epoch` that marks a replica that has lost records.
+
+The `end_offset` of such a replica is its log end offset before the loss.
+"""
 
 MAX_ENTRIES: Final = 100_000
-"""The maximum number of entries in one report, which limits its size to 3.6 MB."""
+"""The maximum number of partitions whose log end is reported in one heartbeat, which is 3.6 MB of data."""
 
 _ENTRY: Final = struct.Struct(">16siiiq")
 
@@ -46,12 +52,12 @@ class LogEnd(NamedTuple):
 
 
 def encode_log_end(key: PartitionKey, end: LogEnd) -> bytes:
-    """Encode one entry. A report is a concatenation of entries."""
+    """Encode the log end of one partition. A heartbeat carries a concatenation of these entries."""
     return _ENTRY.pack(*key, *end)
 
 
 def decode_log_ends(report: bytes) -> dict[PartitionKey, LogEnd] | None:
-    """Decode a report. Return None if it is malformed or too large."""
+    """Decode the log ends that a heartbeat carries. Return None if the data is malformed or too large."""
     if len(report) % _ENTRY.size or len(report) > MAX_ENTRIES * _ENTRY.size:
         return None
     return {

@@ -11,89 +11,107 @@ from typing import Final
 # Time slices, in seconds
 
 DEFAULT_SLICE_S: Final = 0.001
-"""The time that sliced work runs before it yields to the event loop."""
+"""The default time that a long task runs before it yields to the event loop."""
 METADATA_SLICE_S: Final = 0.003
-"""The slice for applying metadata. It is longer because clients of partitions that change leader wait for it."""
+"""The time spent applying metadata before yielding to the event loop.
+
+It is longer than the default, because clients wait for partition leader changes to be applied.
+"""
 COORDINATOR_LOAD_SLICE_S: Final = 0.003
-"""The slice for replaying a coordinator's log."""
+"""The time spent replaying a coordinator's log before yielding to the event loop."""
 SCAN_SLICE_S: Final = 0.004
-"""The slice for searching records in the client."""
+"""The time that the client spends searching records before yielding to the event loop."""
 
 # Client requests
 
 REQUEST_PARTITIONS: Final = 100
-"""Partitions of a large Fetch, OffsetCommit or OffsetFetch request handled in one step."""
+"""The number of partitions of a Fetch, OffsetCommit or OffsetFetch request to handle without yielding."""
 FETCH_PARTITIONS: Final = 20
-"""Partitions read in one step of a fetch. A partition with many records to return takes 30 µs."""
+"""The number of partitions that a fetch reads without yielding to the event loop.
+
+Reading a partition that has many records to return takes 30 µs.
+"""
 FETCH_DISK_READS: Final = 4
-"""Reads of one fetch that wait for the disk at the same time. Other requests need the same threads."""
+"""The maximum number of concurrent disk reads of one fetch. Other requests need the same threads."""
 FETCH_SESSION_CLEANUP_PARTITIONS: Final = 1_000
-"""Partitions of closed fetch sessions released by each later fetch."""
+"""The number of cached partitions of closed fetch sessions that each later Fetch request frees."""
 HEARTBEAT_CONNECTIONS: Final = 16
-"""Heartbeat connections read in one poll."""
+"""The number of heartbeat connections to read before the event loop polls its other sockets."""
 PRODUCE_PARTITIONS: Final = 10
-"""Partitions appended between two clock checks. A partition that has no files yet takes 0.2 ms."""
+"""The number of partitions that a produce appends to before it checks whether to yield to the event loop.
+
+Appending to a partition that has no files yet takes 0.2 ms.
+"""
 
 # Replication, storage and the controller
 
 FOLLOWER_NEW_PARTITIONS: Final = 500
-"""New partitions that a follower adds to its fetch session in one request."""
+"""The maximum number of partitions that a follower adds to its fetch session in one request."""
 ALTER_PARTITION_CHANGES: Final = 200
-"""ISR changes in one AlterPartition request."""
+"""The maximum number of ISR changes in one AlterPartition request."""
 RETENTION_SEGMENTS: Final = 5
-"""Segments of one log deleted in one step. Renaming a segment's files takes 0.2 ms."""
+"""The maximum number of segments that retention deletes from one log at a time.
+
+Renaming the files of one segment takes 0.2 ms.
+"""
 CHECKPOINT_LOGS: Final = 500
-"""Logs whose offsets are collected for a checkpoint in one step."""
+"""The number of logs whose offsets are collected for a checkpoint file without yielding."""
 CREATE_TOPICS_PARTITIONS: Final = 100
-"""Partitions in one CreateTopics request to the controller, which handles a request without yielding."""
+"""The number of partitions above which a broker splits a CreateTopics request to the controller.
+
+The controller handles each request without yielding to the event loop.
+"""
 EXPIRED_TOKENS: Final = 1_000
-"""Expired delegation tokens removed in one controller event."""
+"""The maximum number of expired delegation tokens that the controller removes at a time."""
 
 # Coordinators
 
 COORDINATOR_LOAD_RECORDS: Final = 64
-"""Records replayed between two clock checks."""
+"""The number of records that a loading coordinator replays before it checks whether to yield."""
 COORDINATOR_TIMEOUTS: Final = 500
-"""Expired timeouts handled in one step."""
+"""The maximum number of expired timeouts that a coordinator handles without yielding."""
 DEADLINE_HEAP_ENTRIES: Final = 1_000
-"""Stale heap entries requeued in one search for the next deadline."""
+"""The maximum number of outdated heap entries that are requeued while searching for the next deadline."""
 EXPIRY_TOMBSTONES: Final = 1_000
-"""Tombstones written in one step of offset expiry or transactional ID expiry."""
+"""The maximum number of tombstones written at a time when offsets or transactional IDs expire."""
 EXPIRY_CHECKS: Final = 10_000
-"""Entries examined in one step of offset expiry or transactional ID expiry."""
+"""The maximum number of offsets or transactional IDs that are checked for expiry at a time."""
 REGEX_CHARACTERS: Final = 4_000
-"""Topic name characters matched in one step, over all patterns of a group."""
+"""The number of topic name characters to match against a group's regular expressions without yielding."""
 INLINE_ASSIGNMENT_MEMBERS: Final = 100
-"""The most members for which a target assignment is computed within the heartbeat request."""
+"""The maximum group size for which the target assignment is computed during the heartbeat request."""
 INLINE_ASSIGNMENT_PARTITIONS: Final = 1_000
-"""The most partitions for which a target assignment is computed within the heartbeat request."""
+"""The maximum partition count for which the target assignment is computed during the heartbeat request."""
 ASSIGNMENT_MEMBERS: Final = 500
-"""Members read in one step of a larger assignment."""
+"""The number of group members to read without yielding when a large target assignment is computed."""
 ASSIGNMENT_RECORDS: Final = 100
-"""Records written in one step of a larger assignment."""
+"""The number of records to write at a time when a large target assignment is stored."""
 END_OFFSET_PARTITIONS: Final = 200
-"""Partitions whose start or end offset is looked up in one step or one ListOffsets request."""
+"""The number of partitions whose log start or end offset is looked up at a time.
+
+This is also the maximum number of partitions in each ListOffsets request of the lookup.
+"""
 
 # Share groups
 
 SHARE_STATE_LOOKUPS: Final = 200
-"""Share partitions whose coordinator is looked up in one step."""
+"""The number of share partitions whose coordinator is looked up without yielding to the event loop."""
 SHARE_STATE_CALLS: Final = 20
-"""Calls to the local share coordinator in one step."""
+"""The number of calls to the local share coordinator that are made without yielding to the event loop."""
 SHARE_SNAPSHOTS: Final = 1_000
-"""Snapshots of idle share partitions written in one step."""
+"""The maximum number of state snapshots that are written at a time for idle share partitions."""
 SHARE_INITIALIZE_PARTITIONS: Final = 500
-"""Results of share partition initialization processed in one step."""
+"""The number of share partition initialization results to process without yielding to the event loop."""
 SHARE_DESCRIBE_PARTITIONS: Final = 200
-"""Partitions added to a DescribeShareGroupOffsets response in one step."""
+"""The number of partitions to add to a DescribeShareGroupOffsets response without yielding."""
 
 # Metrics and the console
 
 METRICS_GROUPS: Final = 20
-"""Groups described in one request for the group metrics."""
+"""The maximum number of groups that are described in one request when group metrics are collected."""
 METRICS_LINES: Final = 50
-"""Lines of metrics text formatted between two clock checks."""
+"""The number of metric lines to format before checking whether to yield to the event loop."""
 CONSOLE_TOPICS: Final = 200
-"""Topics added to the console's overview in one step."""
+"""The number of topics to add to the web console's overview without yielding to the event loop."""
 SCAN_RECORDS: Final = 32
-"""Records searched between two clock checks."""
+"""The number of records to search before checking whether to yield to the event loop."""

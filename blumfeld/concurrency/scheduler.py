@@ -24,11 +24,14 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 BURST_S: Final = 0.001
-"""The time that the event loop works before it polls its sockets again."""
+"""The longest time that the event loop handles requests before it polls its sockets again."""
 SAMPLE_INTERVAL_S: Final = 0.01
 LATENESS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000)
 FREQUENT_LAG_COUNT: Final = 10
-"""The number of delays of 2 ms or more that indicates real load rather than a few lazy imports."""
+"""The number of lag samples of at least 2 ms after which the event loop is considered overloaded.
+
+A few such delays are normal, because modules are imported on first use.
+"""
 
 
 RECORDS: Final = 0
@@ -41,11 +44,11 @@ class Worker(Protocol):
 
     @property
     def queue_class(self) -> int:
-        """The queue for the worker's next turn: `RECORDS`, `OTHERS` or `LONG`."""
+        """The scheduler queue in which this worker waits to run: `RECORDS`, `OTHERS` or `LONG`."""
         ...
 
     def take_turn(self) -> None:
-        """Do pending work for at most about `BURST_S`."""
+        """Do the worker's pending work, such as handling requests, for at most about `BURST_S`."""
         ...
 
 
@@ -78,7 +81,7 @@ class Scheduler:
         return self._is_extra
 
     def record_turn(self, since: float, until: float) -> None:
-        """Record the duration of a worker's turn."""
+        """Record that a worker used the event loop from the time `since` to the time `until`."""
         if self._is_extra:
             self._is_extra = False
             self._extra_s += until - since
@@ -88,7 +91,7 @@ class Scheduler:
             self.stalls.watch(since)
 
     def enqueue(self, worker: Worker) -> None:
-        """Queue a worker for a later call to its `take_turn`."""
+        """Queue a worker, so that the scheduler calls its `take_turn` method later."""
         self._queues[worker.queue_class].append(worker)
         self._schedule()
 
@@ -105,7 +108,10 @@ class Scheduler:
             asyncio.get_running_loop().call_soon(self._call_next)
 
     def _call_next(self) -> None:
-        """Run workers from each queue for one burst, and schedule the rest for after the next socket poll."""
+        """Run the queued workers for `BURST_S` in total, shared equally among the queues.
+
+        The remaining workers run after the event loop has polled its sockets.
+        """
         self._begin(self._monotonic())
         waiting = [queue for queue in self._queues if queue]
         try:
@@ -116,8 +122,9 @@ class Scheduler:
             self._schedule()
 
     def _call(self, queue: deque[Worker], time_s: float) -> None:
-        """Run at least one worker from a queue, and more until `time_s` is used. Requeued workers wait for the next
-        burst.
+        """Run the workers of one queue until `time_s` has elapsed. At least one worker runs.
+
+        A worker that queues itself again does not run a second time in this call.
         """
         deadline = self._monotonic() + time_s
         for _ in range(len(queue)):
@@ -141,7 +148,7 @@ class LoopLagHistogram:
         """The sample count per bucket: below 1 ms, below 2 ms and so on, ending with one second or more."""
 
     def watch(self, now: float) -> None:
-        """Schedule a lag sample after work that started at `now`, unless one is already scheduled."""
+        """Schedule a measurement of the event loop's lag, unless one is already scheduled."""
         if not self._is_watching:
             self._is_watching = True
             self._due = now + SAMPLE_INTERVAL_S

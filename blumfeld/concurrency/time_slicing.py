@@ -41,7 +41,7 @@ class TimeSlice:
 
     @property
     def is_over(self) -> bool:
-        """Whether the current slice is used up."""
+        """Whether the time slice has elapsed, so that the coroutine should yield to the event loop."""
         return self._monotonic() >= self._deadline
 
     def restart(self) -> None:
@@ -83,9 +83,10 @@ class TimeSlicer:
             self._run_slice()
 
     def result_of(self, work: Generator[None, None, T]) -> T | asyncio.Future[T]:
-        """Run a generator for one slice immediately. Return its result, or a future if it needs more slices.
+        """Start running a generator immediately, for at most one time slice.
 
-        Cancelling the future stops the generator.
+        Return the generator's result if it finishes in that time, and otherwise a future of the result. Cancelling the
+        future stops the generator.
         """
         deadline = self._monotonic() + self._slice_s
         try:
@@ -129,7 +130,7 @@ class TimeSlicer:
 
 
 def _run_into_future(work: Generator[None, None, T], future: asyncio.Future[T]) -> Iterator[None]:
-    """Run the remaining steps of a generator and set its result or exception on `future`."""
+    """Run a generator to its end, and set its result or exception on `future`."""
     while not future.done():
         try:
             next(work)

@@ -65,12 +65,12 @@ def _parse(data: bytearray) -> HttpRequest:
 
 
 class HttpServer:
-    """The connections of one port. Subclasses implement `accept`, `handle` and `send_error`."""
+    """The base class of an HTTP server on one port. Subclasses implement `accept`, `handle` and `send_error`."""
 
     max_connections: ClassVar[int | None] = None
     """The number of open connections above which new ones are closed at once."""
     write_timeout_s: ClassVar[float] = 10.0
-    """The time that a client may take to read one part of a response."""
+    """The time that a client may take to read each chunk of a response before its connection is aborted."""
     cancel_on_disconnect: ClassVar[bool] = True
     """Whether a handler is cancelled when its client disconnects."""
 

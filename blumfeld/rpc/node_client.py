@@ -191,7 +191,11 @@ class NodeClient:
             task.exception()  # mark the exception as retrieved; all callers may have been cancelled
 
     async def _open(self) -> ClientConnection:
-        """Open a connection, or repeat the last authentication error during its backoff."""
+        """Open a connection.
+
+        During the backoff after a failed TLS handshake or authentication, raise the same error again without
+        connecting.
+        """
         now = self._env.clock.monotonic
         if self._authentication_error is not None and now() < self._retry_at:
             raise type(self._authentication_error)(str(self._authentication_error))

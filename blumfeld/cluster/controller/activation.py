@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 def activation_records(
     image: MetadataImage, *, in_transaction: bool, first: Iterable[Record] = (), min_in_sync: int = 1
 ) -> list[Record]:
-    """Return the records to append on activation. The list is usually empty.
+    """Return the metadata records to append when a controller becomes active. The list is usually empty.
 
     Args:
         first: Additional bootstrap records for a new cluster. If they set metadata.version, no default feature levels
@@ -67,5 +67,5 @@ def activation_records(
 
 
 def feature_records(levels: Mapping[str, int]) -> list[FeatureLevelRecord]:
-    """Return the records that finalize the given feature levels."""
+    """Return the metadata records that finalize the given feature levels."""
     return [FeatureLevelRecord(name=name, feature_level=level) for name, level in levels.items()]

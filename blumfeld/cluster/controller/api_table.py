@@ -1,6 +1,6 @@
 """Lists the APIs that a controller listener serves, with their versions and handlers, in API key order.
 
-A decider is the function that handles a request on the active controller. Its module is imported on first use.
+The function that handles a request on the active controller is called a decider. Its module is imported on first use.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ class HandlerKind(Enum):
 
 
 class ControllerApi(NamedTuple):
-    """An API served by the controller listener. `decider` is "module:function", relative to the `api` package."""
+    """An API that the controller listener serves.
+
+    `decider` names the handler function as "module:function", relative to the `api` package.
+    """
 
     key: ApiKey
     first_version: int

@@ -20,7 +20,10 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 MAX_RECORDS_PER_OPERATION: Final = 10_000
-"""Kafka's limit on the records written for one client request. It also limits the partitions in one CreateTopics."""
+"""Apache Kafka's limit on the number of metadata records that one client request may write.
+
+It also limits the number of partitions in one CreateTopics request.
+"""
 
 _Response = TypeVar("_Response")
 
@@ -37,7 +40,7 @@ class ApiError(NamedTuple):
 
     @classmethod
     def of(cls, code: ErrorCode) -> ApiError:
-        """Return an error with the code's default message, as Kafka's exceptions have."""
+        """Return an `ApiError` that has the default message of the error code."""
         return cls(code, code.text)
 
 
@@ -55,7 +58,7 @@ class Decision(NamedTuple, Generic[_Response]):
     response: _Response
     atomic: bool = True
     upgrades_quorum: bool = False
-    """Whether to also upgrade kraft.version. If there are no records, the upgrade is only validated."""
+    """Whether to also upgrade kraft.version. Without metadata records, the upgrade is only validated."""
 
 
 class ControllerState(NamedTuple):

@@ -1,4 +1,4 @@
-"""Chooses default replication factors, which follow the number of brokers up to three.
+"""Chooses the default replication factor of a topic: the number of brokers, but at most three.
 
 The final number of brokers is often unknown when a topic is created. A topic that should get more replicas later
 carries two hidden topic configs, which are removed when they have been applied:
@@ -29,13 +29,13 @@ TARGET_FACTOR: Final = "blumfeld.target.replication.factor"
 TARGET_MIN_ISR: Final = "blumfeld.target.min.insync.replicas"
 TARGETS: Final = frozenset({TARGET_FACTOR, TARGET_MIN_ISR})
 CLUSTER_DEFAULT: Final = "default"
-"""A value of `TARGET_MIN_ISR`: the topic ends up without a `min.insync.replicas` of its own."""
+"""The `TARGET_MIN_ISR` value which means that the topic will use the cluster's `min.insync.replicas`."""
 MIN_ISR: Final = "min.insync.replicas"
 _DEFAULT_FACTOR: Final = "default.replication.factor"
 
 
 def is_defaulted(config: Config, name: str) -> bool:
-    """Return whether a property has a value that the user did not choose."""
+    """Return whether a config property has a default value, rather than one that the user set."""
     return not config.is_given(name) or is_implicit_origin(config.origin(name))
 
 
@@ -48,7 +48,10 @@ class ReplicationDefaults(NamedTuple):
     """The controller settings that determine default replication factors."""
 
     follows_brokers: bool = False
-    """Whether `default.replication.factor` comes from a profile or a plan, and is therefore only a minimum."""
+    """Whether the default replication factor grows with the number of brokers.
+
+    This is the case if the user did not set `default.replication.factor` explicitly. Its value is then only a minimum.
+    """
     is_broker: bool = False
     min_isr_is_defaulted: bool = True
 
@@ -65,9 +68,11 @@ class ReplicationDefaults(NamedTuple):
         return factor_for(cluster, configured) if self.follows_brokers else configured
 
     def targets(self, factor: int, voters: int) -> dict[str, str]:
-        """Return the hidden configs of a topic that was created without a replication factor and got `factor`.
+        """Return the hidden topic config that makes the controller add replicas to a new topic later.
 
-        If this controller is also a broker, the other voters are probably brokers that have not registered yet.
+        The topic was created without a replication factor and got `factor` replicas. If this controller is also a
+        broker, the other voters are probably brokers that have not registered yet, so more replicas will become
+        possible.
         """
         expected = min(FULL_FACTOR, voters) if self.follows_brokers and self.is_broker else 0
         return {TARGET_FACTOR: str(expected)} if factor < expected else {}

@@ -31,11 +31,17 @@ EXAMPLES: Final = 5
 """The maximum number of partitions listed in one log line."""
 SUMMARY_INTERVAL_S: Final = 1.0
 OFFLINE_DELAY_S: Final = 2.0
-"""How long offline partitions must stay unchanged before they are reported. Most get a leader sooner."""
+"""The time for which the set of offline partitions must stay unchanged before it is logged.
+
+Most offline partitions get a leader within this time.
+"""
 
 
 class _Summary:
-    """Counts events of one kind. `write` is called with the count and the examples, at most once per interval."""
+    """Counts cluster events of one kind, so that they are logged as one line per interval.
+
+    `write` is called with the number of events and a few examples.
+    """
 
     def __init__(self, write: Callable[[str, str], None], noun: str = "partition") -> None:
         self._write = write
@@ -104,7 +110,7 @@ class EventLog:
         return logging.INFO if len(self._image.cluster.brokers) > 1 else logging.DEBUG
 
     def record(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Log the events in a delta. `image` is the metadata after it."""
+        """Log the cluster events in a metadata delta. `image` is the metadata after the delta."""
         self._image = image
         affects_offline = delta.cluster is not None
         if delta.cluster is not None:
@@ -127,7 +133,7 @@ class EventLog:
             self._report_offline_later()
 
     def close(self) -> None:
-        """Write the pending summaries and cancel all timers."""
+        """Log the events that have been counted but not logged yet, and cancel all timers."""
         for summary in self._summaries:
             summary.flush()
         if self._offline_timer is not None:
@@ -204,12 +210,15 @@ class EventLog:
 
 
 def _is_reset(partition: PartitionRegistration) -> bool:
-    """Return whether the partition is in the state that an election outside the ISR and ELR leaves it in."""
+    """Return whether the partition's leader was just elected from outside both the ISR and the ELR.
+
+    Such an election sets the leader recovery state to RECOVERING and clears the ELR and the last known ELR.
+    """
     return partition.leader_recovery_state == RECOVERING and not partition.elr and not partition.last_known_elr
 
 
 def _absent(cluster: ClusterImage, partition: PartitionRegistration) -> tuple[int, ...]:
-    """Return the replicas on inactive brokers that may come back with their logs."""
+    """Return the replicas whose broker is not active and whose log directory has not failed."""
     brokers = (cluster.brokers.get(replica) for replica in sorted(partition.replicas))
     return tuple(
         broker.id

@@ -1,7 +1,7 @@
-"""Adds replicas to topics whose replication factor was defaulted, as brokers join.
+"""Adds replicas to topics that were created with the default replication factor, as more brokers join.
 
-`default_replication.py` describes the targets that such topics carry. An expansion is an ordinary reassignment that
-only adds replicas. A partition that is offline, or is being reassigned, is expanded afterwards.
+`default_replication.py` describes the target replication factor that such topics carry. An expansion is an ordinary
+reassignment that only adds replicas. A partition that is offline, or is being reassigned, is expanded afterwards.
 """
 
 from __future__ import annotations
@@ -42,14 +42,21 @@ class Expansion:
         self._checked: Sequence[object] = ()
 
     def is_due(self, image: MetadataImage) -> bool:
-        """Return whether brokers, or topics that have targets, changed since `expand` last ran."""
+        """Return whether `expand` needs to run again.
+
+        That is the case if the brokers, or the topics that have a target replication factor, have changed since its
+        last run.
+        """
         if len(image.cluster.brokers) <= 1 or not self._with_targets(image.configs):
             return False
         inputs = self._inputs(image)
         return len(inputs) != len(self._checked) or any(a is not b for a, b in zip(inputs, self._checked, strict=True))
 
     def expand(self, state: ControllerState) -> Decision[bool]:
-        """Start the reassignments that are possible now, and remove the targets that have been reached."""
+        """Start reassignments that add replicas to the topics that are below their target replication factor.
+
+        The target is removed from the topics that have reached it.
+        """
         self._checked = self._inputs(state.image)
         records: list[Record] = []
         for name in self._with_targets(state.image.configs):
@@ -136,9 +143,10 @@ def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int,
 def after_reassignment(
     state: ControllerState, name: str, index: int, replicas: Sequence[int] | None
 ) -> dict[str, Record]:
-    """Return the record that ends a topic's automatic expansion, keyed by topic name.
+    """Return the metadata record that stops adding replicas to a topic automatically, keyed by topic name.
 
-    Expansion ends when a user changes the replication factor, or changes or cancels an ongoing reassignment.
+    The result is empty unless the user's reassignment changes the replication factor, or changes or cancels an ongoing
+    reassignment.
     """
     topic = state.image.topics.get(name)
     if topic is None or TARGET_FACTOR not in state.image.configs.of_topic(name):

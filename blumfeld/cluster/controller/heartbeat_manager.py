@@ -28,18 +28,21 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
 
 UNREACHABLE_TIMEOUT_S: Final = 0.1
-"""The time that an unreachable broker has to send a heartbeat before it is fenced."""
+"""The time within which a broker that refuses connections must send a heartbeat to avoid being fenced."""
 
 
 EXPIRED_DEADLINE: Final = float("-inf")
-"""A session deadline that stays in the past even when deadlines are extended."""
+"""The deadline of an expired broker session. It stays in the past even if all deadlines are extended."""
 
 REMEMBERED_INCARNATIONS: Final = 16
 """The number of incarnation IDs kept for each broker ID."""
 
 
 class BrokerSession:
-    """The heartbeat state of one broker. `metadata_offset` is the last offset it applied; unknown offsets are -1."""
+    """The heartbeat session of one broker.
+
+    `metadata_offset` is the last metadata offset that the broker has applied. Offsets that are not known are -1.
+    """
 
     __slots__ = (
         "broker_epoch",
@@ -58,7 +61,10 @@ class BrokerSession:
         self.broker_epoch = broker_epoch
         self.deadline = deadline
         self.new_until: float | None = deadline
-        """The end of the session's first timeout period, or None once a heartbeat has arrived after that time."""
+        """The time until which this session counts as new: one session timeout after it began.
+
+        It is None once a heartbeat has arrived after that time.
+        """
         self.metadata_offset = -1
         self.controlled_shutdown_offset = -1
         self.stop_requested_at: float | None = None
@@ -66,9 +72,9 @@ class BrokerSession:
         self.connected = False
         self.unreachable = False
         self.report: bytes | None = b""
-        """The log end report in the last heartbeat."""
+        """The encoded log end offsets that the broker reported in its last heartbeat."""
         self.log_ends: Mapping[PartitionKey, LogEnd] | None = {}
-        """The decoded report; None if the broker sends no reports."""
+        """The log end offsets that the broker reported, by partition, or None if it does not report them."""
 
     @property
     def is_shutting_down(self) -> bool:
@@ -89,7 +95,7 @@ class BrokerSessions:
         self._sessions: dict[int, BrokerSession] = {}
         self._incarnations: dict[int, list[bytes]] = {}
         self.revision = 0
-        """A counter that increases whenever an election may have become possible without a registration change."""
+        """A counter that increases when a heartbeat or session change may make a leader election possible."""
 
     def start(self, cluster: ClusterImage, now: float) -> None:
         """Start a session for every unfenced broker except the local one. Called when the controller becomes active."""
@@ -124,7 +130,7 @@ class BrokerSessions:
         return session
 
     def record_report(self, session: BrokerSession, report: bytes | None) -> None:
-        """Store the log end report of a heartbeat; None if the heartbeat had none."""
+        """Store the log end offsets that a broker reported in a heartbeat. Pass None if it reported none."""
         if report == session.report:
             return
         before, after = session.log_ends, None if report is None else decode_log_ends(report)
@@ -133,18 +139,18 @@ class BrokerSessions:
             self.revision += 1
 
     def log_ends(self, broker_id: int, broker_epoch: int) -> Mapping[PartitionKey, LogEnd] | None:
-        """Return the log ends that a broker has reported so far, or None if it sends no reports."""
+        """Return the log end offsets that a broker has reported, or None if the broker does not report them."""
         session = self._sessions.get(broker_id)
         return session.log_ends if session is not None and session.broker_epoch == broker_epoch else {}
 
     def record_serving(self, broker_id: int, incarnation_id: bytes) -> None:
-        """Remember that a process serves clients under this broker id."""
+        """Record that the process with this incarnation ID is serving clients under the broker ID."""
         incarnations = self._incarnations.setdefault(broker_id, [])
         if incarnation_id not in incarnations[-1:]:
             incarnations[:] = [*incarnations[1 - REMEMBERED_INCARNATIONS :], incarnation_id]
 
     def is_superseded(self, broker_id: int, incarnation_id: bytes) -> bool:
-        """Return whether this process has served under the broker id, and another process has done so since."""
+        """Return whether a newer process has replaced this incarnation of the broker and has served clients."""
         return incarnation_id in self._incarnations.get(broker_id, ())[:-1]
 
     def is_new(self, broker_id: int) -> bool:
@@ -155,7 +161,8 @@ class BrokerSessions:
     def is_alive(self, broker_id: int, now: float) -> bool:
         """Return whether the broker's heartbeats are arriving.
 
-        Brokers that fail together are fenced one after the other, so a session that is half over does not count.
+        A broker that has been silent for half of the session timeout does not count as alive. Brokers that fail
+        together are fenced one after the other, so it may already be dead.
         """
         session = self._sessions.get(broker_id)
         return (
@@ -194,7 +201,10 @@ class BrokerSessions:
         )
 
     def mark_unreachable(self, broker_id: int, now: float) -> bool:
-        """Shorten the session of a broker that refuses connections to 100 ms. Return False if it has no session."""
+        """Shorten a broker's session to at most 100 ms, because the broker refuses connections.
+
+        Return False if the broker has no session.
+        """
         session = self._sessions.get(broker_id)
         if session is None:
             return False

@@ -23,13 +23,14 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 PARTNER_TIMEOUT_S: Final = 0.5
-"""How long the second to last broker waits for the last one to request its shutdown too."""
+"""The time that the second-to-last broker waits for the last broker to request a controlled shutdown too."""
 
 
 def last_partner(state: ControllerState, broker: BrokerRegistration) -> BrokerRegistration | None:
-    """Return the other active broker if `broker` is one of the last two.
+    """Return the other active broker if `broker` is one of the last two active brokers.
 
-    Return None for an Apache Kafka broker, which would repeat its request only after a whole heartbeat interval.
+    Return None for an Apache Kafka broker, which would repeat its shutdown request only after a whole heartbeat
+    interval.
     """
     if not broker.active or state.sessions.log_ends(broker.id, broker.epoch) is None:
         return None
@@ -44,12 +45,15 @@ def is_stopping(state: ControllerState, broker: BrokerRegistration) -> bool:
 
 
 def should_wait_for_partner(state: ControllerState, session: BrokerSession) -> bool:
-    """Return whether the shutdown request of this session is too recent to be granted alone."""
+    """Return whether a stopping broker should still wait for the last other broker to request a shutdown."""
     return session.stop_requested_at is not None and state.now < session.stop_requested_at + PARTNER_TIMEOUT_S
 
 
 def joint_updates(state: ControllerState, broker_ids: Collection[int]) -> list[Record]:
-    """Remove the brokers from each ISR in one change. `reconcile_partitions` continues if there are many partitions."""
+    """Return the metadata records that remove the brokers from each ISR together, one record per partition.
+
+    The number of records is limited; `reconcile_partitions` changes the remaining partitions.
+    """
     changes = PartitionChangeBuilder(state)
     affected = partitions_where(
         state.image, lambda partition: any(broker_id in partition.isr for broker_id in broker_ids)

@@ -44,10 +44,10 @@ def records_to_enable_elr(state: ControllerState) -> Iterator[Record]:
 
 
 def records_for_second_broker(state: ControllerState) -> list[Record]:
-    """Return the record that raises the cluster-wide min.insync.replicas to the static value when a second broker
-    joins.
+    """Return the metadata record that raises the cluster-wide min.insync.replicas when a second broker joins.
 
-    The lower value was set automatically at the first start, and had no effect while every partition had one replica.
+    The new value is the one in the static configuration. The lower value was set automatically at the first start, and
+    had no effect while every partition had one replica.
     """
     current = state.image.configs.cluster_defaults.get(MIN_IN_SYNC)
     static_value = state.settings.configs.static_min_in_sync

@@ -61,7 +61,10 @@ class Target(NamedTuple):
 
 
 Recovery = Callable[[Sequence[int], Sequence[int], Sequence[int]], int]
-"""Takes the replicas, the ISR (or else the ELR) and the last known ELR, and returns a leader or NO_LEADER."""
+"""A function that chooses a leader by unclean recovery, or returns NO_LEADER.
+
+Its arguments are the replicas, the ISR (or the ELR if the ISR is empty) and the last known ELR.
+"""
 
 
 def change_partition(
@@ -141,7 +144,7 @@ def change_partition(
 
 
 def _may_commit(leader: int, isr: Sequence[int], replicas: Sequence[int], min_in_sync: int | None) -> bool:
-    """Return whether the partition can commit records in this state, leaving replicas outside the ISR behind.
+    """Return whether the high watermark can advance with this leader and ISR.
 
     The leader applies the same rule: the ISR must have min.insync.replicas members or contain all replicas.
     """

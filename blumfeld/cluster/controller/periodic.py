@@ -61,7 +61,7 @@ class PeriodicTasks:
         self._unclean_at = now + settings.unclean_interval_s
         self._sweep_at = now + self._sweep_interval_s
         self._reconciled: ClusterImage | None = None
-        """The broker states with which partitions were last reconciled."""
+        """The broker registrations at the time when leaders and ISRs were last updated to match them."""
         self._reconciled_revision = sessions.revision
         self._reconcile_at = IMMEDIATELY
         self._scan = PartitionScan()
@@ -97,7 +97,7 @@ class PeriodicTasks:
         return min(deadlines, default=None)
 
     def due_tasks(self, image: MetadataImage, now: float, deadline: float) -> Iterator[PeriodicDecider]:
-        """Yield the deciders that are due. The caller must run each one before requesting the next.
+        """Yield the periodic tasks that are due. The caller must run each one before requesting the next.
 
         `deadline` is the time for which this call was scheduled; it is used to detect a pause of the process.
         """
@@ -145,7 +145,7 @@ class PeriodicTasks:
         return reconcile_partitions(state, self._scan)
 
     def reschedule(self, decider: PeriodicDecider, now: float) -> None:
-        """Schedule a decider that has more work to run again at `now`. An expired session is already due."""
+        """Schedule a periodic task to run again at `now`, because it has not finished its work."""
         if decider in (self.fence, self.reconcile):
             # Reconcile again: the broker may send a heartbeat while it is being fenced and become electable.
             self._reconciled = None
@@ -163,10 +163,10 @@ class PeriodicTasks:
         return 0.0 if tokens is None else tokens.rules.sweep_interval_ms / 1000
 
     def _needs_reconciliation(self, image: MetadataImage) -> bool:
-        """Return whether partitions may need to be reconciled with broker states.
+        """Return whether leaders and ISRs may need to be updated to match the current broker states.
 
-        This is not needed for a single broker with few partitions, because they change in the same decision as the
-        broker.
+        This is never needed for a single broker with few partitions, because they all change when the broker's state
+        does.
         """
         if image.cluster is self._reconciled and self._sessions.revision == self._reconciled_revision:
             return False

@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 EXPENSIVE_PARTITION_COUNT: Final = 250
-"""The number of new partitions that take about 5 ms to compute."""
+"""The number of new partitions that makes a request slow: they take about 5 ms to compute."""
 
 
 class PrecomputedDecision(NamedTuple):
-    """A decision together with its encoded records and metadata delta, ready to append."""
+    """The result of a controller request, with its metadata records encoded and its delta already built."""
 
     decision: Decision[Any]
     encoded: list[bytes]
@@ -46,7 +46,7 @@ def is_expensive(request: Any) -> bool:
 def precompute_decision(
     decide: Callable[[ControllerState, Any], Decision[Any]], state: ControllerState, request: Request
 ) -> PrecomputedDecision:
-    """Run a decider, encode its records, and build the metadata delta from the decoded records."""
+    """Run a request handler, encode its metadata records, and build the metadata delta that they produce."""
     decision = decide(state, request)
     version = state.image.features.metadata_version
     encoded = [encode_record(record, version) for record in decision.records]

@@ -64,7 +64,7 @@ _log = logging.getLogger("blumfeld.cluster.controller.shell")
 _INTERNAL_CONTEXT: Final = ControllerContext(0)
 _EXPENSIVE_APIS: Final = frozenset((ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS))
 _MAX_PRECOMPUTE_ATTEMPTS: Final = 3
-"""The number of attempts to compute a decision in a thread before it is computed on the event loop instead."""
+"""The number of times a slow request is tried in a worker thread before it runs on the event loop."""
 
 
 class Quorum(Protocol):
@@ -220,7 +220,7 @@ class QuorumController:
     async def _handle_expensive(
         self, term: _Term, request: Request, context: ControllerContext, decide: Decider
     ) -> Any:
-        """Compute a decision in a worker thread, retrying if the metadata changes in the meantime."""
+        """Handle a slow request in a worker thread, and retry if the metadata changes in the meantime."""
         from blumfeld.cluster.controller.precompute import precompute_decision
 
         for _ in range(_MAX_PRECOMPUTE_ATTEMPTS):
@@ -259,7 +259,10 @@ class QuorumController:
             self._liveness_probe.on_connection_lost(connection_id)
 
     def write(self, decide: PeriodicDecider) -> int | None:
-        """Run a decider and append its records (for tests). Return the last appended offset, or None if inactive."""
+        """Run a request handler and append its metadata records. Only tests use this.
+
+        Return the offset of the last appended record, or None if the controller is not active.
+        """
         if self._term is None or not self._run(self._term, decide, self._now()):
             return None
         return self._last_appended
@@ -478,7 +481,7 @@ class QuorumController:
         self._schedule_timer()
 
     def _run(self, term: _Term, decide: PeriodicDecider, now: float) -> bool:
-        """Run one periodic decider. Return False if the controller had to resign."""
+        """Run one periodic task. Return False if the controller had to resign."""
         try:
             decision = decide(self._controller_state(term, _INTERNAL_CONTEXT))
         except Exception:  # noqa: BLE001  No metadata has changed, and the other tasks must still run.

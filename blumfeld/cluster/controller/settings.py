@@ -57,7 +57,10 @@ class ControllerSettings(NamedTuple):
     """Whether authorizer.class.name is set, which enables ACLs."""
     mutation_samples: int = 11
     mutation_sample_s: int = 1
-    """The length of one quota window. With `mutation_samples`, it limits bursts above controller_mutation_rate."""
+    """The length of one sample window of the controller_mutation_rate quota, in seconds.
+
+    Together with `mutation_samples`, it determines how large a burst above the quota may be.
+    """
     voter_ids: frozenset[int] = frozenset()
     """The node IDs of the metadata quorum's voters, as known to the local Raft replica."""
     kraft_version: int = 1

@@ -51,7 +51,10 @@ class Status(Enum):
 
 
 class Replica(NamedTuple):
-    """One replica in an election. For a LOST replica, `end_offset` is where its log ended, or -1 if that is unknown."""
+    """The state of one replica's log during unclean recovery.
+
+    If the status is LOST, `end_offset` is the log end offset before the loss, or -1 if that is unknown.
+    """
 
     id: int
     status: Status
@@ -116,7 +119,10 @@ def choose_automatically(
 
 
 def _is_unconfirmed(best: Replica, surviving: Sequence[Replica]) -> bool:
-    """Return whether a comparison with more logs could still reveal that `best` has lost records."""
+    """Return whether the replica `best` may have lost records without the controller noticing.
+
+    That is the case if its log is empty, or if no other surviving replica ends at the same offset and epoch.
+    """
     if best.status is Status.UNKNOWN:
         return False
     end = (best.last_epoch, best.end_offset)
@@ -124,13 +130,20 @@ def _is_unconfirmed(best: Replica, surviving: Sequence[Replica]) -> bool:
 
 
 def choose_uncleanly(replicas: Sequence[Replica], candidates: Sequence[int]) -> int:
-    """Return the best replica on an active broker. Return NO_LEADER if there is none, or a report is still due."""
+    """Return the replica with the most complete log on an active broker, for an unclean election.
+
+    Return NO_LEADER if there is no such replica, or if an active broker has not reported its log end offset yet.
+    """
     best = _best(replicas, candidates)
     return NO_LEADER if best is None else best.id
 
 
 def _best(replicas: Sequence[Replica], candidates: Sequence[int]) -> Replica | None:
-    """Return the best active replica. Ties go to candidates, in replica order, which keeps leaders balanced."""
+    """Return the active replica with the most complete log.
+
+    In a tie, members of the last known ELR are preferred. Remaining ties follow the replica order, which keeps leaders
+    balanced.
+    """
     active = [replica for replica in replicas if replica.status not in (Status.OFFLINE, Status.LOST)]
     if len(active) == 1:
         return active[0]  # A single replica needs no comparison, so its report is not required.

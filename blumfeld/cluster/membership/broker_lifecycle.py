@@ -148,12 +148,15 @@ class BrokerLifecycle:
         self._current_registration: BrokerRegistration | None = None
         """The registration of this broker id in the latest metadata."""
         self._last_epoch = -1
-        """The latest broker epoch of this process, also while `broker_epoch` is -1."""
+        """The last broker epoch that this process received. It is kept when `broker_epoch` is reset to -1."""
         self._has_caught_up = False
         self._is_superseded = False
         self._lease_s = max(config.int("broker.session.timeout.ms") / 1000, 3 * self._interval_s)
         self._lease_end = 0.0
-        """Until this time, no other process can have replaced this one because it was frozen."""
+        """The time until which this broker may accept writes without another heartbeat.
+
+        A process that is paused beyond this time may have been replaced by another one with the same broker id.
+        """
         self._is_only_controller = True
         self._has_new_listeners = False
         self._ready = False
@@ -172,7 +175,10 @@ class BrokerLifecycle:
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def update_listeners(self, listeners: Sequence[Endpoint]) -> None:
-        """Amend the registration with new listeners. A broker that is still starting stays fenced until then."""
+        """Update the listeners in the broker's registration.
+
+        A broker that is still starting stays fenced until the controller has accepted the update.
+        """
         self._listeners = listeners
         self._has_new_listeners = True
         self._wake.set()
@@ -187,7 +193,10 @@ class BrokerLifecycle:
         return self._detect_successor()
 
     def may_accept_writes(self) -> bool:
-        """Return False if this process is superseded, or was frozen for so long that it may be."""
+        """Return False if another process has taken over this broker's id, or may have done so.
+
+        A takeover is possible if this process was paused for longer than the session timeout.
+        """
         return not self._is_superseded and (self._is_only_controller or self._clock.monotonic() < self._lease_end)
 
     def _detect_successor(self) -> bool:
@@ -211,8 +220,10 @@ class BrokerLifecycle:
         return True
 
     def metadata_applied(self, offset: int) -> None:
-        """Record that the metadata is applied up to `offset`, and send a heartbeat early if the broker was waiting for
-        that.
+        """Record that the broker has applied the metadata up to `offset`.
+
+        A heartbeat is sent immediately if the broker is waiting to be unfenced and has now applied its own
+        registration.
         """
         waiting = self.state is BrokerState.STARTING or (self.is_fenced and self._ready)
         if waiting and 0 <= self.broker_epoch <= offset:
@@ -417,12 +428,20 @@ class BrokerLifecycle:
         return delay_s
 
     def _extend_unbroken_lease(self, sent_at: float) -> None:
-        """Keep accepting writes although a heartbeat failed, unless the process was frozen before it."""
+        """Extend the time for which the broker accepts writes, although a heartbeat has failed.
+
+        The time is not extended if it had already run out, because the process was then paused and may have been
+        replaced.
+        """
         if sent_at < self._lease_end:
             self._lease_end = sent_at + self._lease_s
 
     def _may_register_again(self) -> bool:
-        """Return False for a superseded broker, and while the metadata does not yet show why a heartbeat failed."""
+        """Return whether the broker may register again after the controller rejected its heartbeat.
+
+        It must not if another process has taken over its id. It also waits while the metadata still shows its own
+        registration, because a takeover cannot be ruled out yet.
+        """
         is_still_registered = (
             self._current_registration is not None and self._current_registration.epoch == self.broker_epoch
         )
@@ -431,7 +450,8 @@ class BrokerLifecycle:
     async def _amend_registration(self) -> bool:
         """Register the new listeners and return whether that succeeded.
 
-        This runs only right after an accepted heartbeat, so that a superseded process cannot take its id back with it.
+        This runs only right after an accepted heartbeat. Otherwise a process that has been replaced could use the
+        request to take its broker id back.
         """
         listeners = self._listeners
         try:

@@ -121,7 +121,7 @@ class ControllerChannel:
         self._access = access
         self._client: NodeClient | None = None
         self.broker_epoch = -1
-        """Set by the lifecycle when the broker has registered."""
+        """This broker's epoch, which `BrokerLifecycle` sets after registration. It is -1 until then."""
         self.last_error: str | None = None
         """The reason why the last attempt to reach the controller failed, or None once a request has succeeded."""
         self._producer_ids = ProducerIdManager(self._allocate_producer_ids)

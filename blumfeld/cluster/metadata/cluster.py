@@ -62,8 +62,9 @@ class BrokerRegistration(NamedTuple):
 
     @property
     def accepts_replicas(self) -> bool:
-        """Whether new replicas may be placed on the broker: it has an uncordoned log directory or reports no
-        directories.
+        """Whether new replicas may be placed on the broker.
+
+        That is the case unless the broker has reported log directories and all of them are cordoned.
         """
         return not self.directories or not set(self.directories) <= set(self.cordoned_directories or ())
 

@@ -44,7 +44,10 @@ LEVELS: Final[Mapping[str, tuple[int, ...]]] = {
     STREAMS_VERSION: (29,),
     TRANSACTION_VERSION: (24, 24),
 }
-"""For each feature and each of its levels from 1, the metadata.version from which new clusters use that level."""
+"""The default feature levels of new clusters.
+
+Each feature maps to the lowest metadata.version at which level 1, level 2 and so on is the default.
+"""
 REQUIRED_METADATA_VERSIONS: Final[Mapping[tuple[str, int], int]] = {(ELIGIBLE_LEADER_REPLICAS_VERSION, 1): 23}
 """The minimum metadata.version that a (feature, level) pair requires."""
 
@@ -81,7 +84,10 @@ def check_supported(record: FeatureLevelRecord, supported: Mapping[str, Containe
 
 
 class FeaturesImage(NamedTuple):
-    """The finalized feature levels by name. `zk_migration_state` is kept only so that snapshots preserve its record."""
+    """The finalized feature levels, by feature name.
+
+    `zk_migration_state` is stored only so that metadata snapshots preserve it.
+    """
 
     levels: Mapping[str, int] = {}
     zk_migration_state: int = 0

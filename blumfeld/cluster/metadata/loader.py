@@ -95,8 +95,9 @@ class MetadataLoader:
         self._precomputed.append((delta, image))
 
     def _publish_precomputed(self, batches: Sequence[CommittedBatch]) -> Sequence[CommittedBatch]:
-        """Publish the leading batches that match precomputed images, and return the batches that must still be
-        replayed.
+        """Publish the metadata images that the local controller has already computed for the first batches.
+
+        Return the remaining batches, which must still be replayed.
         """
         precomputed, published = self._precomputed, 0
         while precomputed and published < len(batches) and self._transaction is None:

@@ -218,9 +218,15 @@ class TopicsDelta:
         self.changed: dict[bytes, TopicDelta] = {}
         self.deleted: dict[bytes, TopicImage] = {}
         self.removed_ids: list[bytes] = []
-        """Topic ids of the replayed RemoveTopicRecords. Empty in a difference between two images."""
+        """The topic ids of the replayed RemoveTopicRecords.
+
+        The list is empty if the delta was computed by comparing two images.
+        """
         self.placement_changes: list[tuple[bytes, int, PartitionRegistration, PartitionRegistration]] = []
-        """(topic id, partition, before, after) of each replayed record that sets replicas or directories."""
+        """The partitions whose replicas or log directories were set by a replayed metadata record.
+
+        Each entry holds the topic id, the partition index, and the partition's state before and after the record.
+        """
         self._new_ids: dict[str, bytes] = {}
 
     def replay_topic(self, record: TopicRecord) -> None:

@@ -58,7 +58,7 @@ class HistoryConflictError(StorageError):
 
 
 class Admission:
-    """Opens a replica's metadata log and checks that it is compatible with the quorum's.
+    """Opens a replica's metadata log and checks that it is compatible with the quorum's log.
 
     Args:
         servers: the configured addresses of other controllers.
@@ -96,7 +96,11 @@ class Admission:
         self._history: HistoryChecker
 
     async def open(self) -> _Opened:
-        """Open the log. Raises OSError, HistoryConflictError, or the damage that was found in a sole voter's log."""
+        """Open the metadata log.
+
+        Raises OSError or HistoryConflictError. If the log is damaged and this replica is the only voter, the error that
+        describes the damage is raised.
+        """
         opened: _Opened = await self._threads.result_of(self._open_or_heal)
         if not self._checks_history:
             return opened
@@ -162,7 +166,10 @@ class Admission:
         return self._storage.open(self._static_voters)
 
     def _mark_superseded(self) -> HistoryConflictError:
-        """Keep this voter from forming the former quorum again while the rebuilt one is down."""
+        """Record on disk that the quorum was rebuilt without this voter.
+
+        This prevents the former voters from electing a leader while the rebuilt quorum is down.
+        """
         directory = self._storage.directory
         self._env.disk.write_file_atomically(paths.join(directory, marks.SUPERSEDED), b"")
         return HistoryConflictError(_SUPERSEDED.format(directory=directory))

@@ -426,7 +426,7 @@ class RaftDriver:
 
     @property
     def snapshot_due(self) -> bool:
-        """Whether the bytes committed or the time elapsed since the last snapshot call for `write_snapshot`."""
+        """Whether a new snapshot is due, because enough bytes were committed or enough time has passed."""
         options = self._options
         if self._bytes_since_snapshot >= options.snapshot_bytes:
             return True

@@ -38,11 +38,11 @@ class Eligibility:
         self._heard: set[int] = set()
 
     def reaches_floor(self, end: OffsetAndEpoch) -> bool:
-        """Return whether a log with this end has everything that this replica may have acknowledged."""
+        """Return whether a log that ends at `end` is at least as up to date as the log that this replica lost."""
         return self.floor is START or in_log_order(end) >= in_log_order(self.floor)
 
     def note_own_log(self, end: OffsetAndEpoch) -> None:
-        """Lift the restrictions once this replica's own log has caught up."""
+        """Lift the voting restrictions if this replica's log is no longer empty and has regained any lost records."""
         if end.offset > 0 and self.reaches_floor(end):
             self.floor, self.is_blank = START, False
 

@@ -78,7 +78,10 @@ class HistoryChecker:
         self._verified_epoch = -1
 
     async def check_response(self, endpoint: Endpoint, response: Response, high_watermark: int) -> Verdict | None:
-        """Check a response before the replica acts on it. Returns None if the leader's log could not be read."""
+        """Return whether the leader that sent a Raft response has the same log history as this replica.
+
+        Call this before the replica acts on the response. Returns None if the leader's log could not be read.
+        """
         if self._log.end_offset == 0:
             return Verdict.COMPATIBLE
         if is_rebuilt_since(self._log.last_epoch, response.epoch):
@@ -92,10 +95,11 @@ class HistoryChecker:
         return await self._compare(endpoint, response.epoch)
 
     async def check_quorum(self, voters: Collection[Endpoint], servers: Collection[Endpoint]) -> Verdict | None:
-        """Compare this log with the leaders that the other voters and the bootstrap servers report, before startup.
+        """Compare this replica's log with that of the current leader, before the replica starts.
 
-        The result is DIVERGED only if the remaining voters could not form a majority, so that one wiped voter with a
-        quorum of its own cannot make the others discard their logs. Returns None if the check is inconclusive.
+        The other voters and the bootstrap servers are asked for their leader. The result is DIVERGED only if the
+        remaining voters could not form a majority, so that one wiped voter with a quorum of its own cannot make the
+        others discard their logs. Returns None if the check is inconclusive.
         """
         tasks = {peer: asyncio.ensure_future(self._check_peer(peer)) for peer in dict.fromkeys((*voters, *servers))}
         tolerated = len(self._log.voters) - self._log.voters.majority
@@ -128,7 +132,11 @@ class HistoryChecker:
         return await self._compare(response.endpoints[0] if response.endpoints else peer, response.epoch)
 
     async def _compare(self, leader: Endpoint, epoch: int) -> Verdict | None:
-        """Compare the batch after a committed position or, if that proves nothing, the first batch."""
+        """Fetch a batch from the leader and compare it with the local batch at the same offset.
+
+        The batch that follows a committed position is tried first. If that is inconclusive, the log's first batch is
+        compared.
+        """
         for position in self._committed_position(epoch), START if self._log.start_offset == 0 else None:
             if position is None:
                 continue
@@ -154,9 +162,10 @@ class HistoryChecker:
         return Verdict.COMPATIBLE
 
     def _committed_position(self, leader_epoch: int) -> OffsetAndEpoch | None:
-        """Return a recent position that was committed in `leader_epoch` or before.
+        """Return a recent offset and epoch that are known to have been committed in `leader_epoch` or earlier.
 
-        A leader appends a second batch only after the first batch of its epoch is committed.
+        The first batch of an epoch is known to be committed if a second one follows, because a leader waits for that
+        commit before it appends again.
         """
         log = self._log
         for epoch, start in reversed(log.epochs):

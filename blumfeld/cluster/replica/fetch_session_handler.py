@@ -58,7 +58,10 @@ class FetchSessionHandler:
         self._forgotten: dict[Partition, None] = {}
         self._is_sessionless = False
         self.added_partitions = False
-        """Whether the last request added partitions to the session. A Blumfeld leader responds to it immediately."""
+        """Whether the last fetch request added partitions to the session.
+
+        A Blumfeld leader responds to such a request immediately.
+        """
         self.request_number = 0
         """The sequence number of the most recently built request."""
 

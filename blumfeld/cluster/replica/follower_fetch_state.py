@@ -97,7 +97,10 @@ class _PartitionFetchState:
         self.partition = partition
         self.leader_epoch = partition.leader_epoch
         self.stale_request_number = stale_request_number
-        """Responses to requests with this number or a lower one are ignored for the partition."""
+        """The number of the last outdated fetch request.
+
+        The partition's data in responses to this request and earlier ones is ignored.
+        """
         self.backoff: Backoff | None = None
         """The retry backoff while fetches of this partition fail."""
         self.is_throttled = False
@@ -157,15 +160,19 @@ class FollowerFetchState:
 
     @property
     def may_overtake(self) -> bool:
-        """Whether there are changes to send without waiting for the response to the request in flight.
+        """Whether a new fetch request can be sent while the previous one is still waiting on the leader.
 
-        A second request in the same session, sent on another connection, makes the leader complete the first one.
+        That is the case if the fetch session is established and has changes to send. The new request uses a second
+        connection and makes the leader complete the previous one.
         """
         return self._session.is_established and self._session.has_changes
 
     @property
     def expects_immediate_response(self) -> bool:
-        """Whether a Blumfeld leader responds to the last request immediately. An Apache Kafka leader may still wait."""
+        """Whether the last fetch request added partitions, so that a Blumfeld leader responds immediately.
+
+        An Apache Kafka leader may still wait for records.
+        """
         return self._session.added_partitions
 
     # Requests

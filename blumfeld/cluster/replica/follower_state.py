@@ -106,7 +106,7 @@ class Follower:
         self.last_caught_up = last_caught_up
         self.broker_epoch: int | None = None
         self.repeated_fetches = 0
-        """The number of consecutive repeated fetches at one offset although the leader had records there."""
+        """The number of consecutive fetches that repeated an offset at which the leader has records."""
 
     def start_epoch(self, leader_end_offset: int, now: float) -> None:
         """Reset the lag timers of an ISR member when the same leader starts a new leader epoch."""

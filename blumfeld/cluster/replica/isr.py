@@ -83,7 +83,10 @@ class Isr:
         self.ineligible = _NO_BROKERS
         """The brokers that the controller rejected as ineligible. Other followers are proposed first."""
         self.changed_brokers = _NO_BROKERS
-        """The brokers whose registration changed since the proposal. A rejection of them may already be outdated."""
+        """The brokers whose registration has changed since the ISR change was proposed.
+
+        If the controller rejects one of them as ineligible, that rejection may already be outdated.
+        """
 
     def on_brokers_changed(self, brokers: Iterable[int]) -> None:
         """Allow previously rejected brokers to be proposed again, because their registration has changed."""

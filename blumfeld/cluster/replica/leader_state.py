@@ -160,7 +160,10 @@ class LeaderState:
     # Follower progress
 
     def mark_caught_up(self, end_offset: int) -> None:
-        """Mark the followers at `end_offset` as caught up at their broker's last fetch. Called on each append."""
+        """Update the last caught-up time of the followers that have replicated up to `end_offset`.
+
+        The time is set to that of the last fetch from the follower's broker. This is called on each append.
+        """
         last_fetch = self.membership.last_fetch
         for follower in self.followers.values():
             if follower.log_end_offset == end_offset:

@@ -31,14 +31,17 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.moving")
 
 NextStep: TypeAlias = "float | Callable[[], object] | None"
-"""The result of a step: a delay in seconds, a function to run in a thread, or None to wait for a change."""
+"""The value that `LogDirMove.step` returns to say when the move can continue.
+
+It is a delay in seconds, a function to run in a thread first, or None to wait until the partition changes.
+"""
 
 STEP_S: Final = 0.001
-"""The target duration of a step. The copy size is adjusted to meet it."""
+"""The target time for copying one chunk of a log. The chunk size is adjusted to meet it."""
 MIN_COPY_BYTES: Final = 16 << 10
 MAX_COPY_BYTES: Final = 1 << 20
 RETRY_BACKOFF_S: Final = 0.1
-"""The delay before retrying a step that was blocked by compaction or a failed read."""
+"""The delay before a log directory move retries after compaction blocked it or a read failed."""
 
 
 class Stage(Enum):
@@ -116,7 +119,10 @@ class LogDirMove:
         return f"Move({self.partition.topic}-{self.partition.index} to {self.future.log_dir.path}, {self.stage.name})"
 
     def step(self) -> NextStep:
-        """Run the next step. If this raises OSError or `StorageError`, the caller must cancel the move."""
+        """Do the next small piece of work of the move, such as copying one chunk of the log.
+
+        If this raises OSError or `StorageError`, the caller must cancel the move.
+        """
         if self.stage is Stage.SWAPPED:
             self._logs.futures.drop_former(self.partition.topic, self.partition.index)
             self.stage = Stage.DONE

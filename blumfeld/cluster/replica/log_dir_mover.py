@@ -32,7 +32,7 @@ _log = logging.getLogger("blumfeld.cluster.moves")
 
 RATE_CONFIG: Final = "replica.alter.log.dirs.io.max.bytes.per.second"
 MAX_SLEEP_S: Final = 1.0
-"""The longest sleep between steps, so that a cancellation or a changed throttle takes effect soon."""
+"""The longest time that a move sleeps, so that it soon notices a cancellation or a changed throttle."""
 
 
 class CopyThrottle(Throttle):
@@ -60,7 +60,7 @@ class _RunningMove:
         self.move = move
         self.wakeup = asyncio.Event()
         self.next_destination: DataDirectory | None = None
-        """The destination of another move to start after this one, if any."""
+        """The directory to which the replica must be moved after the current move ends, or None."""
 
     def on_append(self, partition: Partition) -> None:
         """Wake the move's task to copy the new records."""
@@ -173,7 +173,7 @@ class LogDirMover:
         task.add_done_callback(self._tasks.pop)
 
     def _unregister(self, running: _RunningMove) -> None:
-        """Unregister a move. Its task exits after the current step."""
+        """Remove a move from the running moves. Its task exits after finishing its current work."""
         partition = running.move.partition
         self._replicas.unwatch(partition, running)
         if self._running.get(partition) is running:
@@ -203,7 +203,7 @@ class LogDirMover:
                 self.start_move(move.partition, running.next_destination)
 
     async def _run_step(self, running: _RunningMove) -> bool:
-        """Run one step of a move. Return False if the next step must wait for a change."""
+        """Do the next piece of work of a move. Return False if the move must wait for the partition to change."""
         running.wakeup.clear()
         next_step = running.move.step()
         if next_step is None:

@@ -1,4 +1,7 @@
-"""Maintains a broker's report of its log ends for leaderless partitions. `cluster/log_ends.py` has the format."""
+"""Maintains the log end offsets that a broker reports to the controller for its leaderless partitions.
+
+`cluster/log_ends.py` defines the format of the report.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +19,17 @@ if TYPE_CHECKING:
 
 
 class LogEndReporter:
-    """Keeps the report of one broker up to date with its metadata."""
+    """Tracks the log end offsets of one broker's leaderless partitions as the metadata changes."""
 
     def __init__(self, replicas: ReplicaManager) -> None:
         self._replicas = replicas
         self._entries: dict[PartitionKey, bytes] | None = None
 
     def report(self) -> bytes:
-        """Return the current report. The replica manager must have been started before the first call."""
+        """Return the encoded log end offsets for the next heartbeat.
+
+        The replica manager must have been started before the first call.
+        """
         if self._entries is None:
             self._entries = {}
             for topic in self._replicas.image.topics.by_id.values():
@@ -33,7 +39,10 @@ class LogEndReporter:
         return b"".join(islice(self._entries.values(), MAX_ENTRIES))
 
     def apply(self, delta: MetadataDelta) -> bool:
-        """Update the report from a delta that the replica manager has applied. Return whether it has new entries."""
+        """Update the reported log end offsets after the replica manager has applied a metadata delta.
+
+        Return whether the report has new entries.
+        """
         entries = self._entries
         if entries is None or delta.topics is None:
             return False

@@ -303,8 +303,9 @@ class Partition:
         return self.leader_state.commit_state(offset)
 
     def delete_records(self, offset: int) -> tuple[ErrorCode, int]:
-        """Advance the log start offset to `offset` (-1 for the high watermark). Return the error and the resolved
-        offset.
+        """Advance the log start offset to `offset`, or to the high watermark if `offset` is -1.
+
+        Return an error code and the offset that was used.
         """
         if self.role is not Role.LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER, -1
@@ -318,8 +319,10 @@ class Partition:
     # Reads
 
     def check_epoch(self, current_leader_epoch: int, *, must_lead: bool) -> ErrorCode:
-        """Return an error if the client's leader epoch (-1 for none) is wrong or this replica cannot serve it
-        (KIP-320).
+        """Validate the leader epoch in a client's request, and return an error code (KIP-320).
+
+        An epoch of -1 is not checked. An error is also returned if the log directory is offline or this replica does
+        not have the required role.
         """
         if self.log.log_dir.error is not None:
             return ErrorCode.KAFKA_STORAGE_ERROR
@@ -455,8 +458,9 @@ class Partition:
 
     @property
     def fetch_position(self) -> tuple[int, int]:
-        """The offset and last fetched epoch for the next fetch. A log without epochs is fetched from its high
-        watermark.
+        """The fetch offset and the last fetched epoch for this follower's next fetch request.
+
+        If the log has no leader epochs, the fetch starts at the high watermark.
         """
         log = self.log
         epoch = log.latest_epoch
@@ -487,10 +491,11 @@ class Partition:
         return result
 
     def _restart_at_straddling_batch(self, records: Records, leader_log_start: int) -> bool:
-        """Restart the log at the first fetched batch if the local log ends inside it. Return whether it was restarted.
+        """Discard the local log if it ends in the middle of the first fetched batch, and restart it at that batch.
 
-        DeleteRecords can move either replica's log start offset into a batch. No records are lost, because the local
-        log is empty or lies entirely below the leader's log start offset.
+        Return whether the log was restarted. This happens when DeleteRecords has moved the log start offset of either
+        replica into a batch. No records are lost, because the local log is empty or lies entirely below the leader's
+        log start offset.
         """
         first, log = RecordBatch(records), self.log
         end = log.log_end_offset

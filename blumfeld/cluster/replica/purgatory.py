@@ -41,7 +41,10 @@ It must return a result when called with `EXPIRED`.
 """
 
 _MAX_DEAD_ENTRIES: Final = 64
-"""The number of dead heap entries allowed, in addition to one per live entry, before the heap is rebuilt."""
+"""The number of entries of completed requests that the deadline heap may keep before it is rebuilt.
+
+One more is allowed for each pending request.
+"""
 
 
 class Waiter(Generic[Result]):
@@ -209,4 +212,4 @@ class Purgatory:
 
 
 def _completed(key: Hashable) -> None:
-    """Replace the callback of a completed waiter, to mark it as completed."""
+    """Do nothing. This function replaces the callback of a delayed request to mark the request as completed."""

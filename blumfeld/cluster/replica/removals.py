@@ -27,12 +27,21 @@ class RecordedRemovals:
         self._node_id = node_id
         self._deleted_topics: set[bytes] = set()
         self._reassigned: dict[tuple[bytes, int], int] = {}
-        """The last leader epoch in which this broker had each replica that was reassigned to other brokers."""
+        """The replicas that were reassigned away from this broker, by topic id and partition.
+
+        Each value is the last leader epoch in which this broker had the replica.
+        """
         self._recreated: dict[tuple[bytes, int, bytes], int] = {}
-        """The leader epoch of each unclean election that abandoned a replica's log in a given directory."""
+        """The replicas that an unclean election recreated in another log directory.
+
+        The key is the topic id, the partition and the old directory id. The value is the leader epoch of the election.
+        """
 
     def record(self, delta: TopicsDelta, is_stored: Callable[[bytes], bool]) -> None:
-        """Remember the removals in `delta` that concern the topic ids for which `is_stored` is true."""
+        """Collect the topic deletions and replica removals in a metadata delta.
+
+        Only the topics for which `is_stored` returns true are considered.
+        """
         node_id = self._node_id
         self._deleted_topics.update(filter(is_stored, delta.removed_ids))
         self._deleted_topics.difference_update(delta.changed)  # restoring a test snapshot reuses topic ids
@@ -55,7 +64,11 @@ class RecordedRemovals:
         self._recreated.clear()
 
     def allows_deletion(self, stored: StoredLog) -> bool:
-        """Return whether a record removed this log. A log with records from after a reassignment is not covered."""
+        """Return whether the metadata log has recorded the removal of this replica, so its log may be deleted.
+
+        That is the case if the topic was deleted or the replica was reassigned to other brokers. A log that has a
+        leader epoch later than the reassignment must not be deleted.
+        """
         if stored.topic_id is None:
             return False
         if stored.topic_id in self._deleted_topics:

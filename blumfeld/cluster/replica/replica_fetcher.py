@@ -44,7 +44,10 @@ FETCH_VERSION: Final = 17
 LIST_OFFSETS_VERSION: Final = 9
 OVERTAKE_AFTER_S: Final = 0.005
 MAX_OVERTAKE_AFTER_S: Final = 0.1
-"""The longest delay before an overtaking request. Delaying batches new partitions, which saves the leader work."""
+"""The longest delay before added partitions are fetched while a long-polling fetch is still in flight.
+
+The delay collects several new partitions in one request, which saves the leader work.
+"""
 FIRST_RECONNECT_S: Final = 0.05
 IDLE_WAIT_MS: Final = 4000
 LATEST: Final = -1
@@ -108,7 +111,7 @@ class ReplicaFetcher:
             self._fetch_at(self._env.clock.monotonic() + self._overtake_after_s)
 
     def send_changes_soon(self) -> None:
-        """Send the recently added partitions soon, because no more are expected for now."""
+        """Schedule an early fetch for the recently added partitions, because no more additions are expected."""
         soon = self._env.clock.monotonic() + OVERTAKE_AFTER_S
         is_late = self._timer is not None and self._due > soon and not self._fetch_state.expects_immediate_response
         if is_late and self._fetch_state.may_overtake:

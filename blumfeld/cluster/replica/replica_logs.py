@@ -54,7 +54,10 @@ class ReplicaLogs:
         self._found_topic_ids: set[bytes | None] | None = None
 
     def record_removals(self, delta: TopicsDelta, has_replica: Callable[[bytes], bool]) -> None:
-        """Remember the removals that `delta` records. Call this for every delta, before acting on it."""
+        """Collect the topic deletions and replica removals in a metadata delta.
+
+        Call this for every delta, before the delta is applied to the replicas.
+        """
         if not self._is_starting:
             self._removals.clear()
             self._removals.record(delta, has_replica)
@@ -98,7 +101,12 @@ class ReplicaLogs:
         )
 
     def _handle_loss(self, topic: str, index: int, registration: PartitionRegistration) -> None:
-        """Set aside or accept a damaged log if that is safe. Otherwise leave it, so that opening the replica fails."""
+        """Handle a replica whose log has lost records.
+
+        If another replica leads and this one is not in the ISR or ELR, the log is set aside and replicated again. If
+        this is the only replica and its log is merely incomplete, the loss is accepted. Otherwise the replica cannot be
+        opened.
+        """
         logs, node_id = self._logs, self._node_id
         is_replicated = len(registration.replicas) > 1
         damage = logs.damage_of(topic, index)
@@ -116,7 +124,10 @@ class ReplicaLogs:
             logs.accept_loss(topic, index)
 
     def _holds_data(self, registration: PartitionRegistration) -> bool:
-        """Return whether an empty log must not replace a log that is in an offline or missing directory."""
+        """Return whether this replica may have needed records in an offline or missing log directory.
+
+        If so, the replica must not be recreated with an empty log.
+        """
         directory = registration.directory(self._node_id)
         if directory == UNASSIGNED_DIRECTORY and registration.partition_epoch == 0:
             return False  # the partition is just being created
@@ -127,7 +138,10 @@ class ReplicaLogs:
         return self._node_id in (*registration.isr, *registration.elr, *registration.last_known_elr)
 
     def _remove_other_logs(self, topic: str, topic_id: bytes, index: int, registration: PartitionRegistration) -> None:
-        """Remove the logs that have this replica's name but are not its log."""
+        """Remove the stale logs that have the same topic name and partition number as this replica.
+
+        An example is the log of an earlier topic with the same name.
+        """
         logs, directory = self._logs, registration.directory(self._node_id)
         for stored in logs.stored_logs((topic, index)):
             if stored.topic_id not in (None, topic_id):

@@ -168,7 +168,10 @@ class ReplicaManager:
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
     def lost_end_offset(self, topic: str, index: int) -> int:
-        """Return the end offset at the last clean shutdown of a replica that has lost records since; -1 if unknown."""
+        """Return the log end offset that a replica had at the last clean shutdown, before it lost records.
+
+        Return -1 if the offset is unknown.
+        """
         return self.logs.lost_end_offset(topic, index)
 
     # Notifications
@@ -427,7 +430,7 @@ class ReplicaManager:
             self._log_dir_mover.wake(partition)
 
     def _report_found(self, partition: Partition) -> None:
-        """Correct a report of a lost replica that reached the metadata after the replica was opened again."""
+        """Report a replica's log directory again, because the metadata lists the replica as lost although it is open."""
         if not partition.log.offline:
             self._report_directory(partition.topic_id, partition.index, self.logs.directory_of(partition.log))
 

@@ -39,7 +39,10 @@ _ENUM_FIELDS: Final = {
     "operation": (Operation, Operation.ALL),
     "permission type": (Permission, Permission.DENY),
 }
-"""The enum fields of an ACL, each with its lowest value that is valid outside a filter."""
+"""The enum fields of an ACL, each with the lowest value that a new ACL may use.
+
+Lower values, such as UNKNOWN and ANY, are not valid in an ACL.
+"""
 
 
 def create_acls(state: ControllerState, request: CreateAclsRequest) -> Decision[CreateAclsResponse]:

@@ -34,7 +34,10 @@ _IP_QUOTA_TYPES: Final = MappingProxyType({"connection_creation_rate": _INT})
 _INTEGER_TOLERANCE: Final = 1e-6
 
 QuotaTypes = Mapping[str, tuple[str, float] | None]
-"""Maps a quota name to the name and maximum of its integer type, or to None if fractional values are allowed."""
+"""The value type of each quota, by quota name.
+
+An integer quota maps to the name and the maximum of its type. A quota that allows fractions maps to None.
+"""
 
 
 def alter_client_quotas(

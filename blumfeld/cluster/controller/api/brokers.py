@@ -62,7 +62,7 @@ if TYPE_CHECKING:
 
 
 EXPENSIVE_PARTITION_COUNT: Final = 250
-"""The number of partition changes that take about 5 ms to compute."""
+"""The number of changed partitions that makes a request slow: they take about 5 ms to compute."""
 
 
 def check_broker_epoch(state: ControllerState, broker_id: int, broker_epoch: int) -> ErrorCode:
@@ -127,7 +127,10 @@ def register_broker(state: ControllerState, request: BrokerRegistrationRequest) 
 
 
 def is_expensive_registration(image: MetadataImage, request: BrokerRegistrationRequest) -> bool:
-    """Return whether a registration is slow to process because the previous incarnation is in many ISRs."""
+    """Return whether a broker registration is slow to process.
+
+    That is the case if the broker's previous process is still a member of many ISRs.
+    """
     previous = image.cluster.brokers.get(request.broker_id)
     if previous is None or previous.incarnation_id == request.incarnation_id:
         return False
@@ -366,7 +369,7 @@ def _led_by(broker_id: int) -> Callable[[PartitionRegistration], bool]:
 def fence_expired_broker(state: ControllerState, scan: PartitionScan) -> Decision[bool]:
     """Fence the broker whose session expired first. The result is True if this function should run again.
 
-    Only one broker is fenced per call, so that the next decision sees the effect of this one. If the broker leads many
+    Only one broker is fenced per call, so that the next call sees the resulting metadata. If the broker leads many
     partitions, its leaderships are first moved over several calls; `scan` keeps the position between them.
     """
     for broker_id in state.sessions.expired(state.now):

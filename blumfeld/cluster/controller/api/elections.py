@@ -74,7 +74,7 @@ class PartitionScan:
         self.has_more = False
         """Whether the current scan may have more partitions to return."""
         self.has_changes = False
-        """Set by the caller if it changed a partition during this scan. That partition may need another scan."""
+        """Whether the caller changed a partition during this scan, in which case another scan may be needed."""
 
     def next_batch(
         self, image: MetadataImage, scan_key: object, condition: Callable[[PartitionRegistration], bool], limit: int
@@ -134,11 +134,11 @@ def default_directory(cluster: ClusterImage) -> Callable[[int], bytes]:
 
 
 class PartitionChangeBuilder:
-    """Builds the partition changes of one decision, applying the cluster's and each topic's election rules.
+    """Builds the PartitionChangeRecords of one controller operation, applying each topic's election rules.
 
     Args:
         removed_broker: A broker that must not become or remain leader.
-        unfenced_broker: A broker that can become leader although the image still shows it as fenced.
+        unfenced_broker: A broker that can become leader although the metadata image still shows it as fenced.
     """
 
     __slots__ = (
@@ -206,7 +206,7 @@ class PartitionChangeBuilder:
     def collect_log_states(
         self, entry: PartitionEntry, replica_ids: Sequence[int], acceptable: Callable[[int, bytes], bool] | None = None
     ) -> list[Replica]:
-        """Return what is known about the logs of these replicas."""
+        """Return the status and the reported log end offset of each of the given replicas."""
         key, may_lead = (entry.topic.id, entry.partition_id), acceptable or self.may_lead
         return collect_log_states(self._image.cluster, self._sessions, key, entry.partition, replica_ids, may_lead)
 
@@ -263,7 +263,10 @@ def leader_and_isr_updates(
 def updates_for_removed_broker(
     state: ControllerState, broker_id: int, *, lost: bool = False, limit: int | None = None
 ) -> list[Record]:
-    """Return the records that remove a broker from ISRs and leaderships, and also from ELRs if `lost` is true."""
+    """Return the metadata records that remove a broker from all ISRs and move its leaderships.
+
+    If `lost` is true, the broker is also removed from the eligible leader replicas (ELR).
+    """
     affected = partitions_where(
         state.image, lambda partition: broker_id in partition.isr or (lost and broker_id in partition.elr)
     )
@@ -355,10 +358,11 @@ def _elect_leader(state: ControllerState, name: str, index: int, election_type: 
 
 
 def _recreate(cluster: ClusterImage, entry: PartitionEntry) -> PartitionChangeRecord | None:
-    """Accept the loss of a partition's logs: elect an active broker and assign the replica to a working directory.
+    """Return the change that restarts a partition with an empty log after all of its logs were lost.
 
-    The broker then creates the log. Only an explicit unclean election does this, since a disk may just be unmounted.
-    Return None if no replica is on an active broker.
+    A replica on an active broker is elected and assigned to a working log directory, where the broker creates the log.
+    Only an explicit unclean election does this, because a disk may just be unmounted. Return None if no replica is on
+    an active broker.
     """
     partition = entry.partition
     broker = next((cluster.brokers[replica] for replica in partition.replicas if cluster.is_active(replica)), None)

@@ -1,1 +1,1 @@
-"""The Raft state machine. It does no I/O: it turns events into effects."""
+"""The Raft state machine, which receives events and returns the I/O actions (effects) for its caller to execute."""

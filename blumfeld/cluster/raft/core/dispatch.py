@@ -97,13 +97,16 @@ def _on_request_failed(core: RaftCore, event: RequestFailed) -> None:
 
 
 def _note_peer_down(core: RaftCore, in_flight: InFlight) -> None:
-    """Stop sending EndQuorumEpoch to a node that is down or stopping, so that a full cluster shutdown does not wait."""
+    """Stop sending EndQuorumEpoch to a node that is down or stopping.
+
+    Otherwise a resigned leader would wait for that node when the whole cluster shuts down.
+    """
     if isinstance(core.role, Resigned) and isinstance(in_flight.peer, int):
         core.role.unacknowledged.discard(in_flight.peer)
 
 
 def _on_peer_unreachable(core: RaftCore, event: PeerUnreachable) -> None:
-    """Shorten a follower's fetch timeout if its leader is down. A leader's check-quorum timeout is never shortened."""
+    """Shorten the fetch timeout if this replica is a follower and the unreachable node is its leader."""
     role = core.role
     if isinstance(role, Follower) and role.leader_id == event.node_id:
         core.suspect_leader(role)

@@ -178,7 +178,11 @@ def on_vote_response(core: RaftCore, response: VoteResponse, in_flight: InFlight
 
 
 def on_vote_failed(core: RaftCore, failure: Failure, in_flight: InFlight) -> None:
-    """Handle a failed Vote request: skip the pre-vote if the voter lacks KIP-996, or mark the voter as unreachable."""
+    """Handle a Vote request that received no response.
+
+    If the voter does not support pre-votes (KIP-996), the election starts without them. If it refused the connection,
+    it is marked as unreachable.
+    """
     role = core.role
     if failure is Failure.UNSUPPORTED and isinstance(role, Prospective):
         core.become_candidate()

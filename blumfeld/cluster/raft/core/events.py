@@ -1,4 +1,7 @@
-"""The events and effects of the Raft state machine: `core.step(now, event)` returns a list of effects.
+"""Defines the inputs (events) and outputs (effects) of the Raft state machine.
+
+An effect is an action for the caller to execute, such as sending a request. `core.step(now, event)` returns a list of
+them.
 
 Times are milliseconds of a monotonic clock. Effects must be executed in order, and no effect that follows a
 `PersistElection` may run until the election state is durable.
@@ -18,18 +21,21 @@ from blumfeld.cluster.raft.quorum_state import ElectionState
 
 
 class Tick(NamedTuple):
-    """A timer event, due at `core.next_deadline`. It is harmless at any other time."""
+    """The event that makes the Raft state machine check its timeouts.
+
+    It must be sent at `core.next_deadline`. Sending it at other times is harmless.
+    """
 
 
 class RequestReceived(NamedTuple):
-    """A request from another node. `token` is passed back in the `Reply` effect."""
+    """An incoming Raft request from another node. `token` identifies the request in the matching `Reply`."""
 
     request: Request
     token: Any
 
 
 class ResponseReceived(NamedTuple):
-    """The response to the `Send` effect with this correlation id."""
+    """The response to the outgoing Raft request that has this correlation id."""
 
     correlation_id: int
     response: Response
@@ -44,7 +50,7 @@ class Failure(Enum):
 
 
 class RequestFailed(NamedTuple):
-    """The failure of the `Send` effect with this correlation id. No response will follow."""
+    """A notification that the outgoing Raft request with this correlation id failed and gets no response."""
 
     correlation_id: int
     failure: Failure
@@ -59,7 +65,7 @@ class Append(NamedTuple):
 
 
 class Flushed(NamedTuple):
-    """The completion of a `Flush` effect."""
+    """A notification that a requested flush of the metadata log has completed."""
 
     generation: int
     up_to: int
@@ -142,21 +148,22 @@ Event: TypeAlias = (
 
 
 class PersistElection(NamedTuple):
-    """Make the epoch, vote and leader durable before executing any later effect."""
+    """An instruction to write the epoch, vote and leader to disk before any later instruction is executed."""
 
     state: ElectionState
 
 
 class AppendRecords(NamedTuple):
-    """Append the payload of an `Append` event as one batch with the given offsets and epoch."""
+    """An instruction to append the records of an `Append` event as one batch, with the given offsets and epoch."""
 
     batch: BatchInfo
     payload: Any
 
 
 class AppendEpochStart(NamedTuple):
-    """Append the first control batch of an epoch: a LeaderChange record, plus KRaftVersion and Voters records if
-    needed.
+    """An instruction to append the first control batch of a new leader epoch.
+
+    The batch has a LeaderChange record, and KRaftVersion and Voters records if they are needed.
     """
 
     batch: BatchInfo
@@ -166,13 +173,16 @@ class AppendEpochStart(NamedTuple):
 
 
 class AppendVoters(NamedTuple):
-    """Append a control batch that changes the voter set within an epoch. The new set takes effect immediately."""
+    """An instruction to append a control batch with a new voter set, which takes effect immediately."""
 
     batch: BatchInfo
 
 
 class AppendFetched(NamedTuple):
-    """Append the given leading batches of a fetch response's records unchanged."""
+    """An instruction to append batches from a fetch response to the log unchanged.
+
+    `batches` lists the batches to append, which are the first ones in `records`.
+    """
 
     batches: tuple[BatchInfo, ...]
     records: Any
@@ -244,7 +254,10 @@ class ReplyWithSnapshot(NamedTuple):
 
 
 class WriteSnapshotPart(NamedTuple):
-    """Append bytes to the snapshot being downloaded. `position` is its current size; 0 starts a new download."""
+    """An instruction to append bytes to the snapshot that is being downloaded.
+
+    `position` is the number of bytes received before these. A position of 0 starts a new download.
+    """
 
     id: OffsetAndEpoch
     position: int

@@ -21,7 +21,10 @@ from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 
 BOOTSTRAP_SNAPSHOT = OffsetAndEpoch(0, 0)
-"""The id of the snapshot written by formatting. It is never replicated; the first leader copies it into the log."""
+"""The id of the bootstrap snapshot, which is written when the storage is formatted.
+
+This snapshot is never replicated. The first leader copies its contents into the log.
+"""
 
 NOT_IN_THE_LOG = -1
 
@@ -63,7 +66,7 @@ class LogOutline:
         voters: VoterSet = NO_VOTERS,
         kraft_version: int = 0,
     ) -> None:
-        """Create the outline of a newly opened log, all of which is durable.
+        """Create the outline of a metadata log that has just been opened. All of its records count as flushed.
 
         `voters` is the initial set from formatting or configuration. Later sets are added with `apply_control_batch`.
         """
@@ -105,7 +108,10 @@ class LogOutline:
 
     @property
     def voters_offset(self) -> int:
-        """The offset of the current voter set, or NOT_IN_THE_LOG if it comes from formatting or configuration."""
+        """The log offset of the current voter set.
+
+        It is NOT_IN_THE_LOG if the set comes from the bootstrap snapshot or from the static configuration.
+        """
         return self._history[-1].offset
 
     @property
@@ -175,7 +181,10 @@ class LogOutline:
             self.apply_control_batch(batch)
 
     def flushed(self, generation: int, up_to: int) -> bool:
-        """Record a completed flush. Return False if it is outdated or covers no new records."""
+        """Record that the log has been flushed up to the offset `up_to`, and return whether that is progress.
+
+        The flush is ignored if the log was truncated after the flush began.
+        """
         if generation != self.generation or up_to <= self.durable_offset:
             return False
         self.durable_offset = min(up_to, self.end_offset)

@@ -14,9 +14,9 @@ from blumfeld.protocol.errors import ErrorCode
 
 UNKNOWN_HIGH_WATERMARK = -1
 NO_HIGH_WATERMARK_SUPPORT = 0x7FFF_FFFF_FFFF_FFFF
-"""The high watermark of a Fetch request older than version 18 (KIP-1166).
+"""The placeholder for the follower's high watermark in Fetch requests before version 18 (KIP-1166).
 
-A change of the leader's high watermark alone never completes such a fetch.
+Such a fetch is not completed early when only the leader's high watermark changes.
 """
 
 
@@ -111,7 +111,7 @@ class RemoveVoterRequest(NamedTuple):
 
 
 class VersionsRequest(NamedTuple):
-    """An ApiVersions request for the kraft.version range of a new voter. Its listener responds, not its Raft core."""
+    """An ApiVersions request that asks a new voter which kraft.version levels it supports."""
 
 
 class VoteResponse(NamedTuple):

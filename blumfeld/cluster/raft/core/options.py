@@ -27,19 +27,27 @@ class RaftOptions(NamedTuple):
     auto_join: bool = False
     """controller.quorum.auto.join.enable: whether a controller that is not a voter asks to be added as one."""
     replaces_lost_voter: bool = False
-    """Whether this replica replaces a voter that has the same node id but a different, lost directory."""
+    """Whether this replica replaces the voter that has its node id but the directory id of a lost disk."""
     joins_once: bool = False
-    """Like `auto_join`, but only until the replica has been a voter, so that it can be removed again."""
+    """Whether this replica asks to be added as a voter until it has been one.
+
+    Unlike with `auto_join`, the replica does not join again after it is removed.
+    """
     joins_rebuilt_quorum: bool = False
-    """A replica that starts with an empty log asks to be a voter if the quorum was rebuilt
-    (`cluster/raft/history.py`)."""
+    """Whether a replica that starts with an empty log asks to become a voter of a rebuilt quorum.
+
+    See `cluster/raft/history.py`.
+    """
     blank_voter_wait_ms: float = 0
     """The time that a voter with an empty log waits for the other voters before it votes; 0 disables the wait.
 
     See `cluster/raft/eligibility.py`.
     """
     loses_log_on_stop: bool = False
-    """Whether voters keep their logs in memory, so that one still silent after `blank_voter_wait_ms` has no log."""
+    """Whether the voters keep the metadata log in memory and lose it when they stop.
+
+    If so, a voter that has sent no request within `blank_voter_wait_ms` is assumed to have no log.
+    """
     checks_history: bool = False
     """Whether to compare logs with each leader before following it (`cluster/raft/history.py`)."""
     fetch_max_wait_ms: int = 500

@@ -206,7 +206,10 @@ def _record_fetch(core: RaftCore, role: Leader, request: FetchRequest) -> None:
 
 
 def _can_track(core: RaftCore, role: Leader, replica: ReplicaKey) -> bool:
-    """Return whether the leader can track this replica. At MAX_OBSERVERS, inactive observers are evicted first."""
+    """Return whether the leader has room to track the progress of this replica.
+
+    If it already tracks MAX_OBSERVERS observers, the inactive ones are evicted first.
+    """
     if replica in core.log.voters or replica in role.observers or len(role.observers) < MAX_OBSERVERS:
         return True
     expire_observers(core, role)

@@ -40,7 +40,9 @@ class VoteTally:
     granted: set[int] = field(default_factory=set)
     rejected: set[int] = field(default_factory=set)
     unreachable: set[int] = field(default_factory=set)
-    """The voters that refused the connection. They are retried, but count as rejections once any voter has rejected.
+    """The voters that refused the connection.
+
+    Vote requests to them are retried. Once any other voter has rejected the vote, they count as rejections too.
     """
 
     @property

@@ -148,7 +148,10 @@ class RaftCore:
         return self._finish()
 
     def step(self, now: float, event: Event) -> list[Effect]:
-        """Process `event` at the monotonic time `now`, in milliseconds, and return the effects to execute in order."""
+        """Process one event and return the actions (effects) that the caller must execute, in order.
+
+        `now` is the monotonic time in milliseconds.
+        """
         if now > self.now:
             self.now = now
         EVENT_HANDLERS[type(event)](self, event)
@@ -200,7 +203,10 @@ class RaftCore:
         return self.eligibility.awaited(self.log.voters.ids - {self.key.id}, self.now)
 
     def record_peer_log_end(self, node_id: int, end: OffsetAndEpoch) -> None:
-        """Record the log end that a request reveals, while this replica's own log is empty."""
+        """Record the log end offset and epoch that another voter sent in a request.
+
+        This matters only while this replica's own log is empty, when it restricts the votes that this replica grants.
+        """
         if self.eligibility.is_blank and self.log.end_offset == 0 and node_id in self.log.voters.ids:
             self.eligibility.note_voter(node_id, end)
             if isinstance(self.role, Prospective | Candidate) and not self.can_be_candidate:
@@ -248,7 +254,10 @@ class RaftCore:
         self._effects.append(LogWarning(text))
 
     def _finish(self) -> list[Effect]:
-        """Poll the role until it stops changing, then return the step's effects with any `PersistElection` first."""
+        """Run the timeouts and pending sends of the current role, and return the actions for the caller to execute.
+
+        If the election state has changed, `PersistElection` is the first action.
+        """
         if self.eligibility.is_blank or self.eligibility.floor is not START:
             self.eligibility.note_own_log(self.log.end)
         while True:
@@ -386,7 +395,7 @@ class RaftCore:
     # --- Role transitions ---
 
     def _transition_to(self, role: Role) -> None:
-        """Switch to `role` and clean up the previous role. Every transition after `start` uses this method."""
+        """Switch to `role` and clean up the previous role. Every role change after `start` uses this method."""
         before = self.role
         assert role.epoch >= before.epoch
         self.role = role

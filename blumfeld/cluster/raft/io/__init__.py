@@ -1,1 +1,1 @@
-"""The disk, thread and network code that executes the effects of the Raft state machine."""
+"""The disk, thread and network I/O that is performed on behalf of the Raft state machine."""

@@ -39,7 +39,10 @@ def data_batch(batch: BatchInfo, records: Sequence[bytes], *, timestamp_ms: int)
 
 
 def epoch_start_batch(effect: AppendEpochStart, *, timestamp_ms: int) -> bytes:
-    """Build the first control batch of an epoch: LeaderChange, plus KRaftVersion and Voters if the effect has them."""
+    """Build the first control batch of a leader epoch.
+
+    The batch has a LeaderChange record, and KRaftVersion and Voters records if the Raft core supplied them.
+    """
     change = LeaderChangeMessage(
         version=RECORD_VERSION,
         leader_id=effect.leader_id,

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 _READ_BYTES = 1 << 20
 _ReadCache: TypeAlias = "dict[int, tuple[list[CommittedBatch], int]]"
-"""A cache of the batches read at an offset, with their size in bytes."""
+"""The batches that have been read from the log and their size in bytes, keyed by start offset."""
 
 _NOT_STARTED = -1
 
@@ -51,13 +51,19 @@ class Delivery:
         self._contexts.append(_ListenerContext(listener))
 
     def leader_changed(self, change: LeaderChanged) -> None:
-        """Report a new leader to the listeners. If this node leads, each is notified once it has caught up."""
+        """Notify the Raft listeners of a new leader.
+
+        If this node is the leader, each listener is notified only after it has caught up with the log.
+        """
         self._leader = change
         for context in self._contexts:
             self._notify_leader_change(context)
 
     def deliver(self, log: Log, outline: LogOutline, high_watermark: int) -> int:
-        """Deliver batches up to the high watermark to every listener, and return the bytes that the first received."""
+        """Deliver the batches below the high watermark to every Raft listener.
+
+        Return the number of bytes that were delivered to the first listener.
+        """
         delivered = 0
         read: _ReadCache = {}
         for context in self._contexts:

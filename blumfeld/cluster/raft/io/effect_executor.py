@@ -1,6 +1,6 @@
-"""Executes the Raft core's effects against the log, the disk and the network.
+"""Performs the log, disk and network actions (effects) that the Raft state machine requests.
 
-The executor makes no decisions. It posts the result of each effect as an event, and runs blocking disk operations in a
+The executor makes no decisions. It posts the result of each action as an event, and runs blocking disk operations in a
 thread.
 """
 
@@ -58,10 +58,10 @@ InThread = Callable[..., None]
 
 
 class EffectExecutor:
-    """Executes the effects of one replica.
+    """Performs the I/O actions (effects) that the Raft state machine of one replica requests.
 
     Args:
-        post: receives the events that result from effects.
+        post: receives the events that report the results.
         in_thread: runs blocking work; see `InThread`.
         on_bytes: called with the number of committed bytes after each delivery to the listeners.
     """
@@ -88,7 +88,7 @@ class EffectExecutor:
         self._on_bytes = on_bytes
 
     def execute(self, effect: Effect) -> None:
-        """Execute one effect. Raises OSError."""
+        """Perform one action that the Raft state machine requested. Raises OSError."""
         _ACTIONS[type(effect)](self, effect)
 
     def deliver(self) -> None:

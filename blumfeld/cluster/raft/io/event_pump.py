@@ -1,9 +1,9 @@
-"""The event pump, which passes events to the Raft core, executes its effects in order and runs its timer.
+"""Passes events to the Raft state machine, executes the actions (effects) that it returns, and runs its timer.
 
 Invariants:
 - Effects run one at a time. While the election state is being persisted, all later effects and events wait.
 - An event that is posted from within an effect is queued and never processed reentrantly.
-- If the event loop was blocked, the core learns of that before it receives the next event.
+- If the event loop was blocked, the state machine is notified of that before it receives the next event.
 """
 
 from __future__ import annotations
@@ -20,17 +20,20 @@ if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
 
 MAX_TIMER_INTERVAL_MS = 250
-"""The longest timer interval of a replica that has peers. A late wake-up reveals that the event loop was blocked."""
+"""The longest time between two timer wake-ups of a replica that has peers.
+
+The regular wake-ups detect a blocked event loop, which makes the timer fire late.
+"""
 STALL_MS = 50
 _TIMER_SLACK_S = 0.0005
 _NEVER = float("inf")
 
 
 class EventPump:
-    """Runs the event and effect queues of one Raft core.
+    """Queues the events for one Raft state machine, and executes the actions (effects) that it returns.
 
     Args:
-        execute: executes an effect. If it raises, the pump stops permanently.
+        execute: executes an action. If it raises, the pump stops permanently.
         persist: makes an election state durable, then calls its second argument on the event loop.
         on_error: called with the exception that stopped the pump.
     """
@@ -60,7 +63,7 @@ class EventPump:
         return self._clock.monotonic() * 1000
 
     def start(self) -> None:
-        """Start the core and execute its initial effects."""
+        """Start the Raft state machine and execute the first actions that it requests."""
         self._effects.extend(self._core.start(self.now()))
         self._run()
 
@@ -72,17 +75,23 @@ class EventPump:
             self._run()
 
     def drain(self) -> None:
-        """Process all pending effects and events, extending the core's deadlines if the event loop was blocked."""
+        """Process all queued actions and events.
+
+        If the event loop was blocked, the deadlines of the Raft state machine are extended first.
+        """
         if not self._stopped:
             self._detect_stall()
             self._run()
 
     def step(self, event: Event) -> None:
-        """Pass `event` to the core immediately, ahead of queued events. Its effects are queued as usual."""
+        """Pass `event` to the Raft state machine immediately, ahead of the queued events.
+
+        The resulting actions are queued as usual.
+        """
         self._effects.extend(self._core.step(self.now(), event))
 
     def stop(self) -> None:
-        """Stop processing, discard the pending effects and cancel the timer."""
+        """Stop processing events, discard the queued actions and cancel the timer."""
         self._stopped = True
         self._effects.clear()
         if self._timer is not None:

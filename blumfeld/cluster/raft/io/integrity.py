@@ -65,7 +65,7 @@ def verify(disk: Disk, directory: str) -> int:
 
 
 class _Walk:
-    """The offset and epoch that the next batch must continue."""
+    """Verifies the segments of a metadata log in order, tracking the offset and epoch expected next."""
 
     def __init__(self, disk: Disk, flushed: OffsetAndEpoch) -> None:
         self._disk = disk
@@ -74,7 +74,7 @@ class _Walk:
         self.epoch: int | None = None
 
     def read(self, path: str) -> None:
-        """Advance over one segment. Raises BadBatch."""
+        """Verify the CRC, offset and leader epoch of every batch in one segment. Raises BadBatch."""
         file = self._disk.open(path, read_only=True)
         try:
             for position, header, data in scan(file, 0, file.size):

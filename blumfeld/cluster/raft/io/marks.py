@@ -33,13 +33,16 @@ def in_log_order(position: OffsetAndEpoch) -> tuple[int, int]:
 
 
 def encode(position: OffsetAndEpoch) -> bytes:
-    """Encode a position as one line of fixed length with a checksum."""
+    """Encode a log offset and epoch as one line of fixed length with a checksum."""
     text = f"{position.offset:020d} {position.epoch:010d}".encode("ascii")
     return b"%s %08x\n" % (text, crc32c(text))
 
 
 def read(disk: Disk, directory: str, name: str) -> OffsetAndEpoch | None:
-    """Read a position. Returns None if the file is missing, and `START` if it is empty or damaged."""
+    """Read a log offset and epoch from a file.
+
+    Returns None if the file is missing, and `START` if it is empty or damaged.
+    """
     path = paths.join(directory, name)
     if not disk.exists(path):
         return None
@@ -52,7 +55,10 @@ def read(disk: Disk, directory: str, name: str) -> OffsetAndEpoch | None:
 
 
 def overwrite(disk: Disk, directory: str, name: str, position: OffsetAndEpoch, *, sync: bool) -> None:
-    """Overwrite a position in place. The line fits in one sector, so a power cut leaves the old or the new one."""
+    """Overwrite the log offset and epoch in a file, in place.
+
+    The line fits in one disk sector, so a power failure leaves either the old or the new value.
+    """
     line = encode(position)
     file = disk.open(paths.join(directory, name), create=True)
     try:

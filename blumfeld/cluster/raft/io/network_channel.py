@@ -57,7 +57,10 @@ class NetworkChannel:
         self.last_errors: dict[tuple[str, int], str | None] = {}
         """The error of the last request to each address, or None if that request received a response."""
         self.accepts: Callable[[Endpoint, messages.Response], Awaitable[bool]] | None = None
-        """Decides whether the core may see a response. A rejected response counts as lost."""
+        """An optional check of each response before it is passed to the Raft state machine.
+
+        A response that fails the check is treated as lost.
+        """
 
     def send(self, effect: Send) -> None:
         task = asyncio.get_running_loop().create_task(self._send_request(effect))

@@ -27,7 +27,7 @@ class SnapshotInfo(NamedTuple):
 
 
 class Recovered(NamedTuple):
-    """The recovered log outline, and the file changes that are needed to match it."""
+    """The state of the metadata log after recovery, and the file changes that recovery requires."""
 
     outline: LogOutline
     reset_to: int | None

@@ -37,7 +37,7 @@ class Salvaged:
     """The batches of a snapshot, followed by those of the log after it."""
     voters: VoterSet = NO_VOTERS
     end: OffsetAndEpoch = marks.START
-    """Where the log ended before it was damaged, as far as is known."""
+    """The end offset and epoch of the log before it was damaged, as far as they are known."""
     repairs: list[str] = field(default_factory=list)
     """Damage that was corrected without loss."""
     losses: list[str] = field(default_factory=list)
@@ -129,7 +129,10 @@ def is_interrupted_write(contents: bytes, position: int, offset: int) -> bool:
 
 
 def _has_unwritten_sector(data: memoryview, position: int, offset: int) -> bool:
-    """Return whether a sector of the batch at `position` is all zeros, apart from any earlier batch in it."""
+    """Return whether the batch at `position` has a disk sector that contains only zeros.
+
+    Bytes of the sector that belong to an earlier batch are ignored.
+    """
     length = _length(data, position)
     end = position + PREFIX_SIZE + (length if _fits(data, position, length) else 0)
     for sector in range(position - position % _SECTOR_BYTES, min(end, len(data)), _SECTOR_BYTES):

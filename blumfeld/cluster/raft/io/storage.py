@@ -54,7 +54,7 @@ class RaftStorage:
         self.vote_floor = marks.START
         """The end of a damaged log that this replica discarded and has not fetched again yet."""
         self._flushed_mark_lock = threading.Lock()
-        """Keeps a flush from raising `flushed-offset` during a truncation."""
+        """The lock that stops a concurrent flush from advancing `flushed-offset` while the log is truncated."""
 
     # --- Opening and closing ---
 
@@ -254,7 +254,10 @@ class RaftStorage:
         marks.overwrite(self._disk, self.directory, marks.FLUSHED, position, sync=True)
 
     def _position_at(self, offset: int) -> OffsetAndEpoch:
-        """Return `offset` with the epoch of the record before it; `START` if a snapshot has replaced that record."""
+        """Return `offset` together with the epoch of the preceding record.
+
+        Return `START` if that record is no longer in the log, because a snapshot has replaced it.
+        """
         epochs = [epoch for epoch, start in tuple(self.log.epochs.entries) if start < offset]
         return OffsetAndEpoch(offset, epochs[-1]) if epochs else marks.START
 
