@@ -24,7 +24,11 @@ _UNENFORCEABLE: Final = (
     "SCHEMA_REGISTRY_RESOURCE_EXTENSION_CLASS",
     "CONFLUENT_SCHEMA_REGISTRY_AUTHORIZER_CLASS",
 )
-_WITHOUT_EFFECT: Final = ("URL", "PORT", "SERVICE_", "DEBUG", "LOG4J_", "HEAP_OPTS", "JMX_", "JVM_", "OPTS", "CUB_")
+_WITHOUT_EFFECT: Final = (
+    *("URL", "BASIC_AUTH_", "CA_FILE", "CERT_FILE"),
+    *("DEBUG", "LOG4J_", "HEAP_OPTS", "JMX_", "JVM_", "OPTS", "CUB_"),
+    *("PORT", "SERVICE_"),
+)
 """The prefixes that are ignored without a warning: variables for clients, for a JVM, or set by Kubernetes."""
 
 

@@ -147,9 +147,10 @@ def command(
         variables.check_access_control(has_password=bool(password))
         servers, command_config = _find_cluster(servers, bootstrap, command_config, ready_files, variables)
         cluster, has_credentials = _connect(servers, command_config, variables)
+        default_topic = variables.text("KAFKASTORE_TOPIC", TOPIC)
         store = Store(
             cluster,
-            topic or variables.text("KAFKASTORE_TOPIC", TOPIC),
+            topic or default_topic,
             replication_factor=variables.positive_integer("KAFKASTORE_TOPIC_REPLICATION_FACTOR", REPLICATION_FACTOR),
             default_level=variables.compatibility_level(),
         )
