@@ -1,8 +1,8 @@
 """Runs one or several benchmarks: `python -m bench [NAME] [options]`.
 
 NAME is broker, tls, topics, neighbours, cluster, scale, transactions, rebalance, protocol, storage, kernel, overhead,
-client, fixture, snapshots, metrics, console, or all. Without a name, the single-broker benchmarks run (broker, topics,
-protocol).
+client, fixture, snapshots, metrics, console, registry, or all. Without a name, the single-broker benchmarks run
+(broker, topics, protocol).
 
 `python -m bench NAME --help` lists the options of one benchmark. Without a name, or with `all`, only the common options
 are accepted: `--alone`, `--range` and `--patience SECONDS`.
@@ -17,7 +17,18 @@ import sys
 from bench.options import add_common
 
 COMPARED_WITH_KAFKA = ("broker", "tls", "topics", "neighbours", "cluster", "scale", "transactions", "rebalance")
-STANDALONE = ("protocol", "storage", "kernel", "overhead", "client", "fixture", "snapshots", "metrics", "console")
+STANDALONE = (
+    "protocol",
+    "storage",
+    "kernel",
+    "overhead",
+    "client",
+    "fixture",
+    "snapshots",
+    "metrics",
+    "console",
+    "registry",
+)
 ONE_BROKER = ("broker", "topics", "protocol")
 ALIASES = {"floor": "overhead", "kit": "snapshots", "meter": "metrics", "settling": "rebalance"}
 """The former names of benchmarks, which still work."""
