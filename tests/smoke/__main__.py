@@ -30,9 +30,9 @@ def run(*command: object, **options: Any) -> None:
     subprocess.run([str(word) for word in command], check=True, timeout=STEP_TIMEOUT_S, **options)
 
 
-def pip(*arguments: object, python: Path | None = None) -> None:
+def pip(*arguments: object, python: Path | None = None, **variables: str) -> None:
     target = ("--python", python) if python else ()
-    environment = {**os.environ, "PIP_ROOT_USER_ACTION": "ignore"}
+    environment = {**os.environ, "PIP_ROOT_USER_ACTION": "ignore", **variables}
     run(sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", *target, *arguments, env=environment)
 
 
@@ -95,9 +95,10 @@ def minimal(directory: Path, wheel: Path) -> None:
 
 
 def latest(directory: Path, wheel: Path) -> None:
-    """This Python with the newest dependencies."""
+    """This Python with the newest dependencies and the compiled modules, for which it builds its own wheel."""
     python = new_environment(directory)
-    pip("install", f"{wheel}[{','.join(EXTRAS)}]", "pytest", *TEST_TOOLS, python=python)
+    pip("install", f"{ROOT}[{','.join(EXTRAS)}]", "pytest", *TEST_TOOLS, python=python, BLUMFELD_KERNEL="compiled")
+    run(python, "-I", "-c", "from blumfeld.kernel import IS_COMPILED; assert IS_COMPILED")
     run_tests(directory, "every_platform", python)
 
 
@@ -164,7 +165,8 @@ def main(names: list[str]) -> None:
     with tempfile.TemporaryDirectory(prefix="blumfeld-smoke-") as temporary:
         scratch = Path(temporary)
         scratch.chmod(0o755)
-        pip("wheel", "--no-deps", "--wheel-dir", scratch, ROOT)
+        # Without compiled modules, one wheel fits every Python and platform.
+        pip("wheel", "--no-deps", "--wheel-dir", scratch, ROOT, BLUMFELD_KERNEL="interpreted")
         [wheel] = scratch.glob("*.whl")
         for name in names or VARIANTS:
             print(f"== {name}: {VARIANTS[name].__doc__}", flush=True)
