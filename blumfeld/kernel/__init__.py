@@ -18,7 +18,7 @@ __all__ = ["FORM", "IS_COMPILED", "kernel", "let_threads_run"]
 
 
 def let_threads_run() -> None:
-    """Do nothing. As the kernel's `pause` callback, this gives the interpreter a chance to switch threads."""
+    """Do nothing. Compiled code calls this Python function regularly, so that other threads can get the GIL."""
 
 
 def _import_extension() -> ModuleType | None:

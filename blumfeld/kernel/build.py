@@ -29,7 +29,10 @@ class CompilationFailed(Exception):
 
 
 def compile_kernel(scratch: Path) -> list[Path]:
-    """Compile the kernel in the empty directory `scratch`, and return the extension files. Raises CompilationFailed."""
+    """Compile `source.py` with mypyc in the empty directory `scratch`, and return the extension files.
+
+    Raises CompilationFailed.
+    """
     name = runpy.run_path(str(_PACKAGE / "naming.py"))["extension_name"]()
     package = scratch / "blumfeld" / "kernel"
     package.mkdir(parents=True)

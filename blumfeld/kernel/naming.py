@@ -1,4 +1,4 @@
-"""Names the compiled kernel after a hash of its source. The build and the import both use this name."""
+"""Names the compiled extension module after a hash of `source.py`, for both the build and the import."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ def _read_varint(data: bytes, position: int, bits: int) -> tuple[int, int]:
 
 
 def _encode_varint(value: int) -> bytes:
-    """Encode a non-negative integer."""
+    """Encode a non-negative integer as a zigzag varint."""
     raw = value << 1
     encoded: list[int] = []
     while raw >= 0x80:
@@ -237,7 +237,10 @@ def find_timestamp(
 
 
 def max_timestamp(data: bytes, count: int, base: int, pause: Pause) -> int:
-    """Return the largest timestamp that fits in 64 bits, or -1 if no timestamp is larger."""
+    """Return the largest record timestamp in a batch, or -1 if all timestamps are negative.
+
+    Timestamps that overflow a signed 64-bit integer are ignored.
+    """
     largest = -1
     position = 0
     try:
@@ -263,7 +266,10 @@ def map_keys(
     put: Callable[[bytes, int], bool],
     pause: Pause,
 ) -> bool:
-    """Store the offset of each key from `start_offset` on. Return False as soon as `put` rejects a new key."""
+    """Add the key and offset of each record at or above `start_offset` to the compaction offset map.
+
+    Return False as soon as `put` rejects a new key because the map is full.
+    """
     position = 0
     try:
         for index in range(count):
@@ -328,12 +334,14 @@ def timestamp_deltas(records: list[bytes]) -> list[int]:
 
 # Recovery
 class PlainBatches:
-    """Recovers the batches of a segment that need only a CRC check, an index update and a sequence update.
+    """The fast path of segment recovery, for ordinary non-transactional data batches.
+
+    Such a batch needs only a CRC check, an index update and an update of its producer's sequence.
 
     Attributes:
         next_offset: The offset at which the next batch must start.
         end: The file position after the last recovered batch.
-        recent: The headers of each producer's recovered batches, oldest first. Only the last `keep` are sure to stay.
+        recent: The headers of each producer's recovered batches, oldest first. At least the last `keep` are retained.
     """
 
     def __init__(
@@ -355,7 +363,10 @@ class PlainBatches:
     def recover(
         self, batches: Iterator[tuple[int, BatchHeader, memoryview]], leader_epoch: int
     ) -> tuple[int, BatchHeader, memoryview] | None:
-        """Recover batches up to the first one that is not plain, and return that one, or None at the end."""
+        """Recover batches until one needs the general recovery path, and return that batch.
+
+        Examples are transactional, control and invalid batches. Return None if all batches were recovered.
+        """
         crc32c, index_batch, recent = self._crc32c, self._index_batch, self.recent
         checksummed = slice(21, None)
         for position, header, data in batches:

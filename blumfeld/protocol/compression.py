@@ -46,7 +46,7 @@ _INITIAL_RATIO_GUESS: Final = 4
 _GROWTH: Final = 4
 _PIECE_BYTES: Final = 1 << 20
 _MAX_INCREMENTAL_BYTES: Final = 2 << 20
-"""The buffer size beyond which the next attempt allocates the full limit at once.
+"""The largest decompression buffer that is grown gradually. Beyond it, the full size limit is allocated.
 
 Intermediate buffers of tens of megabytes would stay allocated, because glibc retains twice the largest block under 32
 MiB that it has mapped.
@@ -116,7 +116,7 @@ def decompress_to_bytes(codec: int, data: Buffer, max_bytes: int) -> bytes:
 
 
 def _allocate(size: int) -> bytearray:
-    """Return `size` zero bytes. A large buffer grows in steps, because filling it holds the GIL."""
+    """Allocate a buffer of `size` zero bytes. A large one is filled in parts, because filling holds the GIL."""
     buffer = bytearray(min(size, _MAX_INCREMENTAL_BYTES))
     while len(buffer) < size:
         buffer += bytes(min(size - len(buffer), _PIECE_BYTES))

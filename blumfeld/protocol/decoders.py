@@ -118,7 +118,10 @@ class _DecoderSource:
         self._source.add(f"p += {calcsize('>' + codes)}")
 
     def _struct(self, struct: StructMeta, x: str) -> None:
-        """Emit the statements that decode a struct at `p` into the variable `x`. Reads may remain pending."""
+        """Generate the code that decodes a struct at position `p` into the variable `x`.
+
+        The last fixed-width fields may be deferred, so that they are unpacked together with the fields that follow.
+        """
         source = self._source
         layout = layout_of(struct, self._dialect.version)
         source.add(f"{x} = new({source.constant(struct.__name__ + '_', struct)})")
@@ -174,7 +177,10 @@ class _DecoderSource:
                     self._source.add('raise bad("a string is longer than 32767 bytes")')
 
     def _check_element_budget(self, count: str, name: str) -> None:
-        """Emit a check of `count` against the element budget, which is one per input byte and at most MAX_ELEMENTS."""
+        """Generate the code that rejects a message with too many elements.
+
+        A message may have one element per input byte, and at most MAX_ELEMENTS in total.
+        """
         self._source.add(f"room -= {count}")
         with self._source.block("if room < 0:"):
             self._source.add(f'raise bad(f"{name}: {{{count}}} elements exceed the limit of {{room + {count}}}")')

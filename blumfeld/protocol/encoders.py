@@ -26,7 +26,10 @@ if TYPE_CHECKING:
 MAX_COPIED_RECORDS_BYTES: Final = 4096
 """The size above which records are returned as a separate part instead of being copied."""
 MAX_UNJOINED_PIECES: Final = 4096
-"""The number of pieces after which an outermost array's output is joined early, because one long join would block."""
+"""The number of encoded byte strings after which they are joined while a top-level array is encoded.
+
+Joining all of them at the end would block the event loop for too long.
+"""
 _MAX_STRING: Final = 32767
 
 
@@ -38,7 +41,7 @@ def make_encoder(message: type[Message], version: int) -> Encoder:
 
 
 class _Lengths(dict[int, bytes]):
-    """Encoded unsigned varints by value. Those of up to two bytes are cached."""
+    """A lookup table from integers to their unsigned varint encoding. Encodings of up to two bytes are cached."""
 
     def __missing__(self, value: int) -> bytes:
         encoded = encode_unsigned_varint(value)
@@ -143,7 +146,10 @@ class _EncoderSource:
         return f"{pack}({', '.join(value for _, value in pending)})"
 
     def _flush_with_length(self, length: str, compact: bool, code: str) -> None:
-        """Emit the pending writes and a length prefix, in one `struct` call unless the prefix is a long varint."""
+        """Generate the code that writes the deferred fixed-width fields, followed by a length prefix.
+
+        Both use one `struct` call, unless the prefix is a long varint.
+        """
         if not compact:
             self._write(code, length)
             self._flush()
@@ -157,7 +163,10 @@ class _EncoderSource:
                 self._append(f"lengths[{length}]")
 
     def _struct(self, struct: StructMeta, x: str) -> None:
-        """Emit the statements that encode the struct in the variable `x`. Writes may remain pending."""
+        """Generate the code that encodes the struct in the variable `x`.
+
+        The last fixed-width fields may be deferred, so that they are packed together with the fields that follow.
+        """
         layout = layout_of(struct, self._dialect.version)
         for field in layout.absent:
             if not field.ignorable:

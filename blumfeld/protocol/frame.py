@@ -30,7 +30,10 @@ _FLEXIBLE_RESPONSE_START: Final = Struct(">iib")
 _NEVER: Final = 32768
 _API_VERSIONS: Final = ApiKey.API_VERSIONS
 _COPIED_BYTES: Final = 4096
-"""The message size up to which appending it to its header is cheaper than writing a separate part."""
+"""The size of the largest message body that is copied into one buffer with its header.
+
+A larger body is written as a separate buffer, which is cheaper than copying it.
+"""
 _MAX_HEADER_TAGS: Final = 64
 """The maximum number of tagged fields in a header. Kafka currently defines none."""
 
@@ -122,7 +125,10 @@ class EncodedResponse:
         return self._parts.copy()
 
     def throttled(self, version: int, throttle_time_ms: int) -> EncodedResponse:
-        """Return a copy with another throttle time, or this response if its first field is not the throttle time."""
+        """Return a copy of the response with a different throttle time.
+
+        The response is returned unchanged if its first field is not the throttle time.
+        """
         first = response_class(self.KEY).fields[0]
         if first.name != "throttle_time_ms" or version not in first.versions:
             return self

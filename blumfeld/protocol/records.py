@@ -291,7 +291,7 @@ def _first_timestamp(records: Sequence[Record], default: int) -> int:
 
 
 class _Varints(dict[int, bytes]):
-    """Encoded zigzag varints by value. Those of up to two bytes are cached."""
+    """A lookup table from integers to their zigzag varint encoding. Encodings of up to two bytes are cached."""
 
     def __missing__(self, value: int) -> bytes:
         encoded = encode_varint(value)

@@ -107,16 +107,21 @@ _LOWERED: Final[dict[str, dict[ApiKey, int]]] = {
     "3.1": {ApiKey.LEAVE_GROUP: 4, ApiKey.DESCRIBE_LOG_DIRS: 2, ApiKey.JOIN_GROUP: 7},
     "3.0": {ApiKey.METADATA: 11, ApiKey.FETCH: 12},
 }
-"""The API version limits of each release, newest first.
+"""The highest API versions of each Apache Kafka release, newest release first.
 
-Each row lists the APIs whose highest version is lower than in the row above, or for the first row, than in Blumfeld.
+Each row lists only the APIs whose highest version is lower than in the row above. The first row is relative to
+Blumfeld.
 """
 
 RELEASES: Final = tuple(reversed(_LOWERED))
 
 
 def version_limits(release: str) -> dict[ApiKey, int]:
-    """Return the highest version, or `ABSENT`, of each API that ends lower in the release than in Blumfeld."""
+    """Return the highest version of each API that an Apache Kafka release supports.
+
+    Only the APIs for which Blumfeld supports a higher version are listed. An API that the release lacks maps to
+    `ABSENT`.
+    """
     limits: dict[ApiKey, int] = {}
     for name in reversed(RELEASES[RELEASES.index(release) :]):
         limits |= _LOWERED[name]

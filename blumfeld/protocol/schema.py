@@ -243,7 +243,10 @@ class Request(Message):
     RESPONSE: ClassVar[type[Response]]
     """The matching response class, which the metaclass finds by name in the same module."""
     MAY_BE_FOLLOWED: ClassVar[bool] = True
-    """Requests may have trailing bytes, as in Kafka. librdkafka 2.16 sends three after Metadata v13 for all topics."""
+    """Whether bytes after the last field are ignored, which is true for requests, as in Apache Kafka.
+
+    For example, librdkafka 2.16 sends three extra bytes in a Metadata v13 request for all topics.
+    """
 
 
 class Response(Message):

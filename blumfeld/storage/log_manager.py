@@ -59,7 +59,7 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.manager")
 
 Checkpoints: TypeAlias = Iterable[tuple[str, dict[TopicPartition, int]]]
-"""Pairs of a checkpoint file name and the offsets to write to it."""
+"""The offsets to write to each checkpoint file, as pairs of a file name and the offsets by partition."""
 
 _THREADS = 4
 _INDEX_BYTES = 64 << 20
@@ -326,7 +326,7 @@ class LogManager:
             raise
 
     def mark_lost(self, stored: StoredLog, message: str) -> None:
-        """Treat a partition as incomplete after its log, `stored`, was set aside."""
+        """Mark a partition as having lost records, because its log `stored` was renamed to a stray log."""
         self._log_dir_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
 
     def accept_loss(self, topic: str, partition: int) -> None:
@@ -412,7 +412,10 @@ class LogManager:
         return {(topic.lower(), partition): (topic, partition) for topic, partition in self._logs}
 
     def _reserve_name(self, key: TopicPartition) -> None:
-        """Raise StorageError if a log's name differs from `key` only in case. A remote controller allows that."""
+        """Raise StorageError if an existing log's name differs from the new partition's name only in case.
+
+        The controller can allow such topic names if it runs on a node with a case-sensitive file system.
+        """
         lowercase = (key[0].lower(), key[1])
         other = self._by_lowercase_name.get(lowercase)
         if other is not None and other in self._logs:
@@ -531,7 +534,7 @@ class LogManager:
         self._remove_stored(stored, None)
 
     def set_aside(self, stored: StoredLog, reason: str) -> None:
-        """Close a log and keep it as a stray. A broker that runs in memory deletes it instead."""
+        """Close a log and rename it to a stray log. A broker that keeps its logs in memory deletes it instead."""
         self._remove_stored(stored, reason)
 
     def _remove_stored(self, stored: StoredLog, reason_to_keep: str | None) -> None:
@@ -641,7 +644,7 @@ class LogManager:
         return future
 
     def is_compacting(self, log: Log) -> bool:
-        """Return whether the log is being compacted. No new round starts while it has a future log."""
+        """Return whether the log is being compacted. No new compaction starts while the log has a future log."""
         return self._cleaner.is_cleaning(log)
 
     def swap_future(self, topic: str, partition: int) -> Log:
@@ -774,7 +777,7 @@ class LogManager:
                 self._write(directory, [(checkpoint.CLEANER_OFFSETS, offsets)], directory.next_version())
 
     def _step_done(self) -> None:
-        """Schedule the next compaction step on the event loop. Called in the worker thread."""
+        """Schedule the compaction to continue on the event loop. This is called in the cleaner thread."""
         wake = self.wake
         if wake is not None:
             wake(self._continue_cleaning)

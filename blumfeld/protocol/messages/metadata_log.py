@@ -317,7 +317,10 @@ class RemoveDelegationTokenRecord(Record, key=26, versions="0", flexible="0+"):
 
 FRAME_VERSION = 1
 _FRAME_SIZE = 3
-"""The usual size of a record's frame, with one byte per varint. Longer encodings are also accepted."""
+"""The usual size of the three varints (frame version, type and version) that start a metadata record.
+
+Each normally takes one byte, but longer encodings are also accepted.
+"""
 
 METADATA_RECORDS: dict[int, type[Record]] = {
     record.KEY: record
@@ -328,7 +331,7 @@ METADATA_RECORDS: dict[int, type[Record]] = {
 
 
 def encode_metadata_record(record: Record, version: int) -> bytes:
-    """Encode a metadata record as a log value, consisting of its frame and its body."""
+    """Encode a metadata record as a log value: the frame version, record type and record version, then the body."""
     assert record.KEY is not None
     return _frame(record.KEY, version) + record.encode(version)
 
@@ -339,7 +342,7 @@ def _frame(key: int, version: int) -> bytes:
 
 
 _DECODERS: dict[bytes, Decoder] = {}
-"""A cache of record decoders, keyed by the encoded frame."""
+"""A cache of metadata record decoders, keyed by the bytes that hold the record's type and version."""
 
 
 def decode_metadata_record(value: Buffer) -> Record:
@@ -362,7 +365,10 @@ def decode_versioned_metadata_record(value: Buffer) -> tuple[Record, int]:
 
 
 def _read_frame(value: Buffer) -> tuple[type[Record], int, int]:
-    """Parse a value's frame, and return the record class, the record version and the position of the body."""
+    """Parse the frame version, record type and record version at the start of a metadata record.
+
+    Return the record class, the record version and the position of the body.
+    """
     frame_version, position = decode_unsigned_varint(value, 0)
     if frame_version != FRAME_VERSION:
         raise ProtocolError(

@@ -488,4 +488,4 @@ RECORD_TYPES = RecordTypes(
         23: (StreamsGroupTopologyKey, StreamsGroupTopologyValue),
     }
 )
-"""The record types of this topic, for decoding keys and values."""
+"""The record types of `__consumer_offsets`, for decoding keys and values."""

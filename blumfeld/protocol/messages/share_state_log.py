@@ -62,4 +62,4 @@ class ShareUpdateValue(Record, key=1, versions="0", flexible="0+"):
 
 
 RECORD_TYPES = RecordTypes({0: (ShareSnapshotKey, ShareSnapshotValue), 1: (ShareUpdateKey, ShareUpdateValue)})
-"""The record types of this topic, for decoding keys and values."""
+"""The record types of `__share_group_state`, for decoding keys and values."""

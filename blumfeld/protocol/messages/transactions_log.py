@@ -40,4 +40,4 @@ class TransactionLogValue(Record, key=0, versions="0-1", flexible="1+"):
 
 
 RECORD_TYPES = RecordTypes({0: (TransactionLogKey, TransactionLogValue)})
-"""The record types of this topic, for decoding keys and values."""
+"""The record types of `__transaction_state`, for decoding keys and values."""

@@ -120,7 +120,10 @@ class BatchFilter:
         return self._rebuild(batch, records, needs_horizon=True)
 
     def _filter(self, batch: RecordBatch, last_mapped: int, *, keep_tombstones: bool) -> tuple[list[bytes], bool]:
-        """Return the surviving records, and whether one is a tombstone. All records after `last_mapped` survive."""
+        """Return the records of a batch that survive compaction, and whether one of them is a tombstone.
+
+        Records above the offset `last_mapped` always survive.
+        """
         offsets = self.offsets
         try:
             return kernel.filter_records(
@@ -165,7 +168,7 @@ class BatchFilter:
         return last is not None and last[0] >= 0 and batch.last_offset == last[0]
 
     def _is_last_marker(self, batch: RecordBatch) -> bool:
-        """Return whether this marker is the only record of an active producer's current epoch."""
+        """Return whether this transaction marker is in an active producer's current epoch, which has no data batch."""
         last = self.last_batches.get(batch.producer_id)
         return last is not None and last[0] < 0 and batch.producer_epoch == last[1]
 

@@ -45,7 +45,7 @@ class CompactionAborted(Exception):
 
 
 class LogToClean(NamedTuple):
-    """A log's cleanable range, from `first_dirty` to the segment base offset `upper`."""
+    """The part of a log that can be compacted: from offset `first_dirty` up to the segment at offset `upper`."""
 
     log: Log
     first_dirty: int
@@ -155,9 +155,10 @@ class CompactionRound:
         self._bytes_written = 0
 
     def steps(self) -> Generator[Step, None, CompactionResult]:
-        """Yield the steps of the round. The caller must run each step in a thread before requesting the next.
+        """Yield the blocking operations of this compaction round as functions.
 
-        The generator raises `CompactionAborted` if the log has changed. It can be closed between any two steps.
+        The caller must run each function in a thread before requesting the next. The generator raises
+        `CompactionAborted` if the log has changed. It can be closed between any two functions.
         """
         yield self._prepare
         end = max(self._offsets.latest_offset + 1, self._to_clean.first_dirty)
@@ -331,7 +332,7 @@ class CompactionRound:
         written.clear()
 
     def _group_segments(self) -> None:
-        """Split the round's segments into groups that each fit in one segment."""
+        """Group consecutive segments so that each group can be compacted into a single segment."""
         end = self._offsets.latest_offset + 1
         config = self.log.config
         size = index_bytes = time_index_bytes = 0

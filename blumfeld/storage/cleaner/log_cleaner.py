@@ -51,11 +51,11 @@ class CleanerThrottle:
         self._stopped = threading.Event()
 
     def stop(self) -> None:
-        """Make the round abort at its next check. This can be called from any thread."""
+        """Make the running compaction abort as soon as possible. This can be called from any thread."""
         self._stopped.set()
 
     def yield_cpu(self) -> None:
-        """Pause briefly if an append is in progress, so that it can reacquire the GIL after its write."""
+        """Pause the compaction thread briefly if an append is in progress, so that the append gets the GIL back."""
         if self._log_dir.appending:
             self._wait(YIELD_S)
         elif self._stopped.is_set():
@@ -94,7 +94,7 @@ class LogCleaner:
         self.update_config(config)
 
     def update_config(self, config: Config) -> None:
-        """Apply a new configuration, starting with the next round."""
+        """Apply a new cleaner configuration, which takes effect when the next log is compacted."""
         self._enabled = config.bool("log.cleaner.enable")
         load = config.double("log.cleaner.io.buffer.load.factor")
         self._map_bytes = max(4096, int(config.long("log.cleaner.dedupe.buffer.size") * load))
@@ -104,7 +104,7 @@ class LogCleaner:
 
     @property
     def busy(self) -> bool:
-        """Whether a round is running. If so, `poll` should be called as soon as its current step finishes."""
+        """Whether a log is being compacted. If so, call `poll` as soon as the work in the thread finishes."""
         return self._steps is not None
 
     def is_cleaning(self, log: Log) -> bool:
@@ -112,11 +112,14 @@ class LogCleaner:
         return self._log is log
 
     def needs_poll(self, now_ms: int) -> bool:
-        """Return whether a round is running or it is time to look for a log to compact."""
+        """Return whether a log is being compacted, or it is time to look for a log to compact."""
         return self._steps is not None or (self._enabled and now_ms >= self._next_check_ms)
 
     def poll(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None = None) -> None:
-        """Continue the running round, or start one if a log needs it. `on_step` runs in the thread after each step."""
+        """Continue the running compaction, or start one if a log needs it.
+
+        `on_step` is called in the cleaner thread each time that thread finishes a piece of work.
+        """
         if not self.needs_poll(now_ms):
             return
         if self._steps is None:
@@ -212,7 +215,7 @@ class LogCleaner:
             self.changed = True
 
     def close(self) -> None:
-        """Abort the running round, wait for its current step, and disable the cleaner."""
+        """Abort the running compaction, wait for the cleaner thread to finish its work, and disable the cleaner."""
         self._enabled = False
         if self._throttle is not None:
             self._throttle.stop()

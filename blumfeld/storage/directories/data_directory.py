@@ -62,7 +62,7 @@ class DataDirectory(LogDirectory):
         self._write_lock = threading.Lock()
         self._version = 0
         self._written_versions = dict.fromkeys(_CHECKPOINTS, 0)
-        """The version of the last write of each checkpoint, as issued by `next_version`."""
+        """The sequence number of the last write of each checkpoint file, as issued by `next_version`."""
         make_durable_directories(self.disk, self.path)
         self._acquire_lock()
         try:
@@ -134,7 +134,10 @@ class DataDirectory(LogDirectory):
 
     # Checkpoints
     def next_version(self) -> int:
-        """Return an increasing version number, to order checkpoint contents that are written later by a thread."""
+        """Return the next sequence number for checkpoint contents.
+
+        Worker threads write checkpoints later, and use this number to avoid overwriting newer contents.
+        """
         self._version += 1
         return self._version
 
@@ -159,7 +162,8 @@ class DataDirectory(LogDirectory):
     ) -> list[tuple[str, dict[TopicPartition, int]]]:
         """Collect the recovery points and log start offsets for `write_checkpoint`.
 
-        The indexes of `closed` logs are durable, so their recovery points are exact and prove where the logs ended.
+        If `closed` is true, the logs are closed and their indexes are durable. The recovery points are then the exact
+        log end offsets.
         """
         points = self._damaged_entries(checkpoint.RECOVERY_POINTS)
         starts = self._damaged_entries(checkpoint.LOG_START_OFFSETS)

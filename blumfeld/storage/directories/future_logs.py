@@ -123,7 +123,10 @@ def _set_topic_id(log: Log, topic_id: bytes) -> None:
 
 
 def _newest_epoch(log: Log) -> int:
-    """Return a log's last leader epoch. For an empty log, use the epoch file, which an unclean election writes."""
+    """Return the last leader epoch of a log.
+
+    For an empty log, the epoch comes from the leader epoch checkpoint, to which an unclean election adds an entry.
+    """
     return log.latest_epoch if log.size else log.found_epoch
 
 
@@ -136,7 +139,10 @@ def _contains(log: Log, other: Log) -> bool:
 
 
 class FutureLogs:
-    """The logs that exist in addition to a partition's current log: future, former and duplicate logs.
+    """The logs that a partition can have on this broker in addition to its current log.
+
+    A future log is the destination of a move between log directories. A former log has been replaced by its future log
+    but is not deleted yet. A duplicate is a second `topic-N` directory that was found at startup.
 
     Args:
         current: The log manager's table of current logs, which this class updates.

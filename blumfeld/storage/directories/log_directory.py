@@ -105,13 +105,13 @@ class LogDirectory:
             self.on_failure(self)
 
     def durable_start(self, log: Log) -> int:
-        """Return the log start offset that would survive a crash. This base class has no checkpoint to consult."""
+        """Return the log start offset of `log`. Subclasses return the checkpointed value, which survives a crash."""
         return log.log_start_offset
 
     def schedule_deletion(self, path: str, due_ms: int) -> None:
         """Schedule a file or directory for deletion at `due_ms`.
 
-        An in-memory disk ignores the delay, because readers keep their data anyway and the memory is needed.
+        On an in-memory disk there is no delay, because the memory is needed and readers keep access to the data anyway.
         """
         if self.disk_is_memory:
             due_ms = 0

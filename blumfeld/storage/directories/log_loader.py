@@ -36,11 +36,20 @@ _SLOW_LOG_S = 0.005
 _MAX_DISK_WAITS_PER_LOG = 0.5
 """The average number of disk waits per log above which a thread pool is used."""
 _GRACE_LOGS = 20
-"""The number of extra logs included in both averages, so that a few slow logs at the start are tolerated."""
+"""A number that is added to the count of recovered logs when averaging their recovery time and disk waits.
+
+This keeps a few slow logs at the start of recovery from triggering the thread pool.
+"""
 _BATCHES_PER_THREAD = 16
-"""The number of batches per thread. Several batches even out differences in log size and allow progress reports."""
+"""The number of groups of logs that each recovery thread gets.
+
+Several groups per thread even out differences in log size and allow progress reports.
+"""
 _MAX_BATCH_SIZE = 50
-"""The maximum number of logs in a batch. Batching helps because a wakeup costs as much as opening a small log."""
+"""The maximum number of logs that a recovery thread opens in one task.
+
+Logs are grouped because waking a thread costs as much as opening a small log.
+"""
 
 
 def deleted_name(topic: str, partition: int, unique: str) -> str:
@@ -135,7 +144,10 @@ def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: Cor
 
 
 def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
-    """Return the checkpointed log start offset, unless it is impossible: segments below it are deleted."""
+    """Return the checkpointed log start offset of a partition, or 0 if it lies beyond the log end offset.
+
+    A corrupt value must be ignored, because all segments below the log start offset are deleted.
+    """
     start, end = directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0), directory.checkpointed_end(key)
     if directory.clean_epoch is not None and 0 < end < start - 1:
         path = f"{directory.path}/{checkpoint.LOG_START_OFFSETS}"
@@ -203,7 +215,10 @@ def _recover(directory: DataDirectory, names: list[str], config: LogConfig, thre
 def _recover_batches(
     directory: DataDirectory, names: list[str], config: LogConfig, threads: Threads, count: int
 ) -> Iterator[tuple[int, list[Log]]]:
-    """Recover the logs, first sequentially and then in threads. Yield each batch's size and its opened logs."""
+    """Recover the logs in groups, first sequentially and then in threads.
+
+    For each group, yield the number of logs in it and the logs that were opened.
+    """
     clock = directory.clock
     done, started_at, waits = 0, clock.monotonic(), threads.voluntary_switches()
     while (

@@ -16,9 +16,9 @@ from typing import Final
 _logger = logging.getLogger("blumfeld.storage.memory_bound")
 
 _RESERVE_DIVISOR: Final = 8
-"""Coordinators may exceed the limit by `max_bytes` divided by this number."""
+"""The divisor of `max_bytes` that gives the extra memory that coordinators may use beyond the limit."""
 _WARNING_RESET_RATIO: Final = 0.9
-"""The fraction of the limit below which usage must fall before the warning is logged again."""
+"""The fraction of the memory limit below which usage must fall before the limit warning is logged again."""
 
 
 class MemoryBound:
@@ -30,7 +30,10 @@ class MemoryBound:
         self._warned = False
 
     def rejects(self, size: int, *, reserve: bool = False) -> bool:
-        """Return whether an append of `size` bytes exceeds the limit. `reserve` grants the coordinators' allowance."""
+        """Return whether an append of `size` bytes would exceed the memory limit.
+
+        If `reserve` is true, the append may also use the extra memory that is reserved for coordinators.
+        """
         used = self._used_bytes()
         if used + size <= self.max_bytes:
             if self._warned and used < self.max_bytes * _WARNING_RESET_RATIO:

@@ -57,7 +57,7 @@ class AppendRejected(Exception):
 
 
 def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFields | None:
-    """Return the header of `view` if it is a single client batch whose header and CRC pass all checks.
+    """Return the batch header if `view` holds a single client batch whose header and CRC are valid.
 
     Return None if the batch needs full validation. Use this only for logs that keep the producer's compression and
     timestamps.
@@ -88,7 +88,10 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
 def has_plain_records(
     view: memoryview, header: HeaderFields, config: LogConfig, now_ms: int, validated: ValidatedRecords | None
 ) -> bool:
-    """Return whether the records of a batch that passed `plain_header` can be stored without any change."""
+    """Return whether a batch's records are valid and can be stored unchanged.
+
+    The batch must have passed `plain_header`.
+    """
     if validated is not None:
         return not validated.error and validated.rewritten is None and validated.max_timestamp == header[MAX_TIMESTAMP]
     if not (config.validate_records or config.compact):
@@ -139,8 +142,8 @@ def check(
 ) -> list[ValidatedRecords | None]:
     """Validate the batches in the same order as Kafka, and raise `AppendRejected` for the first error.
 
-    `validated` is the result for the first batch's records, if the caller has it. Return that result for each batch, or
-    None for a batch whose records were not read.
+    `validated` is the result of validating the first batch's records, if the caller has already done that. The return
+    value has such a result for each batch, or None for a batch whose records were not read.
     """
     for batch in batches:
         _check_bytes(batch, config, origin, leader_epoch)
@@ -209,7 +212,10 @@ def _check_records(
 
 
 def _check_append_time(batch: RecordBatch, config: LogConfig, now_ms: int) -> None:
-    """Check a batch that its producer marked as LogAppendTime. Kafka accepts one only as a valid CreateTime batch."""
+    """Validate a batch whose producer set the timestamp type to LogAppendTime.
+
+    As in Kafka, it is accepted only if the topic uses CreateTime and the batch's max timestamp is in the allowed range.
+    """
     timestamp = batch.max_timestamp
     if (
         config.log_append_time

@@ -35,21 +35,27 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.max_timestamps")
 
 MARKER: Final = ".time-indexes-checked"
-"""The name of an empty marker file in a log directory. Apache Kafka and earlier releases ignore it."""
+"""The name of the empty file that marks a log directory whose time indexes have been upgraded.
+
+Apache Kafka and earlier releases ignore this file.
+"""
 MAX_DECODED_RECORDS: Final = 1 << 20
 """The maximum number of records that the broker decodes from one batch, to avoid stalling other requests."""
 NO_TIMESTAMP: Final = -1
 
 
 def is_unset(attributes: int, base_timestamp: int, max_timestamp: int) -> bool:
-    """Return whether a header's max timestamp is negative, or lower than the timestamp of the first record."""
+    """Return whether a producer left the max timestamp in a batch header unset.
+
+    It counts as unset if it is negative or lower than the timestamp of the first record.
+    """
     if attributes & APPEND_TIME_FLAG:
         return False
     return max_timestamp < 0 or (max_timestamp < base_timestamp and not attributes & DELETE_HORIZON_FLAG)
 
 
 def is_unset_in(header: HeaderFields) -> bool:
-    """Apply `is_unset` to a header that `scan` yielded."""
+    """Return whether the max timestamp is unset in a batch header that `scan` yielded."""
     return is_unset(header[ATTRIBUTES], header[BASE_TIMESTAMP], header[MAX_TIMESTAMP])
 
 
@@ -71,19 +77,19 @@ def of_batch(batch: RecordBatch, config: LogConfig) -> int:
 
 
 def of_scanned(header: HeaderFields, data: Buffer, config: LogConfig) -> int:
-    """Apply `of_batch` to a batch that `scan` yielded."""
+    """Return the max timestamp of a batch that `scan` yielded, reading its records if the header lacks it."""
     return of_batch(RecordBatch(data), config) if is_unset_in(header) else header[MAX_TIMESTAMP]
 
 
 def upgrade_time_indexes(directory: LogDirectory, logs: list[Log], *, has_all_logs: bool) -> None:
-    """Rebuild the time indexes that an earlier release built from unset headers. Runs once per log directory.
+    """Rebuild the time indexes that an earlier release built from batch headers without a max timestamp.
+
+    This runs once per log directory. Raises OSError.
 
     Args:
         directory: the log directory, before any of its logs is in use.
         logs: its opened logs.
         has_all_logs: False if a log could not be opened, so that the next start has to repeat the check.
-
-    Raises OSError.
     """
     marker = f"{directory.path}/{MARKER}"
     if directory.disk.exists(marker):

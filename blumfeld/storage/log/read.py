@@ -245,7 +245,10 @@ class _SegmentRead:
         return ReadResult(data, next_offset)
 
     def _read_size(self, size: int, headers: int) -> int:
-        """Return the number of bytes to read: only `headers` if the result will be a file slice, else `size`."""
+        """Return the number of bytes to read from the segment file.
+
+        This is normally `size`. If the records will be sent directly from the file, at most `headers` bytes are read.
+        """
         return min(size, headers) if self.in_file and size > IN_FILE_FROM_BYTES else size
 
     def _find(self) -> tuple[int, int, Buffer]:

@@ -31,15 +31,21 @@ _BUDGET_STEPS: Final = 16_384 if IS_COMPILED else 2_048
 _BUDGET_BYTES: Final = 1 << 20
 _STEPS_PER_BATCH: Final = _BUDGET_STEPS // 128
 _GZIP_COST: Final = 4
-"""The time to decompress a byte with gzip, relative to the other codecs."""
+"""The cost of decompressing one byte with gzip, as a multiple of the cost with the other codecs."""
 _COMPRESSION_COST: Final = 32
-"""The time to compress a byte, relative to decompressing it."""
+"""The cost of compressing one byte, as a multiple of the cost of decompressing it."""
 _MAX_BUDGET_SNAPPY_BYTES: Final = 64 << 10
-"""Snappy's blocks are decompressed in a Python loop, and a block can be as small as five bytes."""
+"""The size of the largest snappy batch that is validated on the event loop instead of in a thread.
+
+Snappy blocks are decompressed one by one in a Python loop, and a block can be as small as five bytes.
+"""
 
 
 class Budget:
-    """One or two milliseconds of validation, counted in bytes and in steps (records or headers)."""
+    """A limit on the record validation that may run on the event loop, equal to one or two milliseconds.
+
+    The work is counted in bytes and in steps, where a step is one record or one record header.
+    """
 
     __slots__ = ("bytes_left", "steps_left")
 
@@ -48,14 +54,17 @@ class Budget:
         self.steps_left = _BUDGET_STEPS
 
     def spend(self, steps: int, size: int) -> None:
-        """Deduct work from the budget. Raises WouldBlock if the budget does not cover it."""
+        """Charge validation work against the limit, and raise WouldBlock if the limit is exceeded.
+
+        `steps` is a number of records or record headers, and `size` is a number of bytes.
+        """
         self.steps_left -= steps
         self.bytes_left -= size
         if self.steps_left < 0 or self.bytes_left < 0:
             raise WouldBlock
 
     def pause(self) -> None:
-        """Deduct the work between two of the kernel's `pause` calls."""
+        """Charge the records validated since the last call against the limit. The validation loop calls this."""
         self.spend(kernel.STEPS_PER_PAUSE, 0)
 
 
@@ -94,7 +103,10 @@ def must_validate(batch: RecordBatch, config: LogConfig, now_ms: int, *, from_cl
 def validate_records(
     batch: RecordBatch, config: LogConfig, now_ms: int, *, from_client: bool, budget: Budget | None = None
 ) -> ValidatedRecords:
-    """Check the structure, keys and timestamps of a batch's records. Raises WouldBlock if `budget` is too small."""
+    """Check the structure, keys and timestamps of a batch's records.
+
+    Raises WouldBlock if the work would exceed `budget`, in which case the caller must validate the batch in a thread.
+    """
     count = batch.record_count
     if count > MAX_DECODED_RECORDS:
         message = f"the batch has {count} records, but at most {MAX_DECODED_RECORDS} are allowed"
@@ -159,7 +171,10 @@ def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> by
 def _reject_records(
     batch: RecordBatch, data: bytes, earliest: int, latest: int, pause: Callable[[], None], *, needs_key: bool
 ) -> ValidatedRecords | None:
-    """Return the error that lists a batch's invalid records, or None if they only lack timestamps."""
+    """Return the error result that lists a batch's records with a missing key or an invalid timestamp.
+
+    Return None if there are no such records. A timestamp of -1 is not invalid.
+    """
     found, has_invalid_timestamp = kernel.find_invalid_records(
         data, batch.record_count, batch.base_timestamp, earliest, latest, needs_key, _MAX_RECORD_ERRORS, pause
     )

@@ -465,7 +465,10 @@ def _truncate_at_damage(
 
 
 def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_committed: bool) -> SavedTail | None:
-    """Save the data from `position` in segment `index` on as a stray log, unless it is only a torn last write."""
+    """Save the data that recovery is about to truncate as a stray log, unless it is only a torn last write.
+
+    The data starts at byte `position` of the segment with the given index.
+    """
     if not log.log_dir.keeps_strays:
         return None
     segment, later = log.segments[index], [other for other in log.segments[index + 1 :] if other.size]

@@ -40,7 +40,10 @@ def has_pending_deletions(log: Log) -> bool:
 
 
 def remove(log: Log) -> int:
-    """Delete a batch of segments below the checkpointed log start offset and return their number. May raise OSError."""
+    """Delete some of the segments below the checkpointed log start offset, and return their number.
+
+    The number of segments per call is limited. May raise OSError.
+    """
     if not has_pending_deletions(log):
         return 0
     start = min(log.log_start_offset, log.log_dir.durable_start(log))

@@ -49,7 +49,7 @@ _MAX_INLINE_RECORDS = 1_000
 
 
 class _View(Protocol):
-    """Access to a log's segments, either from the event loop or from a worker thread."""
+    """The interface through which a timestamp lookup reads segments, on the event loop or in a worker thread."""
 
     def max_timestamp(self, segment: Segment) -> int:
         """Return the largest record timestamp in a segment, or -1 if there is none."""
@@ -184,7 +184,7 @@ def _reject_expensive_batch(header: HeaderFields) -> None:
 
 
 def _allow_any_batch(header: HeaderFields) -> None:
-    """Allow any batch to be decoded, as a worker thread can."""
+    """Do nothing. In a worker thread, a timestamp lookup may decode batches of any size."""
 
 
 class _Snapshot:

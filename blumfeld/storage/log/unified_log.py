@@ -127,7 +127,11 @@ class Log:
         self.found_epoch = -1
         """The last entry of the leader epoch file when the log was opened, even if that epoch has no records."""
         self.found_start_offset = 0
-        """The offset at which the checkpoints and the leader epoch file expected the log to start."""
+        """The first offset that the log should have had at startup.
+
+        It is derived from the log start offset checkpoint and the leader epoch checkpoint, and reveals missing
+        segments.
+        """
         self.producers = ProducerStates()
         self.snapshots = Snapshots(log_dir.disk, directory, [])
         self.hints: dict[int, tuple[Segment, int]] = {}
@@ -142,7 +146,7 @@ class Log:
         self.has_unsynced_truncation = False
         """Whether the active segment was truncated since its last sync, so that a crash could undo the truncation."""
         self.unsealed = False
-        """Whether the active segment may have changes that must be sealed when the log is closed."""
+        """Whether the active segment may have been modified, so that closing the log must finalize its indexes."""
         self.names_changed = False
         """Whether files were created, renamed or deleted since the log's directory was last synced."""
         self.parent_changed = False
@@ -340,10 +344,10 @@ class Log:
         *,
         reserve: bool = False,
     ) -> AppendResult:
-        """Write one batch that has passed the fast path's checks.
+        """Write one batch that has passed the checks of the append fast path.
 
-        `producer` is the state of its idempotent producer, if any. `reserve` grants the coordinators' extra memory
-        allowance.
+        `producer` is the state of the batch's idempotent producer, if any. If `reserve` is true, the append may use the
+        extra memory that an in-memory broker reserves for coordinators.
         """
         size = len(view)
         bound = self.log_dir.memory
@@ -436,7 +440,7 @@ class Log:
         return reading.read(self, offset, max_bytes, upper, at_least_one, in_file)
 
     def has_segment_between(self, offset: int, end: int) -> bool:
-        """Return whether the last offset below `end` lies in a later segment than `offset` does."""
+        """Return whether the offsets from `offset` up to `end` (exclusive) span more than one segment."""
         return reading.has_segment_between(self, offset, end)
 
     def aborted_transactions(self, start: int, end: int) -> list[AbortedTransaction]:

@@ -34,7 +34,7 @@ _ATTRIBUTES_AT: Final = 21
 _MAGIC_AT: Final = 16
 _SMALLEST_READ_BYTES: Final = 4096
 _BOUNDARY_COST_BYTES: Final = 16 << 10
-"""The read budget charged for finding the end of one segment."""
+"""The number of bytes that finding the end offset of one segment is assumed to read."""
 
 
 def check_start(log: Log) -> None:
@@ -51,7 +51,10 @@ def check_start(log: Log) -> None:
 
 
 def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
-    """Raise `CorruptLog` if offsets are missing between two segments. Compaction leaves gaps below `from_offset`."""
+    """Raise `CorruptLog` if offsets are missing between two consecutive segments.
+
+    Gaps below `from_offset` are allowed, because compaction creates them.
+    """
     for segment, following in pairwise(log.segments[-2 - max_bytes // _BOUNDARY_COST_BYTES :]):
         if following.base_offset <= max(from_offset, log.log_start_offset):
             continue

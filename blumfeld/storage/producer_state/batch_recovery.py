@@ -38,7 +38,10 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.storage.recalling")
 
 MAX_SEARCH_BYTES = 4 << 20
-"""The number of bytes searched backwards. Requests that were in flight at shutdown are near the end of the log."""
+"""The number of log bytes that are searched backwards for a producer's earlier batches.
+
+The batches that were in flight at shutdown are near the end of the log.
+"""
 
 
 def recover_batches(log: Log, producer: Producer) -> None:

@@ -138,7 +138,10 @@ class Snapshots:
             self.remove(other)
 
     def remove_stray(self, base_offsets: set[int], end_offset: int) -> None:
-        """Delete the snapshots above `end_offset`, and all others except the newest and those at a segment base."""
+        """Delete the producer snapshots that are no longer needed.
+
+        The snapshots at segment base offsets and the newest snapshot are kept, unless they are above `end_offset`.
+        """
         newest = max((offset for offset in self.offsets if offset <= end_offset), default=-1)
         for offset in self.offsets:
             if offset > end_offset or (offset not in base_offsets and offset != newest):

@@ -36,7 +36,10 @@ MAX_SEQUENCE = 0x7FFFFFFF
 MAX_EPOCH = 0x7FFF
 _marker_value = Struct(">hi")
 _unpack_standard_marker = Struct(">61x5s2xhB2xiB").unpack_from
-"""Unpacks a standard marker's leading lengths, control type, value length, coordinator epoch and header count."""
+"""A function that unpacks a transaction marker batch in the usual layout without decoding its record.
+
+It returns the record's first bytes, the control type, the value length, the coordinator epoch and the header count.
+"""
 STANDARD_MARKER_SIZE = 78
 
 Rejection = tuple[ErrorCode, str]
@@ -111,7 +114,10 @@ class Producer:
         return other
 
     def continues(self, epoch: int, sequence: int, transactional: bool) -> bool:
-        """Return whether a batch is next in sequence and needs no epoch change, wraparound or new transaction."""
+        """Return whether a batch directly continues this producer's sequence in the same epoch.
+
+        The result is False if the sequence number wraps around or the batch starts a new transaction.
+        """
         batches = self.batches
         return (
             epoch == self.epoch
@@ -285,7 +291,10 @@ class ProducerStates:
     def producer_starting_transaction(
         self, producer_id: int, epoch: int, sequence: int, verification: Verification
     ) -> Producer | None:
-        """Return the producer if the batch is next in sequence and starts a verified transaction in the same epoch."""
+        """Return the producer's state if a batch validly starts a new transaction, and None otherwise.
+
+        The transaction must have been verified, and the batch must be next in sequence in the producer's current epoch.
+        """
         producer = self.by_id.get(producer_id)
         if (
             producer is not None
@@ -371,7 +380,7 @@ def stage_data(
     fenced: bool = True,
     verification: Verification | None = None,
 ) -> Rejection | None:
-    """Apply a data batch to a staged producer, or return the error code and message that reject it.
+    """Apply a data batch to a copy of its producer's state, or return the error code and message that reject it.
 
     `sequences` enables the sequence checks, for client batches. `fenced` enables the epoch and transaction checks,
     which are skipped for batches that a leader has already accepted.
@@ -495,7 +504,10 @@ def replay(states: ProducerStates, batch: RecordBatch) -> tuple[CompletedTransac
 
 
 def replay_plain(states: ProducerStates, recent: dict[int, list[HeaderFields]]) -> None:
-    """Apply the headers of each producer's latest non-transactional data batches, like `replay`, and clear `recent`."""
+    """Update the producer state from the headers of recovered non-transactional batches.
+
+    `recent` holds the latest batch headers of each producer ID. It is cleared afterwards.
+    """
     for producer_id, headers in recent.items():
         producer = states.get_or_create(producer_id)
         for first, _, _, _, _, _, delta, _, timestamp, _, epoch, sequence, _ in headers[-BATCHES_KEPT:]:

@@ -30,7 +30,10 @@ class FileSlice:
     __slots__ = ("_generation", "_hints", "_log", "_position", "_segment", "_size")
 
     def __init__(self, log: Log, segment: Segment, generation: int, position: int, size: int) -> None:
-        """Create the slice. `generation` is the log's generation from before the read."""
+        """Create the file slice.
+
+        `generation` is the value of the log's truncation counter before the read, which reveals a later truncation.
+        """
         self._log = log
         self._segment = segment
         self._generation = generation

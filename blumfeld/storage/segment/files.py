@@ -55,7 +55,10 @@ class DataFile:
 
     @contextmanager
     def pinned(self) -> Iterator[File]:
-        """Yield the shared file pinned, or a temporary handle if it is not open. This is thread-safe."""
+        """Yield the open segment file and prevent it from being closed meanwhile. This is thread-safe.
+
+        If the file is not open, a temporary handle is used.
+        """
         file, own = self._open_files.borrow(self)
         try:
             yield file
@@ -141,7 +144,10 @@ class OpenFiles:
             return file
 
     def borrow(self, data_file: DataFile) -> tuple[File, bool]:
-        """Pin an open file and return (file, False), or return (new handle, True) for the caller to close."""
+        """Return a handle for a segment file, and whether the caller must close it.
+
+        A file that is already open is pinned and shared. Otherwise a new handle is opened.
+        """
         with self._lock:
             if data_file.file is None:
                 return self._disk.open(data_file.path), True

@@ -382,7 +382,10 @@ class OffsetIndex(Index):
 
 
 class TimeIndex(Index):
-    """An index from the largest timestamp so far to the last offset of its batch. One entry is reserved for sealing."""
+    """The time index of a segment, which maps the largest timestamp so far to the last offset of its batch.
+
+    Room for one entry is reserved for the final entry that is added when the segment is rolled or closed.
+    """
 
     __slots__ = ()
     entry_size = 12

@@ -84,7 +84,10 @@ class TransactionIndex:
         return [AbortedTransaction(*fields[1:]) for fields in ENTRY.iter_unpack(self._loaded())] if self.exists else []
 
     def collect(self, start: int, end: int, found: list[AbortedTransaction]) -> bool:
-        """Add the transactions that overlap [start, end) to `found`. Return True if no later index can have more."""
+        """Add the aborted transactions that overlap the offsets from `start` up to `end` (exclusive) to `found`.
+
+        Return True if the indexes of later segments need not be searched.
+        """
         if not self.exists:
             return False
         content = self._loaded()
@@ -99,7 +102,10 @@ class TransactionIndex:
         return False
 
     def reaches(self, end: int) -> bool:
-        """Return whether later indexes cannot have transactions that start before `end`. Uses only cached data."""
+        """Return whether a search for aborted transactions below the offset `end` can stop at this index.
+
+        Only the entries that are already in memory are considered.
+        """
         content = self._content or self._preloaded or b""
         last = len(content) // ENTRY.size - 1
         return last >= 0 and _last_stable_offset_at(content, last * ENTRY.size)[0] >= end
