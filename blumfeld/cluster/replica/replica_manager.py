@@ -430,7 +430,7 @@ class ReplicaManager:
             self._log_dir_mover.wake(partition)
 
     def _report_found(self, partition: Partition) -> None:
-        """Report a replica's log directory again, because the metadata lists the replica as lost although it is open."""
+        """Report the log directory of a replica that is open although the metadata lists it as lost."""
         if not partition.log.offline:
             self._report_directory(partition.topic_id, partition.index, self.logs.directory_of(partition.log))
 
