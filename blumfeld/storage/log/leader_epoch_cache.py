@@ -108,10 +108,10 @@ def decode(data: bytes) -> list[tuple[int, int]]:
         entries = [(int(epoch), int(start)) for epoch, start in (line.split() for line in lines[2 : 2 + count])]
     except (IndexError, ValueError) as error:
         raise MalformedCheckpoint(f"invalid leader epoch checkpoint: {error}") from error
-    if len(entries) != count or any(a >= b for a, b in pairwise(entries)):
-        raise MalformedCheckpoint(
-            f"expected {count} entries in ascending order, but found {len(entries)} or a different order"
-        )
+    if len(entries) != count:
+        raise MalformedCheckpoint(f"the leader epoch checkpoint declares {count} entries, but contains {len(entries)}")
+    if any(a >= b for a, b in pairwise(entries)):
+        raise MalformedCheckpoint("the entries of the leader epoch checkpoint are not in ascending order")
     return entries
 
 
