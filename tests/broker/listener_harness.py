@@ -17,8 +17,10 @@ from blumfeld.env.environment import Env
 from blumfeld.protocol.frame import encode_request
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from blumfeld.protocol.messages.fetch import FetchResponse
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
+from blumfeld.protocol.messages.metadata import MetadataResponse
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.schema import Request
 
@@ -32,7 +34,7 @@ def configured(**settings: str) -> Config:
 
 
 class ListenerHarness:
-    """A listener whose Produce and Heartbeat requests wait for `respond`; its other APIs respond immediately."""
+    """A listener whose ListGroups and ApiVersions requests complete immediately; the others wait for `respond`."""
 
     def __init__(self) -> None:
         self.groups: list[ListGroupsResponse.Group] = []
@@ -54,6 +56,8 @@ class ListenerHarness:
             Api(ApiKey.PRODUCE, 3, 13, lambda: self._later(ProduceResponse(responses=[]))),
             Api(ApiKey.LIST_GROUPS, 0, 5, lambda: self._at_once),
             Api(ApiKey.HEARTBEAT, 0, 4, lambda: self._later(HeartbeatResponse(error_code=0))),
+            Api(ApiKey.FETCH, 4, 4, lambda: self._later(FetchResponse(responses=[]))),
+            Api(ApiKey.METADATA, 1, 1, lambda: self._later(MetadataResponse(brokers=[], topics=[]))),
             Api(ApiKey.API_VERSIONS, 0, 4, lambda: self._api_versions),
         )
         dispatcher = Dispatcher(self, {int(row.key): row for row in self.rows})

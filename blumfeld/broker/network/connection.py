@@ -34,6 +34,7 @@ from blumfeld.broker.network.send_buffer import SendBuffer
 from blumfeld.concurrency.scheduler import BURST_S, LONG, OTHERS, RECORDS
 from blumfeld.env.descriptors import duplicate_socket_descriptor
 from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Peer
@@ -71,6 +72,7 @@ class Connection(asyncio.BufferedProtocol):
         "_listener",
         "_partial",
         "_peer",
+        "_pending_key",
         "_queued_at",
         "_reading",
         "_replies",
@@ -103,6 +105,7 @@ class Connection(asyncio.BufferedProtocol):
         self._queued_at = self._waited_s = 0.0
         self._request_costs = RequestCostPredictor()
         self._last_key = -1  # the API key of the last request started
+        self._pending_key = -1  # the API key of the last request that did not complete immediately
         self.last_activity = 0.0
         self.closing = False
         self.heartbeats_required = 0
@@ -155,8 +158,15 @@ class Connection(asyncio.BufferedProtocol):
         if not (self._arrived or self._replies or self._send_buffer.is_full):
             return False
         self._has_ended = True
+        if self._has_metadata_behind_fetch():
+            # Deleting the topic would complete the fetch, and the closed consumer would then create the topic again.
+            self._arrived.clear()
         self._later(self._stop_waiting)
         return True
+
+    def _has_metadata_behind_fetch(self) -> bool:
+        is_fetching = self._pending_key == ApiKey.FETCH and any(not reply.is_done for reply in self._replies)
+        return is_fetching and any(frame[1] == ApiKey.METADATA for frame in self._arrived)
 
     def _later(self, call: Callable[[], None]) -> None:
         asyncio.get_running_loop().call_later(CLOSE_GRACE_S, call)
@@ -466,6 +476,7 @@ class Connection(asyncio.BufferedProtocol):
         if reply is not None:
             replies.append(reply)
             if not reply.is_done:
+                self._pending_key = frame[1]
                 reply.when_done(self._completed)
 
     def _completed(self) -> None:

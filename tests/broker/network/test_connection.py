@@ -17,8 +17,18 @@ from blumfeld.broker.network.request_budget import RequestBudget
 from blumfeld.concurrency.scheduler import LONG, OTHERS, RECORDS
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
+from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
-from tests.broker.listener_harness import ListenerHarness, correlation_ids, heartbeat, is_closed, list_groups, produce
+from blumfeld.protocol.messages.metadata import MetadataRequest
+from tests.broker.listener_harness import (
+    ListenerHarness,
+    correlation_ids,
+    framed,
+    heartbeat,
+    is_closed,
+    list_groups,
+    produce,
+)
 
 
 @pytest.fixture(params=["alone", "polled"])
@@ -324,6 +334,23 @@ async def test_half_closed_client_with_a_waiting_request_is_disconnected(scene: 
     writer.write_eof()
     assert await is_closed(reader)
     assert scene.waiting[0].cancelled()
+
+
+async def test_metadata_request_behind_the_fetch_of_a_closed_client_is_dropped(
+    scene: ListenerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    later: list[Callable[[], None]] = []
+    monkeypatch.setattr(Connection, "_later", lambda _, call: later.append(call))
+    reader, writer = await scene.connect()
+    fetch = FetchRequest(max_wait_ms=500, min_bytes=1, topics=[])
+    writer.write(framed(fetch, 4, 1) + framed(MetadataRequest(topics=[]), 1, 2))
+    await scene.until(lambda: scene.started == [1])
+    writer.write_eof()
+    await scene.until(lambda: len(later) == 1)
+    scene.respond(0)
+    assert await correlation_ids(reader, 1) == [1]
+    assert await is_closed(reader)
+    assert scene.started == [1]
 
 
 async def test_tls_handshake_on_a_plaintext_listener_is_logged(
