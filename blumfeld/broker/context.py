@@ -93,7 +93,7 @@ class Broker(NodeContext):
     recently_fenced: RecentlyFenced
     response_cache: ResponseCache = field(init=False)
     pace: TimeSlicer = field(init=False)
-    """The time slicer for requests that cover many partitions."""
+    """The helper that runs requests with many partitions in time slices."""
     validation: ThreadPool = field(init=False)
     """The thread that validates large record batches."""
     open_transactions: Callable[[], TransactionCoordinator] = _without_transactions
@@ -138,7 +138,7 @@ class Context:
     """The client's permissions, or None if the handler has nothing to check.
 
     The value is None without an authorizer, for a super user, for a follower's authorized fetch, and for the APIs that
-    have no guard on a broker.
+    a broker accepts from any client.
     """
 
     @classmethod

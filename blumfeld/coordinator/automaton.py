@@ -41,7 +41,10 @@ class Unsupported(ValueError):
 
 
 class _Fragment(NamedTuple):
-    """A part of a pattern: the positions where it can begin and end, and whether it matches the empty text."""
+    """A compiled part of a regular expression.
+
+    It holds the automaton states in which a match can begin and end, and whether the part matches the empty string.
+    """
 
     first: int = 0
     last: int = 0
@@ -53,9 +56,12 @@ class Automaton:
 
     def __init__(self, pattern: str) -> None:
         self._follows = [0]
-        """For each position, the positions that can come next. Position 0 is the start."""
+        """For each automaton state, the bit mask of the states that can follow it. State 0 is the start state."""
         self._classes: dict[tuple[int, int], tuple[Any, int, int]] = {}
-        """The node, flags and positions of each character or class. The copies in a repetition share an entry."""
+        """The parse tree node, regex flags and automaton states of each character or character class.
+
+        The copies that a repetition such as `a{3}` creates share one entry.
+        """
         self._anchors = {"begin": 0, "end": 0}
         self._nodes = 0
         if len(pattern) > _MAX_PATTERN_LENGTH:
@@ -89,7 +95,10 @@ class Automaton:
         return positions
 
     def _find_next(self, positions: int) -> int:
-        """Return the positions that can follow. Four are looked up at once, without a loop in Python."""
+        """Return the bit mask of the automaton states that can follow any of the given states.
+
+        The states are looked up four at a time, which avoids a Python loop.
+        """
         nibbles = (b"%x" % positions)[::-1].translate(_NIBBLES)
         return reduce(int.__or__, filter(None, map(list.__getitem__, self._follows_by_nibble, nibbles)), 0)
 
@@ -156,7 +165,10 @@ class Automaton:
 
 
 def _accepts(node: tuple[Any, Any], flags: int, character: str) -> bool:
-    """Test a character against a node. Compiling the node with `re` would take milliseconds for a wide range."""
+    """Return whether a character matches a literal or character class of a parsed regular expression.
+
+    The `re` module is not used because compiling a wide character range takes milliseconds.
+    """
     kind, value = node
     cases = {character, character.swapcase()} if flags & re.IGNORECASE and character.isascii() else {character}
     match kind.name:
@@ -175,7 +187,10 @@ def _accepts(node: tuple[Any, Any], flags: int, character: str) -> bool:
 
 
 def _unions(sets: Iterable[int]) -> list[int]:
-    """Return the union of each combination of the sets, indexed by the combination's bit mask."""
+    """Return a table with the union of every combination of the given bit sets.
+
+    Bit n of a table index says whether the n-th set is included.
+    """
     unions = [0]
     for positions in sets:
         unions += [union | positions for union in unions]
@@ -190,7 +205,7 @@ def _bits(number: int) -> Iterator[int]:
 
 
 def _translate(matched: re.Match[str]) -> str:
-    """Return Python's spelling of a piece of RE2 syntax."""
+    """Translate one element of RE2 syntax into Python's regular expression syntax."""
     if matched[1] is not None:
         return re.escape(matched[1])
     if matched[0].startswith("[:") and matched[0] not in _POSIX_CLASSES:

@@ -154,7 +154,10 @@ _IMPLIES: Final[Mapping[int, int]] = {
     _O.ALTER: _O.DESCRIBE,
     _O.ALTER_CONFIGS: _O.DESCRIBE_CONFIGS,
 }
-"""The operation that each allowed operation implies. Denying an operation does not deny the implied one."""
+"""The operation that is implicitly allowed along with each operation, such as DESCRIBE with READ.
+
+A DENY ACL does not deny the implied operation.
+"""
 
 
 def operation_masks(acl: Acl) -> tuple[int, int]:

@@ -33,7 +33,7 @@ MAX_CACHE_ENTRIES: Final = 10_000
 MAX_CACHED_NAME_LENGTH: Final = 249
 """The longest resource name whose decisions are cached, so that clients cannot fill memory with long names."""
 PLACEHOLDER_RESOURCE: Final = "hardcode"
-"""A placeholder for a resource that no ACL names. Apache Kafka uses the same name."""
+"""A resource name that stands for any resource without an ACL of its own, as in Apache Kafka."""
 
 OperationMasks = tuple[int, int]
 """The bit masks of allowed and denied operations."""
@@ -246,7 +246,7 @@ class Authorizer:
         self._all: AclIndex | None = None
 
     def update_acls(self, acls: Mapping[bytes, Acl]) -> None:
-        """Replace the ACLs, which are keyed by ID. The ACL behind a given ID must never change."""
+        """Replace the ACLs, which are keyed by ID. An ID must always refer to the same ACL."""
         if acls is self._acls:
             return
         for removed_id in self._acls.keys() - acls.keys():

@@ -37,7 +37,10 @@ def _changed(
     request: AlterClientQuotasRequest,
     accepted: Collection[QuotaEntity],
 ) -> list[tuple[QuotaEntity, str]]:
-    """Return the (entity, key) pairs among the `accepted` entities whose values the request changes."""
+    """Return the (entity, quota key) pairs whose values the request changes.
+
+    Only entities in `accepted` are considered.
+    """
     return [
         (entity, op.key)
         for entry in request.entries

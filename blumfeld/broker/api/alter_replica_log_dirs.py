@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 _Result = AlterReplicaLogDirsResponse.Result
 
 MAX_TOPIC_PARTITION_LENGTH: Final = 255 - len("-future") - 33
-"""The maximum length of `topic-partition` that still fits in the name of a future log's directory."""
+"""The maximum length of the string `<topic>-<partition>` for a replica that is moved.
+
+A longer string would not fit in the name of the future replica's directory.
+"""
 
 
 def alter_replica_log_dirs(

@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 def consumer_group_heartbeat(
     broker: Broker, context: Context, request: ConsumerGroupHeartbeatRequest
 ) -> Reply[ConsumerGroupHeartbeatResponse]:
-    """Process a heartbeat and respond once its changes are replicated. Hosts use Java's `/address` format."""
+    """Process a consumer group heartbeat and respond once its changes are replicated.
+
+    The client's host is stored as `/<address>`, as in Apache Kafka.
+    """
     if not broker.groups.serves("consumer"):
         return heartbeat_error(ErrorCode.UNSUPPORTED_VERSION)
     client_id, host = context.client_id, f"/{context.client_host}"

@@ -26,7 +26,10 @@ def delete_groups(broker: Broker, context: Context, request: DeleteGroupsRequest
 async def _delete_with_share_state(
     broker: Broker, group_ids: list[str], share_groups: list[str]
 ) -> DeleteGroupsResponse:
-    """Delete share groups' state before the groups, so that a new group with the same ID does not inherit it."""
+    """Delete the groups, after first deleting the share state of those that are share groups.
+
+    This order prevents a new group with the same ID from inheriting the old state.
+    """
     assert broker.shares is not None
     groups = broker.shares.groups
     errors = zip(

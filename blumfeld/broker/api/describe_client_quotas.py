@@ -17,13 +17,19 @@ MATCH_SPECIFIED: Final = 2
 _MATCH_TYPES: Final = ("MATCH_TYPE_EXACT", "MATCH_TYPE_DEFAULT", "MATCH_TYPE_SPECIFIED")
 
 Filter = dict[str, tuple[str | None] | None]
-"""A map from entity type to the required name in a 1-tuple (None is the default entity), or to None for any name."""
+"""A quota filter, as a mapping from entity type to the entity name that must match.
+
+`(name,)` matches that name, `(None,)` matches the default entity, and None matches any name.
+"""
 
 
 def describe_client_quotas(
     broker: Broker, context: Context, request: DescribeClientQuotasRequest
 ) -> DescribeClientQuotasResponse:
-    """Return the entities that match every filter component. A strict filter excludes entities with other types."""
+    """Return the quota entities that match every component of the request's filter.
+
+    A strict filter also excludes entities that have an entity type that the filter does not name.
+    """
     del context
     entity_filter = _filter(request)
     if isinstance(entity_filter, DescribeClientQuotasResponse):

@@ -52,13 +52,17 @@ HINTS_VERSION: Final = 16
 READ_COMMITTED: Final = 1
 LARGE_BYTES: Final = 1 << 20
 NEARLY_FULL_SHIFT: Final = 6
-"""A large response counts as full when the space left is below 1/64 of its size (a shift by 6 bits).
+"""The right shift that computes 1/64 of the size of a Fetch response.
 
-Otherwise every remaining partition would be read in search of a batch that fits.
+A large response counts as full once less than this much space is left. Otherwise every remaining partition would be
+read in search of a batch that fits.
 """
 INLINE_ENCODE_PARTITIONS: Final = 2000
 INLINE_ENCODE_BYTES: Final = 256 << 10
-"""Within both limits, encoding takes 1 to 2 ms on the event loop, which is less than waiting for a thread."""
+"""The size limit for encoding a Fetch response on the event loop instead of in a worker thread.
+
+A response within this limit and the partition limit takes 1 to 2 ms to encode, which is less than waiting for a thread.
+"""
 LEADER_HINT_ERRORS: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
 
 
@@ -86,7 +90,10 @@ def fetch(
 async def _fetch_in_slices(
     broker: Broker, request: FetchRequest, version: int, operation: FetchOperation, pending: Awaitable[None] | None
 ) -> FetchResponse | EncodedResponse:
-    """Finish a fetch in time slices. `pending` is the rest of its first read, if there is any."""
+    """Complete a large fetch in time slices, so that other requests can run in between.
+
+    `pending` is the unfinished part of the first read of the partitions, or None if that read has finished.
+    """
     monotonic = broker.env.clock.monotonic
     deadline = monotonic() + request.max_wait_ms / 1000
     await maybe_await(pending)
@@ -115,7 +122,10 @@ async def _fetch_in_slices(
 
 
 def _read_steps(operation: FetchOperation, now: float | None) -> Generator[None, None, None]:
-    """Read the partitions of a fetch, and yield between groups. `now` is None if the fetch has been read before."""
+    """Read the partitions of a fetch a few at a time, and yield in between.
+
+    `now` is the current time for the first read, and None when the partitions are read again.
+    """
     operation.begin_reading(now)
     entries = list(operation.plan.entries)
     for first in range(0, len(entries), budgets.FETCH_PARTITIONS):
@@ -141,7 +151,10 @@ async def _respond_after_disk_reads(operation: FetchOperation) -> FetchResponse:
 
 
 async def read_cold(operation: FetchOperation) -> None:
-    """Read uncached records in worker threads until the response is full. The rest is left for the next fetch."""
+    """Read the records that are not in the page cache, using worker threads.
+
+    Reading stops when the response is full. The remaining partitions are left for the next fetch.
+    """
     all_cold, available_bytes = iter(operation.cold), operation.available_bytes
     while available_bytes > 0 and (batch := list(islice(all_cold, budgets.FETCH_DISK_READS))):
         results = await asyncio.gather(
@@ -156,7 +169,10 @@ async def read_cold(operation: FetchOperation) -> None:
 
 
 class FetchResults:
-    """The partition results of a fetch by topic, and the results that need a leader hint."""
+    """The partition results of a Fetch response, grouped by topic.
+
+    `needs_leader_hint` lists the results to which the current leader must be added (KIP-951).
+    """
 
     __slots__ = ("needs_leader_hint", "topics")
 
@@ -166,7 +182,7 @@ class FetchResults:
 
 
 class FetchOperation:
-    """The state of one in-progress Fetch request: its plan and its latest read results."""
+    """The state of one Fetch request in progress: its session, its partitions and the records read so far."""
 
     __slots__ = (
         "_broker",
@@ -222,7 +238,7 @@ class FetchOperation:
         self.has_error = False
         """True if a partition has an error, a diverging epoch or a preferred read replica to report."""
         self.available_bytes = 0
-        """The response bytes left for uncached records after the cached ones."""
+        """The space left in the response, in bytes, for records that must be read from disk."""
         self._min_bytes = self._missing_bytes = self._remaining_bytes = 0
 
     # Reading.
@@ -233,7 +249,7 @@ class FetchOperation:
             pass
 
     def begin_reading(self, now: float | None) -> None:
-        """Reset the read results and byte limits before a pass over the partitions."""
+        """Reset the read results and byte limits before the fetch's partitions are read."""
         replicas = self._broker.replicas
         # clients can send any replica ID
         if now is not None and self._replica_id in replicas.membership.cluster.brokers:
@@ -250,7 +266,7 @@ class FetchOperation:
             self.plan.session.has_changed = False
 
     def read_partitions(self, entries: Iterable[FetchEntry], now: float | None) -> None:
-        """Read the given partitions and add their results to the current pass."""
+        """Read the given partitions and add their results to this fetch."""
         replicas, session, remaining = self._broker.replicas, self.plan.session, self._remaining_bytes
         access, is_follower = self._context.access, self._replica_id >= 0
         for entry in entries:
@@ -289,7 +305,7 @@ class FetchOperation:
         self._remaining_bytes = remaining
 
     def end_reading(self) -> None:
-        """Finish a pass and decide whether the response is ready to send."""
+        """Decide whether the response is ready to send, after all partitions have been read."""
         session = self.plan.session
         if session is not None and session.has_new_partitions:
             self.is_ready = True  # otherwise each superseding fetch would read them all again
@@ -300,7 +316,10 @@ class FetchOperation:
 
     @property
     def _has_more_committed(self) -> bool:
-        """True if a follower that needs prompt updates has not seen the latest high watermark or log start offset."""
+        """True if the fetch must complete now to send the follower a new high watermark or log start offset.
+
+        This applies only to a fetch session that has `wants_high_watermarks` set.
+        """
         session = self.plan.session
         return session is not None and session.wants_high_watermarks and any(map(_has_unsent_offsets, self.readings))
 
@@ -414,7 +433,10 @@ class FetchOperation:
         return keys
 
     def try_complete(self, key: Hashable) -> FetchResponse | None:
-        """Read again and return the response if it is ready, otherwise None. Called by the purgatory."""
+        """Read the partitions again and return the response, or None if the fetch must keep waiting.
+
+        The purgatory calls this method.
+        """
         if not self.is_worth_reading(key):
             return None
         if not self.is_superseded:
@@ -424,7 +446,10 @@ class FetchOperation:
         return self.respond()
 
     def wake(self, key: Hashable) -> Hashable | None:
-        """Return `key` if a sliced fetch should read again. This is its purgatory callback."""
+        """Return `key` if the fetch should read its partitions again, or None if it should keep waiting.
+
+        The purgatory calls this method for a fetch that is processed in time slices.
+        """
         return key if self.is_worth_reading(key) else None
 
     @property
@@ -449,18 +474,21 @@ class FetchOperation:
         )
 
     def is_worth_reading(self, key: Hashable) -> bool:
-        """Return whether the change signalled by `key` could complete this fetch."""
+        """Return whether the partitions should be read again after the purgatory has triggered `key`."""
         in_session = self.plan.session is not None
         return key is EXPIRED or self._request.min_bytes <= 1 or in_session or self._may_be_enough(key)
 
     @property
     def is_superseded(self) -> bool:
-        """True if the session advanced or closed while this fetch was waiting."""
+        """True if the fetch session was closed or received a newer request while this fetch was waiting."""
         session = self.plan.session
         return session is not None and session.epoch != self.plan.epoch
 
     def _may_be_enough(self, key: Hashable) -> bool:
-        """Return whether the logs have grown by the missing bytes. This avoids a full read on every append."""
+        """Return whether the logs may have grown enough to reach the fetch's `min_bytes`.
+
+        This check avoids reading all partitions again after every append.
+        """
         for entry in self.readings:
             partition = entry.partition
             if partition is not None and key in (partition.appended, partition.committed):
@@ -515,9 +543,10 @@ class FetchOperation:
         return response
 
     def _record_sent(self, session: FetchSession, entry: FetchEntry, reading: PartitionReadResult) -> None:
-        """Record in the session the offsets that were sent for a partition.
+        """Store in the fetch session the high watermark and log start offset sent for a partition.
 
-        A partition with more to send stays in the ready queue, and moves to its end if records were sent.
+        A partition that has more data to send stays in the session's queue of partitions to read. It moves to the end
+        of that queue if records were sent.
         """
         entry.reported_high_watermark = high_watermark = reading.high_watermark
         entry.reported_log_start = reading.log_start_offset
@@ -605,7 +634,7 @@ def _expected_bytes(log: Log, offset: int) -> int:
 
 
 def _has_unsent_offsets(entry: FetchEntry) -> bool:
-    """Return whether the high watermark or log start offset has advanced beyond what the follower knows."""
+    """Return whether the follower has yet to be sent the latest high watermark or log start offset."""
     partition = entry.partition
     return partition is not None and (
         partition.high_watermark > entry.sent_high_watermark

@@ -15,7 +15,10 @@ FIRST_VERSION_WITH_NULL_PROTOCOL = 7
 
 
 def join_group(broker: Broker, context: Context, request: JoinGroupRequest) -> Reply[JoinGroupResponse]:
-    """Join the group and respond when its next generation starts. Hosts use Java's `/address` format."""
+    """Add the member to the group and respond when the group's next generation starts.
+
+    The client's host is stored as `/<address>`, as in Apache Kafka.
+    """
     client = Client(context.client_id, f"/{context.client_host}", context.connection_id)
     reply = broker.groups.join_group(request, context.api_version, client)
     if isinstance(reply, JoinGroupResponse):

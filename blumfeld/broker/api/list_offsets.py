@@ -115,7 +115,10 @@ class _ListOffsets:
         cold: _DeferredLookup | None = None,
         result: LookupResult | None = None,
     ) -> _PartitionResponse:
-        """Return the result for one partition. `result` is the outcome of the deferred lookup `cold`, if any."""
+        """Return the ListOffsets result for one partition.
+
+        If the lookup ran in a worker thread, `cold` is that lookup and `result` is its outcome.
+        """
         replicas, index = self._broker.replicas, data.partition_index
         partition = replicas.partitions_of(topic_response.name).get(index)
         if partition is None:
@@ -133,7 +136,10 @@ class _ListOffsets:
         return partition_response
 
     def _special_timestamp_response(self, partition: Partition, data: _PartitionRequest) -> _PartitionResponse | None:
-        """Return an error or the result for a special timestamp, or None if the log must be searched."""
+        """Return the result for a special timestamp, such as earliest or latest, or an error result.
+
+        Return None if the log must be searched.
+        """
         request, timestamp = self._request, data.timestamp
         if timestamp < 0 and self._version < SINCE_VERSION.get(timestamp, 1 << 15):
             return _error_response(data, ErrorCode.UNSUPPORTED_VERSION)

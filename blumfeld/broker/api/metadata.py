@@ -43,7 +43,7 @@ _Response: TypeAlias = MetadataResponse | EncodedResponse
 
 DISCONNECT_GRACE_S: Final = 0.001
 ELECTION_WAIT_MS: Final = 500
-"""How long to wait without metadata changes before concluding that no new leader is being elected."""
+"""How long a Metadata request waits for a new leader while the cluster metadata does not change."""
 MAX_ELECTION_WAITS: Final = 4
 FIRST_VERSION_WITH_NULL_FOR_ALL: Final = 1
 FIRST_VERSION_WITH_LISTENER_ERRORS: Final = 6
@@ -108,7 +108,10 @@ async def _wait_for_new_leaders(broker: Broker, request: MetadataRequest, unreac
     waiting = list(request.topics or ())
 
     def are_replaced(image: MetadataImage) -> bool:
-        """Return whether all leaders were replaced. Finished topics are dropped, as this runs on every update."""
+        """Return whether no requested partition has an unreachable leader any longer.
+
+        This runs on every metadata update, so topics that have passed the check are removed from `waiting`.
+        """
         while waiting and unreachable.isdisjoint(_leaders(image, waiting[-1:])):
             waiting.pop()
         return not waiting

@@ -56,7 +56,10 @@ def _commit_in_parts(
 def _existing_topics(
     topics: TopicsImage, requested: list[_Topic], version: int, rejected: list[_TopicResponse]
 ) -> list[_Topic]:
-    """Return the existing topics and partitions with names and IDs filled in. Add the others to `rejected`."""
+    """Return the requested topics and partitions that exist, with both topic name and topic ID set.
+
+    Error results for unknown topics and partitions are appended to `rejected`.
+    """
     known = []
     for topic in requested:
         by_id = version >= FIRST_VERSION_WITH_TOPIC_IDS

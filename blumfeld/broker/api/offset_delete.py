@@ -52,7 +52,10 @@ async def _merge_async(reply: Awaitable[OffsetDeleteResponse], rejected: list[_T
 
 
 def _merged(response: OffsetDeleteResponse, rejected: list[_TopicResponse]) -> OffsetDeleteResponse:
-    """Merge in the rejected partitions. As in Apache Kafka, a top-level error leaves the topic list empty."""
+    """Add the error results of the rejected partitions to an OffsetDelete response.
+
+    As in Apache Kafka, a response with a top-level error lists no topics.
+    """
     if response.error_code != ErrorCode.NONE:
         return OffsetDeleteResponse(error_code=response.error_code, topics=[])
     results = {topic.name: topic for topic in rejected}

@@ -132,7 +132,10 @@ def _with_topic_ids(topics: TopicsImage, results: list[_GroupResponse.Topic]) ->
 
 
 def _single_group_response(result: _GroupResponse, requested: _Group, version: int) -> OffsetFetchResponse:
-    """Convert to the single-group format. Version 1 has no top-level error, so each partition carries it."""
+    """Convert an OffsetFetch result to the single-group response format of older versions.
+
+    Version 1 has no top-level error code, so the error is set on each partition.
+    """
     error = result.error_code
     if error != ErrorCode.NONE and version < FIRST_VERSION_WITH_TOP_LEVEL_ERROR:
         result.topics = [

@@ -69,14 +69,17 @@ AFTER_LENGTH: Final = 12
 MAGIC: Final = 16
 NEWEST_MAGIC: Final = 2
 LENGTH_MAGIC_ATTRIBUTES: Final = Struct(">8xi4xB5xB")
-"""A batch's length, magic and low attribute byte (compression in bits 0–2, transactional flag in bit 4)."""
+"""The struct that reads the length, the magic byte and the low attributes byte of a record batch.
+
+In the attributes, bits 0–2 hold the compression type and bit 4 is the transactional flag.
+"""
 _unpack = LENGTH_MAGIC_ATTRIBUTES.unpack_from
 ZSTD: Final = 4
 TRANSACTIONAL: Final = 0x10
 
 
 class _ProduceOperation:
-    """The state of one in-progress Produce request: its appends and the commits and flushes that it waits for."""
+    """The state of one Produce request that is waiting for its appends to be replicated or flushed."""
 
     __slots__ = ("appended", "flushes", "hints", "response", "uncommitted", "validated", "verification")
 
@@ -247,7 +250,7 @@ def _track_append(
 def _check(
     records: Records, partition: Partition, context: Context, request: ProduceRequest
 ) -> tuple[ErrorCode, Records]:
-    """Check that the records are exactly one format 2 batch that this request may write.
+    """Check that the records are exactly one v2 record batch and that this request may write it.
 
     A truncated second batch is dropped. The log does the remaining validation.
     """
@@ -270,7 +273,10 @@ def _check(
 
 
 def _first_batch(records: Records) -> tuple[ErrorCode, Records]:
-    """Return the first batch if it is followed only by a truncated one, otherwise an error."""
+    """Return the first record batch and discard a truncated batch that follows it.
+
+    Return an error code if the first batch is malformed or if a complete batch follows it.
+    """
     if len(records) < UP_TO_MAGIC:
         return ErrorCode.INVALID_RECORD, records
     size = int.from_bytes(records[LENGTH], "big", signed=True)

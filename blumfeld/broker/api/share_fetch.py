@@ -52,7 +52,7 @@ RECORD_LIMIT_MODE: Final = 1
 MAX_INLINE_PARTITIONS: Final = 50
 """The largest number of partitions that are processed without time slicing."""
 MAX_READ_ATTEMPTS: Final = 10
-"""The maximum reads per partition when the records that were read all turn out to be aborted."""
+"""The maximum number of reads of one partition while each read returns only aborted records."""
 LEADER_HINT_ERRORS: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
 CLIENT_HANDLED_ERRORS: Final = frozenset(
     {
@@ -204,7 +204,11 @@ class ShareFetchOperation:
         return limits > 0 and not request.is_renew_ack and request.share_session_epoch != FINAL_EPOCH
 
     def acquire_records(self, *, is_last: bool = False) -> Generator[None, None, FetchedPartitions | None]:
-        """Acquire records and collect errors, or return None if there are none yet. `is_last` ignores `min_bytes`."""
+        """Acquire records from the share session's partitions and return the results by partition.
+
+        Return None if there are no records and no errors to report yet. If `is_last` is set, the request's `min_bytes`
+        is ignored.
+        """
         fetched: FetchedPartitions = {}
         self._share_partitions = []
         partitions = list(self._session.partitions)
@@ -323,7 +327,10 @@ class ShareFetchOperation:
         return {} if fetched is None and key is EXPIRED else fetched
 
     def _is_taken(self, key: Hashable) -> bool:
-        """Return whether other members already acquired the new records. Many fetches can wait for one record."""
+        """Return whether other members have already acquired the newly available records.
+
+        This is common, because many share fetches can be waiting for the same record.
+        """
         for share_partition in self._share_partitions:
             if key is share_partition.signal or key is share_partition.partition.committed:
                 if share_partition.deliveries is None:

@@ -38,7 +38,10 @@ _ACCEPTED: Final = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
 def streams_group_heartbeat(
     broker: Broker, context: Context, request: StreamsGroupHeartbeatRequest
 ) -> Reply[StreamsGroupHeartbeatResponse]:
-    """Process a heartbeat and respond once its changes are replicated. Hosts use Java's `/address` format."""
+    """Process a streams group heartbeat and respond once its changes are replicated.
+
+    The client's host is stored as `/<address>`, as in Apache Kafka.
+    """
     if not broker.groups.serves("streams"):
         return heartbeat_error(ErrorCode.UNSUPPORTED_VERSION).response
     try:

@@ -54,7 +54,10 @@ def txn_offset_commit(
 
 
 def _existing_topics(topics: TopicsImage, request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
-    """Return the commit of the partitions that exist. Topic ids are needed to accept an older epoch (KIP-1251)."""
+    """Convert the request to an OffsetCommit request that contains only the partitions that exist.
+
+    Topic IDs are added because they are needed to accept a commit with an older member epoch (KIP-1251).
+    """
     known = []
     for topic in request.topics:
         found = topics.get(topic.name)
@@ -80,7 +83,10 @@ def _existing_topics(topics: TopicsImage, request: TxnOffsetCommitRequest) -> Of
 
 
 def _begin(broker: Broker, request: TxnOffsetCommitRequest, version: int) -> Transaction | ErrorCode:
-    """Return the transaction to write in, or an error. If it has a verification, the coordinator must confirm it."""
+    """Return the transaction in which to write the offsets, or an error code.
+
+    If the result has a `verification`, the transaction coordinator must confirm the transaction before the write.
+    """
     if not request.group_id:
         return ErrorCode.INVALID_GROUP_ID
     producer = request.producer_id, request.producer_epoch
@@ -125,7 +131,10 @@ def _error_response(known: OffsetCommitRequest, error: ErrorCode) -> OffsetCommi
 def _build_response(
     request: TxnOffsetCommitRequest, known: OffsetCommitResponse, version: int
 ) -> TxnOffsetCommitResponse:
-    """Build a response for every requested partition. Partitions missing from `known` do not exist."""
+    """Build a TxnOffsetCommit response with a result for every requested partition.
+
+    A partition that has no result in `known` gets UNKNOWN_TOPIC_OR_PARTITION.
+    """
     errors = {(topic.name, p.partition_index): p.error_code for topic in known.topics for p in topic.partitions}
 
     def partition_result(topic: str, index: int) -> TxnOffsetCommitResponse.Topic.Partition:

@@ -46,14 +46,17 @@ def _markers(marker: WriteTxnMarkersRequest.Marker) -> Markers:
 
 
 async def _wait(replies: Iterable[tuple[int, Errors | Awaitable[Errors]]]) -> WriteTxnMarkersResponse:
-    """Await the writes in order. They all run concurrently already."""
+    """Wait for all marker writes, which are already running concurrently, and build the response."""
     return _respond(
         [(producer_id, reply if isinstance(reply, Mapping) else await reply) for producer_id, reply in replies]
     )
 
 
 def _respond(written: Iterable[tuple[int, Errors]]) -> WriteTxnMarkersResponse:
-    """Group the results by producer ID, the only key in the response, even if a producer had several markers."""
+    """Build a WriteTxnMarkers response with one result per producer ID.
+
+    If a producer had several markers, their results are merged.
+    """
     producers: dict[int, dict[str, dict[int, int]]] = {}
     for producer_id, errors in written:
         topics = producers.setdefault(producer_id, {})

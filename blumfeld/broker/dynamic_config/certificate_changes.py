@@ -23,9 +23,10 @@ if TYPE_CHECKING:
 
 
 def changes_certificates(context: Context, resource: ConfigResource, names: Iterable[str]) -> bool:
-    """Return whether an authorized client is changing the TLS configs of a single broker's listener.
+    """Return whether the request changes a listener's TLS configs on one broker and is authorized to do so.
 
-    For an unauthorized client no file is read, so nothing about files can leak. The controller rejects its change.
+    No file is read for an unauthorized client, so that error messages cannot reveal anything about files. The
+    controller rejects that client's change.
     """
     is_about_tls = any(name.startswith(LISTENER_PREFIX) and ".ssl." in name for name in names)
     return is_about_tls and may_alter_broker(context, resource)

@@ -91,9 +91,10 @@ class ConfigChanges(Generic[_Resource]):
     async def wait_until_applied(
         self, broker: Broker, before: MetadataImage, altered: Callable[[Mapping[str, str], _Resource], Iterable[str]]
     ) -> None:
-        """Wait until this broker's metadata differs from `before` in every config that was changed.
+        """Wait until this broker's metadata shows all config changes that the controller accepted.
 
-        `altered` returns the names of the configs whose values a resource's change modifies.
+        `before` is the metadata from before the request. `altered` returns the names of the configs that the request
+        changes for one resource.
         """
         changed = [
             (resource, name)
@@ -114,7 +115,10 @@ class ConfigChanges(Generic[_Resource]):
 def validate_resource(
     broker: Broker, resource: ConfigResource, names: Sequence[str], nulls: Sequence[str]
 ) -> ApiError | None:
-    """Check a resource's type, name and config keys, and return an error or None. `nulls` lists keys without values."""
+    """Validate the type, name and config keys of a resource, and return an error or None.
+
+    `nulls` lists the config keys whose value in the request is null.
+    """
 
     def invalid(message: str) -> ApiError:
         return ApiError(ErrorCode.INVALID_REQUEST, message)

@@ -31,7 +31,10 @@ PROTOCOL_MAP: Final = "listener.security.protocol.map"
 
 
 def dynamic_listeners(static: Config, config: Config) -> Listeners:
-    """Return the listeners of `config`, which is `static` with dynamic configs.
+    """Return the listeners that result from applying the dynamic configs.
+
+    `static` is the broker's static configuration, and `config` is the same configuration with the dynamic configs
+    applied.
 
     Raises:
         ConfigError: The listeners are invalid, or differ from the static ones in a way that needs a restart.
@@ -49,7 +52,7 @@ def dynamic_listeners(static: Config, config: Config) -> Listeners:
 async def validate_listeners(
     broker: Broker, context: Context, resource: ConfigResource, configs: Mapping[str, str]
 ) -> ApiError | None:
-    """Return the error for dynamic `configs` of `resource` that would give this broker unusable listeners."""
+    """Return an error if the dynamic configs would give this broker unusable listeners, otherwise None."""
     present = broker.image.configs.of(resource)
     changed = {name for name in {*present, *configs} if present.get(name) != configs.get(name)}
     is_relevant = PROTOCOL_MAP in changed or LISTENERS in changed or (LISTENERS in present and changed)
@@ -83,7 +86,7 @@ def _check_protocols(before: Iterable[Endpoint], after: Iterable[Endpoint], conf
 
 
 def _check_sasl_unchanged(remaining: Iterable[Endpoint], changed: Iterable[str]) -> None:
-    """Reject new SASL settings for a listener that stays open: it would keep using the old ones."""
+    """Reject changes to the SASL settings of an open listener, which would keep using the old settings."""
     prefixes = tuple(f"{LISTENER_PREFIX}{endpoint.name.lower()}." for endpoint in remaining)
     for name in sorted(changed):
         if name.startswith(prefixes) and ".sasl." in name:
@@ -92,7 +95,10 @@ def _check_sasl_unchanged(remaining: Iterable[Endpoint], changed: Iterable[str])
 
 
 async def _try_listener(broker: Broker, endpoint: Endpoint, config: Config, *, is_bound: bool) -> None:
-    """Raise ConfigError if a new listener cannot be opened. `is_bound`: this broker holds the port now."""
+    """Check that a new listener can be opened, and raise ConfigError if it cannot.
+
+    `is_bound` means that this broker is already bound to the port, so the trial bind is skipped.
+    """
     await broker.computing.do(lambda: _check_security(broker, endpoint, config))
     if is_bound:
         return

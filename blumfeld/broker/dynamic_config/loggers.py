@@ -69,7 +69,7 @@ def _logger(name: str) -> logging.Logger:
 
 
 def _name(level: int) -> str:
-    """Return the most verbose Kafka level name that is at least as strict as a Python log level."""
+    """Convert a Python log level to a Kafka level name, rounding up to the next more severe level."""
     return min((name for name, value in _LEVELS.items() if value >= level), key=_LEVELS.__getitem__, default="FATAL")
 
 

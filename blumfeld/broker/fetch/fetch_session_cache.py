@@ -108,16 +108,17 @@ class FetchEntry:
         self.partition = None
 
     def on_append(self, partition: Partition) -> None:
-        """Mark the entry as ready and wake the fetch if the session belongs to a follower."""
+        """Mark the partition for reading and wake the waiting fetch, if the session belongs to a follower."""
         session = self.session
         if session is not None and session.is_follower:
             session.ready[self] = None
             session.notify_changed()
 
     def on_commit(self, partition: Partition) -> None:
-        """Mark the entry as ready after a high watermark change.
+        """Mark the partition for reading after its high watermark has changed.
 
-        A consumer's fetch is woken. A follower's fetch is woken only if it needs prompt high watermark updates.
+        A consumer's waiting fetch is woken. A follower's waiting fetch is woken only if its session has
+        `wants_high_watermarks` set.
         """
         session = self.session
         if session is None:
@@ -134,7 +135,7 @@ class FetchEntry:
             session.wake(session.signal)
 
     def on_leadership(self, partition: Partition) -> None:
-        """Mark the entry as ready and wake the fetch after a leadership change or the partition's removal."""
+        """Mark the partition for reading and wake the waiting fetch after a leader change or a deletion."""
         session = self.session
         if session is not None:
             session.ready[self] = None
@@ -183,7 +184,7 @@ class FetchSession:
         self.has_changed = False
         """True if a partition has changed since the session was last read or began to wait."""
         self.wants_high_watermarks = False
-        """True if a new high watermark or log start offset alone completes this follower's fetch."""
+        """True if this follower's fetch returns as soon as the high watermark or log start offset changes."""
 
     def notify_changed(self) -> None:
         """Record a change and wake any waiting fetch, unless it has been woken already."""
@@ -192,7 +193,7 @@ class FetchSession:
             self.wake(self.signal)
 
     def set_acl_index(self, rules: object) -> None:
-        """Switch to new ACLs and mark every partition as ready, so that it is authorized again."""
+        """Switch to new ACLs and mark every partition for reading, so that the next fetch authorizes it again."""
         self.rules = rules
         self.ready.update(dict.fromkeys(self.entries.values()))
 
@@ -232,7 +233,7 @@ class FetchSession:
         self.wake(self.signal)
 
     def release_entries(self, replicas: ReplicaManager, limit: int) -> int:
-        """Release up to `limit` entries and return the unused part of the limit."""
+        """Remove up to `limit` partitions from a closed session, and return `limit` minus the number removed."""
         while self.entries and limit:
             self.entries.popitem()[1].unwatch(replicas)
             limit -= 1
@@ -257,9 +258,10 @@ class FetchSessionCache:
 
     Args:
         slots: The value of `max.incremental.fetch.session.cache.slots`.
-        follower_fetching: Whether consumers may read from followers (KIP-392), which then need prompt high watermark
-            updates.
-        prompt_update_threshold_ms: A follower whose maximum wait exceeds this also gets prompt updates.
+        follower_fetching: Whether consumers may read from followers (KIP-392). If so, a follower's fetch returns as
+            soon as the high watermark changes.
+        prompt_update_threshold_ms: A follower whose `max_wait_ms` exceeds this value also gets a response as soon as
+            the high watermark changes.
     """
 
     def __init__(
@@ -274,7 +276,7 @@ class FetchSessionCache:
         self._prompt_update_threshold_ms = prompt_update_threshold_ms
         self._sessions: dict[int, FetchSession] = {}  # least recently used first
         self._dropped: list[FetchSession] = []
-        """The dropped sessions whose entries have not all been released yet."""
+        """The closed fetch sessions that still have partitions to clean up."""
 
     def __len__(self) -> int:
         return len(self._sessions)

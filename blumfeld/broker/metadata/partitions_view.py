@@ -30,7 +30,7 @@ class PartitionsView:
         self._known = frozenset(brokers)
         self._online = {id_: broker for id_, broker in self._listening.items() if not broker.fenced}
         self._offline: dict[tuple[object, object], list[int]] = {}
-        """A cache by (replicas, directories). Many partitions share the same few combinations."""
+        """The cached lists of offline replicas, keyed by a partition's replicas and log directories."""
 
     def leader(self, partition: PartitionRegistration) -> tuple[ErrorCode, int]:
         """Return (error, leader ID). The error is LEADER_NOT_AVAILABLE or LISTENER_NOT_FOUND if there is no usable

@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 METADATA: Final = "metadata"
 MAX_CHANGE_WAIT_MS: Final = 1_000
-"""The limit on waiting for a change, which a concurrent change to the same value could hide."""
+"""The maximum time to wait for a change to appear in this broker's metadata.
+
+The change may never appear, because a concurrent request can restore the old value.
+"""
 
 
 def publish(broker: Broker, image: MetadataImage) -> None:

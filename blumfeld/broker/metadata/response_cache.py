@@ -111,7 +111,10 @@ class _PendingBuild:
         return EncodedResponse(self._to_do.pop()(), self._version)
 
     def retarget(self, basis: Basis, build: Callable[[], Response]) -> bool:
-        """Return whether this build can serve `basis`. A build that has not started is switched to the new basis."""
+        """Return whether this queued or running build can produce the response for the metadata in `basis`.
+
+        A build that has not started yet is switched to that metadata.
+        """
         if self.future.cancelled():
             return False
         if self.basis is not basis:
@@ -123,7 +126,7 @@ class _PendingBuild:
         return True
 
     def join(self) -> asyncio.Future[EncodedResponse]:
-        """Add a waiter and return a future that it can cancel without affecting the others."""
+        """Return a future for the response. Cancelling it does not affect other requests that wait for it."""
         self._waiting += 1
         future = asyncio.shield(self.future)
         future.add_done_callback(self._leave)

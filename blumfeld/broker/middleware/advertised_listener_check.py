@@ -49,7 +49,10 @@ _CLIENT_ID_AT: Final = 10
 
 
 class _TrackedClient(NamedTuple):
-    """A client that was given the advertised address, with its connections and discovery requests since then."""
+    """A client that received the advertised address and is expected to connect to it.
+
+    The entry records the client's connections and its Metadata and FindCoordinator requests since then.
+    """
 
     client_host: str
     local_address: tuple[str, int]
@@ -162,7 +165,11 @@ class AdvertisedListenerCheck(Middleware):
         return {p.leader for topic in found if topic for p in topic.partitions.values()} == {self._broker.node_id}
 
     def _has_connected(self, tracked: _TrackedClient) -> bool:
-        """Return whether a client probably connected. Exactly two connections mean a bootstrap and a success."""
+        """Return whether the client has probably connected to the advertised address.
+
+        A client with exactly two connections is assumed to have one to the bootstrap address and one to the advertised
+        address.
+        """
         if self._is_single_broker or len(tracked.connections) == 2:
             return len(tracked.connections) == 2
         if ApiKey.FIND_COORDINATOR in tracked.requests and len(tracked.connections) == 1:

@@ -36,7 +36,7 @@ _REQUIRED_FEATURES: Final = {
     ApiKey.CONSUMER_GROUP_HEARTBEAT: GROUP_VERSION,
     ApiKey.SHARE_GROUP_HEARTBEAT: SHARE_VERSION,
 }
-"""APIs that a release advertises during their preview, but rejects by default."""
+"""The feature that each heartbeat API requires. Older releases list these APIs but reject them by default."""
 
 
 def _feature_levels(release: str) -> dict[str, int]:

@@ -20,11 +20,11 @@ class Layer(IntEnum):
     """The positions in the middleware chain, from the client to the handler."""
 
     METRICS = auto()
-    """First, so that metrics include injected faults and rejected requests."""
+    """The metrics layer. It comes first, so that metrics include injected faults and rejected requests."""
     FAULTS = auto()
-    """Injected faults and the request log of the control port."""
+    """The layer that injects faults and records requests for the control port."""
     QUOTAS = auto()
-    """Before authorization, so that denied requests also count against a quota."""
+    """The quota layer. It runs before authorization, so that denied requests also count against a quota."""
     AUTHORIZATION = auto()
     AS_VERSION = auto()
     ADVERTISED_LISTENER_CHECK = auto()

@@ -218,7 +218,10 @@ class QuotaEnforcement(Middleware):
         return await self._throttle_async(context, response, wait_ms) if wait_ms else response
 
     async def _throttle_async(self, context: Context, response: AnyResponse | None, wait_ms: int) -> AnyResponse | None:
-        """Throttle the client. This is a coroutine so that the pause is queued after the request's own response."""
+        """Throttle the client and return the response.
+
+        This is a coroutine so that the connection is muted only after this request's response has been queued.
+        """
         return throttle_response(context, response, wait_ms)
 
     def _allowance(self, kind: str, context: Context) -> Allowance | None:
@@ -231,7 +234,10 @@ class QuotaEnforcement(Middleware):
         )
 
     def _charge_time(self, allowance: Allowance, spent_s: float) -> int:
-        """Charge processing time and return the throttle time, which is capped at one sample length."""
+        """Record processing time against the request quota and return the throttle time in milliseconds.
+
+        The throttle time is at most `quota.window.size.seconds`.
+        """
         return min(allowance.charge(spent_s * PERCENT, self._now_ms()), self._window.sample_ms)
 
     def _window_bytes(self, allowance: Allowance) -> int:
@@ -253,7 +259,7 @@ def throttle_response(context: Context, response: AnyResponse | None, wait_ms: i
 
 
 def _frame_bytes(request: ProduceRequest) -> int:
-    """Return the size of a Produce request. Its records are views of the received frame."""
+    """Return the size of a Produce request, taken from the receive buffer that holds its records."""
     for topic in request.topic_data:
         for partition in topic.partition_data:
             if isinstance(partition.records, memoryview):

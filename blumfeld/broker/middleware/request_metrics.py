@@ -51,7 +51,10 @@ class RequestCounter:
         self.timed_at = 0.0
 
     def time_next(self, now: float) -> None:
-        """Choose the next request to time. The sampling interval at most doubles each time."""
+        """Choose the next request whose latency will be measured.
+
+        The number of requests between two samples at most doubles from one sample to the next.
+        """
         since, elapsed_s = self.number - self.timed, now - self.timed_at
         interval = int(since / elapsed_s / SAMPLES_PER_SECOND) if elapsed_s > 0 else 2 * since
         self.next = self.number + min(max(interval, 1), 2 * since)
@@ -84,9 +87,10 @@ class RequestStats:
             self.timed[name].append(timed)
 
     def numbers(self) -> list[tuple[str, int, int]]:
-        """Return (name, version, count) for all requests. As in Kafka, Fetch is also split by follower and consumer.
+        """Return the request name, version and count for each API version that has been used.
 
-        This also selects the next request of each type for timing, in case the request rate has dropped.
+        As in Kafka, Fetch is also reported as FetchFollower and FetchConsumer. The call also makes the next request of
+        each type a latency sample, in case the request rate has dropped.
         """
         found = []
         for counted in [counter for of_api in self.counted.values() for counter in of_api if counter.number]:

@@ -109,7 +109,7 @@ class Connection(asyncio.BufferedProtocol):
         self.last_activity = 0.0
         self.closing = False
         self.heartbeats_required = 0
-        """The number of consecutive heartbeats still required before the heartbeat poller takes over."""
+        """The number of consecutive heartbeats still needed before this connection moves to the heartbeat poller."""
         self.poller_descriptor = -1
         """The descriptor through which the heartbeat poller reads this connection, or -1 if its transport reads it."""
 
@@ -234,8 +234,9 @@ class Connection(asyncio.BufferedProtocol):
                 self._stop_reading()
 
     def mute(self, seconds: float) -> None:
-        """Delay the start of later requests by `seconds`. Earlier responses are still sent and a disconnect is
-        detected.
+        """Delay the start of later requests by `seconds`.
+
+        Responses to earlier requests are still sent, and a client disconnect is still detected.
         """
         if seconds > 0 and not self.closing:
             pause = Pause(seconds)
@@ -343,7 +344,10 @@ class Connection(asyncio.BufferedProtocol):
             budget.release(size)
 
     def _release_request(self, size: int) -> None:
-        """Release a started request's memory. A large, blocking request keeps its memory until it completes."""
+        """Return a request's memory to the `queued.max.request.bytes` budget once the request has started.
+
+        A large request that blocks the connection keeps its memory until it completes.
+        """
         last = self._replies[-1] if size > LARGE_REQUEST_BYTES and self._replies else None
         if last is None or last.is_done or last.allows_pipelining:
             self._release(size)
@@ -379,7 +383,10 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def queue_class(self) -> int:
-        """This connection's scheduler queue, chosen by its oldest pending response or else its next request."""
+        """The scheduler queue in which this connection waits to be processed.
+
+        The queue depends on the oldest pending response or, if there is none, on the next request.
+        """
         if self._replies:
             return RECORDS if self._replies[0].allows_pipelining else OTHERS
         if not self._arrived:
@@ -411,7 +418,7 @@ class Connection(asyncio.BufferedProtocol):
             self._update_reading()
 
     def _work(self, now: float) -> None:
-        """Write completed responses and start queued requests for up to one scheduler turn."""
+        """Write completed responses and start queued requests for at most one time slice."""
         monotonic, since, deadline = self._listener.monotonic, now, now + BURST_S
         self._last_key = -1
         has_more = False
@@ -435,7 +442,7 @@ class Connection(asyncio.BufferedProtocol):
             self._enqueue(now)
 
     def _run_remaining_requests(self) -> None:
-        """Run the writes that were queued when the client disconnected, and discard their responses."""
+        """Run the write requests that were queued when the client disconnected, and discard their responses."""
         while self._arrived:
             self._start(self._arrived.popleft())
             last = self._replies[-1] if self._replies else None
@@ -549,7 +556,10 @@ class Connection(asyncio.BufferedProtocol):
     # Cooperation with the heartbeat poller.
 
     def detach_socket(self) -> int:
-        """Pause the transport and return a duplicate socket descriptor that the caller owns, or -1 if not possible."""
+        """Pause the transport's reading and return a duplicate of the socket's file descriptor.
+
+        The caller must close the duplicate. Return -1 if the socket cannot be detached.
+        """
         transport = self._transport
         if transport is None or self.closing or self._has_ended or not self._reading:
             return -1

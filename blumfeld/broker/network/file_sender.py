@@ -29,7 +29,10 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.broker.stream")
 
 BYTES_PER_ITERATION = 1 << 20
-"""The bytes that all senders together write per event loop iteration, subject to a minimum share for each."""
+"""The number of bytes that all connections together may send from files per event loop iteration.
+
+Each connection may always send at least `MIN_SHARE_BYTES`.
+"""
 MIN_SHARE_BYTES = 64 << 10
 CHUNK_BYTES = 256 << 10
 """The chunk size for file data that must pass through the transport."""
@@ -39,7 +42,7 @@ class FileSender:
     """The queue of buffers and file slices for one transport. `on_progress` is called when a stalled write resumes."""
 
     active_count: ClassVar[int] = 0
-    """The number of senders with queued data, which share each event loop iteration."""
+    """The number of senders that have queued data. `BYTES_PER_ITERATION` is divided among them."""
 
     __slots__ = (
         "_at",
@@ -96,7 +99,7 @@ class FileSender:
             self._socket = None
 
     def write(self) -> None:
-        """Write up to this sender's share of data and schedule the rest."""
+        """Write queued data up to this connection's limit per event loop iteration, and schedule the rest."""
         try:
             is_loaded = self._write_share()
         except BlockingIOError:
@@ -116,7 +119,11 @@ class FileSender:
             self._socket.unwatch()
 
     def _write_share(self) -> bool:
-        """Write one share. Return False if a disk read is needed first; raise BlockingIOError if the socket is full."""
+        """Write queued data up to this connection's limit per event loop iteration.
+
+        Return False if the next data must first be read from disk. Raise BlockingIOError if the socket's send buffer is
+        full.
+        """
         parts = self._parts
         share = max(BYTES_PER_ITERATION // FileSender.active_count, MIN_SHARE_BYTES)
         while parts and share > 0:
@@ -134,7 +141,7 @@ class FileSender:
         return True
 
     def _advance(self, written: int) -> None:
-        """Advance past `written` bytes of the first part."""
+        """Mark `written` bytes of the first queued buffer or file slice as sent."""
         self._at += written
         if self._at == len(self._parts[0]):
             self._parts.popleft()

@@ -30,7 +30,10 @@ if TYPE_CHECKING:
 POLL_DELAY_S: Final = 0.05
 """The delay between polls. Heartbeats are cheaper in batches because the CPU caches stay warm."""
 REQUIRED_HEARTBEATS: Final = 3
-"""The consecutive heartbeats needed to rejoin the poller. Kafka consumers heartbeat every 3 s and commit every 5 s."""
+"""The number of consecutive heartbeats after which a connection returns to the heartbeat poller.
+
+By default, Kafka consumers send a heartbeat every 3 s and commit offsets every 5 s.
+"""
 
 HEARTBEATS: Final = frozenset(
     (ApiKey.HEARTBEAT, ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.SHARE_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
@@ -53,7 +56,7 @@ class HeartbeatPoller:
         return len(self._connections)
 
     def on_request(self, connection: Connection, key: int) -> None:
-        """Add or remove a connection, depending on the API key of its next request."""
+        """Move a connection into or out of the heartbeat poller, depending on the API key of its next request."""
         if key in HEARTBEATS:
             connection.heartbeats_required = max(connection.heartbeats_required - 1, 0)
             if connection.poller_descriptor < 0 and not connection.heartbeats_required:

@@ -46,10 +46,11 @@ connected at once, some would wait a second for a TCP retransmission.
 """
 _BACKLOG_OPTION = "socket.listen.backlog.size"
 _RECEIVE_BUFFER_OPTION = "socket.receive.buffer.bytes"
-"""Applied only with TLS, where a full receive buffer makes the client's kernel coalesce small TLS records.
+"""The property that sets the socket receive buffer size, which is applied only to TLS listeners.
 
-Do not set it below 100 KiB: loopback packets can have 64 KiB, so a smaller window may reopen only at the client's next
-window probe, after 0.2 s.
+With TLS, a full receive buffer makes the client's kernel combine small TLS records. Do not set it below 100 KiB:
+loopback packets can have 64 KiB, so a smaller TCP window may reopen only at the client's next window probe, after 0.2
+s.
 """
 
 
@@ -200,7 +201,7 @@ class Listener:
                 self.heartbeat_poller = HeartbeatPoller(descriptors)
 
     def _disable_poller(self) -> bool:
-        """Disable the heartbeat poller permanently to free its descriptors. Return whether any were freed."""
+        """Disable the heartbeat poller permanently to free its file descriptors. Return whether any were freed."""
         heartbeat_poller = self.heartbeat_poller
         if heartbeat_poller is None or not len(heartbeat_poller):
             return False

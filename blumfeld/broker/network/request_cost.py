@@ -35,7 +35,7 @@ class RequestCostPredictor:
         return bool(self._quick >> key & 1) or (size <= SHORT_BYTES and not self._long >> key & 1)
 
     def record(self, key: int, time_s: float) -> None:
-        """Record the duration of a scheduler turn that ended with this API key."""
+        """Record how long the connection took to process requests, the last of which had this API key."""
         if time_s < QUICK_S:
             self._quick |= 1 << key
             self._long_turns = 0

@@ -260,7 +260,10 @@ class SaslAuthenticator:
         return self._exchange
 
     def _finish(self, step: Step) -> int:
-        """Create the session if the step completes authentication. Return the lifetime in ms to report, or 0."""
+        """Create the SASL session if the mechanism has authenticated the client.
+
+        Return the session lifetime in milliseconds, or 0 if authentication is incomplete or the session never expires.
+        """
         if step.failure_reason is not None:
             self._sasl.log_failure(self._peer.host, self._client, self._mechanism, step.failure_reason)
         if step.principal is None:

@@ -105,7 +105,10 @@ class SaslConnection(Connection):
             self._next_frame()
 
     def _next_frame(self) -> None:
-        """Queue the next SASL frame once the previous one is answered, or all buffered frames after authentication."""
+        """Queue the next buffered SASL message once the previous one has been answered.
+
+        After authentication has completed, queue all buffered requests instead.
+        """
         unread, authenticator = self._unread, self._authenticator
         if authenticator is None:
             self._unread = bytearray()

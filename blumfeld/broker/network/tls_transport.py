@@ -33,7 +33,7 @@ MAX_UNSENT_BYTES: Final = 256 << 10
 RECORD_BYTES: Final = 16 << 10
 """The maximum plaintext size of a TLS record."""
 MAX_CONTROL_BYTES: Final = 16 << 10
-"""The limit on unsent TLS control messages, equal to about 600 key updates requested by the client."""
+"""The maximum size of unsent TLS control messages, equal to about 600 replies to key update requests."""
 EMPTY: Final = memoryview(b"")
 
 

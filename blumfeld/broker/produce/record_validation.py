@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 Reply: TypeAlias = "ProduceResponse | Awaitable[ProduceResponse | None] | None"
 Validated: TypeAlias = dict[int, ValidatedRecords]
-"""The results for a request, by the `id` of each element of its `partition_data`."""
+"""The validated records of a Produce request, keyed by the Python `id()` of each `partition_data` entry."""
 _Pending: TypeAlias = "deque[tuple[int, Records, LogConfig]]"
 
 _SMALL_BATCH_BYTES: Final = 1024

@@ -24,13 +24,16 @@ if TYPE_CHECKING:
 Reply: TypeAlias = ProduceResponse | Awaitable[ProduceResponse | None] | None
 
 MAX_INLINE_COST: Final = 30
-"""The highest cost, in partitions of about 15 µs each, of a request that is appended in one step."""
+"""The largest Produce request that is appended without being split, measured in partitions.
+
+Appending to one partition takes about 15 µs. Every `BYTES_PER_COST_UNIT` bytes count as one more partition.
+"""
 BYTES_PER_COST_UNIT: Final = 16 << 10
-"""The number of bytes that cost as much as one partition."""
+"""The number of record bytes that take about as long to append as one additional partition."""
 
 
 def is_large(request: ProduceRequest) -> bool:
-    """Return whether a request is too large to append in one step."""
+    """Return whether a Produce request is so large that it must be split into parts."""
     return sum(_cost(data) for topic in request.topic_data for data in topic.partition_data) > MAX_INLINE_COST
 
 
@@ -70,7 +73,7 @@ def _produce_all(
 
 
 def _parts(topics: Sequence[ProduceRequest.Topic]) -> Iterator[list[ProduceRequest.Topic]]:
-    """Split the partitions, in order, into parts that are each appended in one step."""
+    """Split the request's partitions, in order, into parts that can each be appended without yielding."""
     part_topics: list[ProduceRequest.Topic] = []
     cost = 0
     for topic in topics:

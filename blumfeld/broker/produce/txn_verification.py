@@ -119,7 +119,10 @@ def verify_and_append(
 def _find_first_writes(
     broker: Broker, context: Context, request: ProduceRequest, verified: VerificationResult
 ) -> set[tuple[int, int]]:
-    """Start verification of each partition that needs it. Return the request's (producer ID, epoch) pairs."""
+    """Start verification for each partition that the transaction is writing to for the first time.
+
+    Return the (producer ID, producer epoch) pairs of the request's transactional batches.
+    """
     replicas, now_ms = broker.replicas, broker.env.clock.time_ms()
     by_id, adds = context.api_version >= TOPIC_ID_VERSION, context.api_version >= ADDING_VERSION
     producers = set()

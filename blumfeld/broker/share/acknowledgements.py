@@ -65,7 +65,10 @@ def acknowledge(
 
 
 def _are_valid(batches: Iterable[Batch], highest_kind: int) -> bool:
-    """Return whether the batches are in offset order and have one valid type, or one per record."""
+    """Return whether the acknowledgement batches are in offset order and have valid acknowledge types.
+
+    A batch must have either one type for all its records or one type per record.
+    """
     end = -1
     for batch in batches:
         kinds, count = batch.acknowledge_types, batch.last_offset - batch.first_offset + 1

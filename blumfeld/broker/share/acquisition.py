@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.share.limits import ShareGroupLimits
 
 MIN_LIMIT_FOR_ISOLATION: Final = 3
-"""The lowest delivery count limit for which the last attempt delivers records individually."""
+"""The lowest delivery count limit at which a record's last delivery attempt contains only that record."""
 
 
 class AcquireRequest(NamedTuple):
@@ -162,7 +162,11 @@ class _Acquisition:
                 self._take(low, high)
 
     def _take_reduced(self, runs: Iterable[Run], first: int, last: int, size: int) -> None:
-        """Acquire a half, a quarter and so on of a batch of `size` records, or one record on its last attempt."""
+        """Acquire only part of a batch whose delivery has failed repeatedly, to isolate a poison record.
+
+        `size` is the number of records in the batch. The part is halved with each further attempt, and a record is
+        acquired alone on its last attempt.
+        """
         limits = self._limits
         limit: int | None = None
         taken = 0

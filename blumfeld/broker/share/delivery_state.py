@@ -90,7 +90,7 @@ class DeliveryState:
         """The last start offset that was persisted."""
         self._start_writing = start
         self._must_persist_start = False
-        """True if a member acknowledged records below a start offset that is not persisted yet."""
+        """True if an acknowledgement is waiting for the current start offset to be persisted."""
         for first, last, state, deliveries in saved:
             if first > self.end:
                 self.extend(first - 1)
@@ -130,7 +130,10 @@ class DeliveryState:
     def acknowledge(
         self, member: str, acknowledgements: Iterable[Acknowledgement], limits: ShareGroupLimits, now_ms: int
     ) -> ErrorCode:
-        """Apply a member's acknowledgements atomically, or return an error. `take_change` returns them for writing."""
+        """Apply a member's acknowledgements, either all or none, and return an error code or NONE.
+
+        The resulting state changes are included in the next write (see `take_change`).
+        """
         parts: list[tuple[int, int, int]] = []
         is_late = False
         for acknowledgement in acknowledgements:
@@ -213,7 +216,7 @@ class DeliveryState:
 
     @property
     def has_acknowledgements(self) -> bool:
-        """True if a waiting change takes effect only after it is written."""
+        """True if acknowledgements are waiting to be written to the share coordinator."""
         return bool(self._waiting)
 
     def take_change(self) -> StateUpdate | None:
@@ -285,7 +288,7 @@ class DeliveryState:
         self.runs.merge_adjacent(first, last)
 
     def lock(self, run: Run, member: str, until_ms: int) -> None:
-        """Lock a run for a member and increment its delivery count."""
+        """Acquire a range of records for a member and increment their delivery count."""
         run.state, run.member = RecordState.ACQUIRED, member
         run.deliveries += 1
         self._lock(run, until_ms)

@@ -65,14 +65,17 @@ class Run:
         return (self.state if self.change is None else self.change) in TERMINAL
 
     def set(self, state: RecordState) -> None:
-        """Set the state and clear the lock. A terminal state also clears the delivery count and batch."""
+        """Set the state of the records and clear their acquisition lock.
+
+        A terminal state also clears the delivery count and the range of the original batch.
+        """
         self.state = state
         self.member, self.locked_until_ms, self.change = NO_MEMBER, 0, None
         if state in TERMINAL:
             self.deliveries, self.batch = 0, None
 
     def tail(self, first: int) -> Run:
-        """Return a copy of this run that starts at offset `first`."""
+        """Return a copy of this record range that starts at offset `first`."""
         return Run(
             first,
             self.last,
@@ -85,7 +88,7 @@ class Run:
         )
 
     def can_merge(self, other: Run) -> bool:
-        """Return whether two runs are equal apart from their offsets."""
+        """Return whether two record ranges are equal apart from their offsets."""
         return (
             self.state is other.state
             and self.deliveries == other.deliveries
@@ -97,14 +100,17 @@ class Run:
 
 
 class Runs:
-    """The ordered runs of one share-partition. Methods accept offsets outside the covered range."""
+    """The in-flight records of one share-partition, as an ordered list of ranges with the same state.
+
+    The methods also accept offsets that lie outside these ranges.
+    """
 
     __slots__ = ("_near", "_runs")
 
     def __init__(self) -> None:
         self._runs: list[Run] = []
         self._near = 0
-        """The index of the last run found. The next lookup is often just after it."""
+        """The index of the record range found last. The next lookup is often for the range after it."""
 
     def __iter__(self) -> Iterator[Run]:
         return iter(self._runs)
@@ -117,7 +123,7 @@ class Runs:
         return self._runs[0] if self._runs else None
 
     def append(self, run: Run) -> None:
-        """Append a run, merging it with the last run if possible."""
+        """Append a record range, merging it with the last range if both have the same state."""
         assert not self._runs or self._runs[-1].last + 1 == run.first
         if self._runs and self._runs[-1].can_merge(run):
             self._runs[-1].last = run.last
@@ -125,12 +131,15 @@ class Runs:
             self._runs.append(run)
 
     def within(self, first: int, last: int) -> list[Run]:
-        """Split runs at the range's boundaries and return those inside it. Call `merge_adjacent` afterwards."""
+        """Return the record ranges from offset `first` to `last`, splitting those that cross either boundary.
+
+        The caller must call `merge_adjacent` afterwards.
+        """
         low = self._boundary(first)
         return self._runs[low : self._boundary(last + 1)]
 
     def overlapping(self, first: int, last: int) -> Iterator[Run]:
-        """Yield the runs that overlap an offset range, without splitting them."""
+        """Yield the record ranges that overlap the given offsets, without splitting them."""
         runs = self._runs
         for index in range(self._find(first), len(runs)):
             if runs[index].first > last:
@@ -138,7 +147,7 @@ class Runs:
             yield runs[index]
 
     def merge_adjacent(self, first: int, last: int) -> None:
-        """Merge equal adjacent runs in an offset range and at its boundaries."""
+        """Merge adjacent record ranges that have the same state, within and next to the given offsets."""
         runs = self._runs
         low = max(bisect_left(runs, first, key=_last) - 1, 0)
         high = min(bisect_left(runs, last, key=_last) + 2, len(runs))
@@ -156,7 +165,7 @@ class Runs:
         del self._runs[: self._boundary(offset)]
 
     def _find(self, offset: int) -> int:
-        """Return the index of the first run that ends at or after `offset`."""
+        """Return the index of the first record range that ends at or after `offset`."""
         runs, near = self._runs, self._near
         for index in range(near, min(near + 3, len(runs))):
             run = runs[index]
@@ -167,7 +176,10 @@ class Runs:
         return index
 
     def _boundary(self, offset: int) -> int:
-        """Return the index of the first run that starts at or after `offset`, splitting a run there if necessary."""
+        """Return the index of the first record range that starts at or after `offset`.
+
+        A range that contains `offset` is split there if necessary.
+        """
         runs = self._runs
         index = self._find(offset)
         if index == len(runs) or runs[index].first >= offset:

@@ -203,13 +203,19 @@ class SharePartition:
             self._on_idle(self)
 
     def update_leader_epoch(self) -> None:
-        """Adopt a new leader epoch, or close if an epoch was skipped, because another broker may have led in it."""
+        """Adopt the partition's new leader epoch, or close the share-partition if an epoch was skipped.
+
+        Another broker may have been the leader during the skipped epoch.
+        """
         if self.partition.leader_epoch > self._leader_epoch + 1:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         self._leader_epoch = self.partition.leader_epoch
 
     def close(self, error: ErrorCode) -> None:
-        """Close and fail all pending requests. A write in flight may still take effect for the next leader."""
+        """Close the share-partition and fail all pending requests.
+
+        A state write that is in flight may still succeed, in which case the next leader sees it.
+        """
         if self.error:
             return
         self.error, self.deliveries = error, None
@@ -273,7 +279,10 @@ class SharePartition:
         )
 
     def _when(self, reply: object, then: Callable[..., None]) -> None:
-        """Call `then` with a result, immediately or when its future completes, unless this has closed by then."""
+        """Call `then` with the result of `reply`, immediately or once the future completes.
+
+        The call is skipped if the share-partition closes while the future is pending.
+        """
         if not isinstance(reply, asyncio.Future):
             then(reply)
             return

@@ -164,7 +164,7 @@ class SharePartitionManager:
     # Leadership changes.
 
     def on_elected(self, partition: Partition) -> None:
-        """Keep the partition's share-partitions in a new leader epoch, unless an epoch was skipped."""
+        """Update the leader epoch of the partition's share-partitions after this broker has been elected."""
         for share_partition in list(self._by_partition.get((partition.topic, partition.index), ())):
             share_partition.update_leader_epoch()
 

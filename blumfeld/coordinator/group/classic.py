@@ -72,7 +72,10 @@ class ClassicGroup:
         self.metadata_bytes = 0
         """An upper bound on the bytes that the members' subscriptions take in the group's record."""
         self.initial_delay_deadline_ms: int | None = None
-        """The time at which the initial rebalance delay ends even if members keep joining; None at other times."""
+        """The latest time at which the initial rebalance delay ends, even if members keep joining.
+
+        The value is None if the group is not in that delay.
+        """
         self._support: dict[str, int] = {}
         self._topics: frozenset[str] | None = None
         self._topics_are_read = False
@@ -191,7 +194,7 @@ class ClassicGroup:
         return None if instance_id is None else self.static_members.get(instance_id)
 
     def await_join(self, member: Member, ticket: Ticket | None) -> None:
-        """Set the ticket of the member's pending JoinGroup request, or clear it with None."""
+        """Store the member's pending JoinGroup request, or clear it if `ticket` is None."""
         self.awaiting_join += (ticket is not None) - (member.join_ticket is not None)
         member.join_ticket = ticket
 

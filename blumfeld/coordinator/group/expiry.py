@@ -30,7 +30,7 @@ SLICE_INTERVAL_MS = 10
 
 
 class Expiry:
-    """The periodic sweep that removes expired offsets and groups."""
+    """The periodic task that removes expired offsets and groups."""
 
     def __init__(
         self,
@@ -48,11 +48,14 @@ class Expiry:
         self._remaining: list[str] = []
 
     def start(self) -> None:
-        """Schedule the next sweep one check interval from now."""
+        """Schedule the next check for expired offsets, one check interval from now."""
         self._timers.schedule(SWEEP_KEY, self._config.retention_check_interval_ms)
 
     def sweep(self, now_ms: int) -> Decision:
-        """Run one slice of the sweep, starting a new sweep if necessary. A failed write ends the sweep."""
+        """Check the next batch of groups for expired offsets, starting a new check if none is in progress.
+
+        A failed write ends the check.
+        """
         remaining = self._remaining or [*self._groups, *self._modern]
         self._remaining = []
         self.start()
@@ -96,7 +99,10 @@ class Expiry:
         return Decision([records.offset_tombstone(*key) for key in removed], atomic=False)
 
     def _expire(self, group: ClassicGroup | ModernGroup[Any], now_ms: int, to_write: list[LogRecord]) -> bool:
-        """Append tombstones for the expired state of a group. Return False if the slice filled up first."""
+        """Append tombstones for a group's expired offsets, and for the group itself if it has expired.
+
+        Return False if the limit on tombstones per write was reached first.
+        """
         group_id = group.group_id
         if not _can_expire(group):
             return True
@@ -121,7 +127,10 @@ class Expiry:
     def _expired(
         self, group: ClassicGroup | ModernGroup[Any], topic: str, offsets: Mapping[int, CommittedOffset], now_ms: int
     ) -> list[int]:
-        """Return the partitions whose offsets have expired, followed by -1 if any offsets remain."""
+        """Return the partitions of a topic whose committed offsets have expired.
+
+        The list ends with -1 if the topic also has offsets that have not expired.
+        """
         expired, has_unexpired = [], False
         retention_ms = self._config.offsets_retention_ms
         for partition, committed in offsets.items():
@@ -144,7 +153,10 @@ class Expiry:
 
 
 def _can_expire(group: ClassicGroup | ModernGroup[Any]) -> bool:
-    """Return whether offsets may expire. An active classic group must be Stable with known subscriptions."""
+    """Return whether the group's committed offsets may expire in its current state.
+
+    A classic group with members must be Stable, and its subscriptions must be decodable.
+    """
     if not isinstance(group, ClassicGroup):
         return group.expires
     if group.protocol_type is None or group.state is GroupState.EMPTY:

@@ -160,7 +160,10 @@ class GroupCoordinator:
             self.runtime.resigned(index)
 
     def connection_closed(self, connection_id: int) -> None:
-        """Shorten the sessions of the classic members on a closed connection, if a grace period is configured."""
+        """Shorten the session timeout of the classic group members whose connection has closed.
+
+        This applies only if a disconnect grace period is configured.
+        """
         if self._heartbeats is not None:
             self._heartbeats.on_connection_closed(connection_id)
         if self._disconnect_grace_ms is None:
@@ -251,7 +254,10 @@ class GroupCoordinator:
         )
 
     def committed(self, group_id: str) -> Mapping[str, Collection[int]]:
-        """Return the partitions by topic in which a group has offsets; empty if the group is not coordinated here."""
+        """Return the partitions, by topic, for which a group has committed offsets.
+
+        The result is empty if this broker is not the group's coordinator.
+        """
         return self.read(group_id, lambda machine: machine.offsets.of_group(group_id), lambda error: {})
 
     def delete_offsets(self, request: OffsetDeleteRequest) -> Reply[OffsetDeleteResponse]:
@@ -327,20 +333,26 @@ class GroupCoordinator:
         decide: Callable[[GroupMachine, RequestTicket[R], int], Decision],
         make_error: Callable[[ErrorCode], R],
     ) -> R | asyncio.Future[R]:
-        """Run a request on the state machine of the group's shard."""
+        """Run a request on the state machine of the group's `__consumer_offsets` partition."""
         return self.runtime.request(self.partition_for(group_id), decide, make_error)
 
     def read(self, group_id: str, query: Callable[[GroupMachine], T], make_error: Callable[[ErrorCode], T]) -> T:
-        """Run a read-only query on the state machine of the group's shard."""
+        """Run a read-only query on the state machine of the group's `__consumer_offsets` partition."""
         return self.runtime.read(self.partition_for(group_id), query, make_error)
 
     def try_read(self, group_id: str, query: Callable[[GroupMachine], T | None]) -> T | None:
-        """Try a fast path on the group's state machine. Return None if the request needs `submit`."""
+        """Run a read-only query on the group's state machine if all of its writes are committed.
+
+        Return None if the request must go through `submit` instead.
+        """
         return self.runtime.try_read(self.partition_for(group_id), query)
 
 
 def fetch_error(group_id: str, error: ErrorCode) -> OffsetFetchResponse:
-    """Return an OffsetFetch error response. Consumers do not handle COORDINATOR_NOT_AVAILABLE, so it is mapped."""
+    """Return an OffsetFetch error response.
+
+    COORDINATOR_NOT_AVAILABLE is replaced by NOT_COORDINATOR, because consumers do not handle it.
+    """
     if error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
         error = ErrorCode.NOT_COORDINATOR
     return OffsetFetchResponse(groups=[OffsetFetchResponse.Group(group_id=group_id, topics=[], error_code=error)])

@@ -25,7 +25,7 @@ MAX_ENTRIES: Final = 10_000
 
 
 class _History(NamedTuple):
-    """The requests of one member in one generation."""
+    """The heartbeat timing of one group member in one generation."""
 
     generation: int
     last_s: float
@@ -56,11 +56,14 @@ class HeartbeatTracker:
         _put(self._members, key, _History(before.generation, now_s, before.heartbeats + 1, gap_s))
 
     def on_connection_closed(self, connection_id: int) -> None:
-        """Record that a connection has closed, which is how a terminated client shows."""
+        """Record that a connection has closed, so that no more heartbeats are expected on it."""
         _put(self._closed_s, connection_id, self._monotonic())
 
     def next_heartbeat_ms(self, group_id: str, member_id: str, session_timeout_ms: int, connection_id: int) -> int:
-        """Return the time by which a live member has sent its next heartbeat, or 0 if none is expected."""
+        """Return the milliseconds within which a live member will send its next heartbeat.
+
+        Return 0 if no heartbeat is expected.
+        """
         now_s, session_s = self._monotonic(), session_timeout_ms / 1000
         history = self._members.get((group_id, member_id), _History(-1, now_s))
         if self._closed_s.get(connection_id, -1.0) >= history.last_s:

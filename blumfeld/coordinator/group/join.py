@@ -32,7 +32,7 @@ FIRST_VERSION_WITH_SKIP_ASSIGNMENT = 9
 
 
 class Join(NamedTuple):
-    """A JoinGroup request with its version, client and ticket."""
+    """A JoinGroup request with its API version, its client and the handle used to respond to it."""
 
     request: JoinGroupRequest
     version: int
@@ -89,9 +89,9 @@ class JoinHandler:
         return self._join_new(join, group, now_ms)
 
     def create(self, join: Join, now_ms: int, before: Iterable[LogRecord] = ()) -> Decision:
-        """Write the record of a new group, then add its first member.
+        """Write the metadata record of a new classic group, then add its first member.
 
-        `before` holds the tombstones of an empty group of another type with the same ID, if there is one.
+        If an empty group of another type has the same ID, `before` holds the tombstones that delete it.
         """
         if join.request.member_id:
             return join.reject(ErrorCode.UNKNOWN_MEMBER_ID, join.request.member_id)
@@ -101,7 +101,10 @@ class JoinHandler:
         return Decision([*before, record], then=lambda: self.join(join, now_ms))
 
     def _has_capacity(self, group: ClassicGroup, member_id: str) -> bool:
-        """Check group.max.size. During a rebalance only rejoined members count, so an oversized group shrinks."""
+        """Return whether group.max.size allows the member to join.
+
+        During a rebalance only the members that have rejoined are counted, so a group that is too large shrinks.
+        """
         if group.state is GroupState.EMPTY:
             return True
         member = group.members.get(member_id)
@@ -111,7 +114,10 @@ class JoinHandler:
         return member is not None or len(group.members) < self._config.max_size
 
     def _fits_in_record(self, group: ClassicGroup, join: Join) -> bool:
-        """Return whether the group record would still fit in a batch. An oversized record fails every SyncGroup."""
+        """Return whether the group metadata record would still fit in one batch after the member joins.
+
+        If the record were too large, every SyncGroup request would fail.
+        """
         request = join.request
         member = group.members.get(request.member_id or group.static_member(request.group_instance_id) or "")
         current_bytes = 0 if member is None else max_metadata_bytes(member.protocols)

@@ -264,7 +264,10 @@ class GroupMachine:
     # --- Timers ---
 
     def grace_period_ms(self, key: tuple[str, ...], tracker: HeartbeatTracker | None) -> int:
-        """Return the time that a live member needs for its next heartbeat, or 0 if `key` is not a session timer."""
+        """Return the time in milliseconds that a live member needs to send its next heartbeat.
+
+        Return 0 if `key` is not the key of a session timer.
+        """
 
         def classic_ms(session_timeout_ms: int, connection_id: int = -1) -> int:
             next_ms = tracker.next_heartbeat_ms(key[-2], key[-1], session_timeout_ms, connection_id) if tracker else 0
@@ -352,7 +355,10 @@ class GroupMachine:
         self.offsets.end_transaction(producer_id, committed=committed)
 
     def durable_state(self) -> tuple[dict[str, object], object, dict[str, object]]:
-        """Return the persisted state for comparisons: Empty or Stable classic groups, offsets, and other groups."""
+        """Return the persisted groups and offsets in a form that can be compared.
+
+        Classic groups are included only if they are Empty or Stable.
+        """
         groups: dict[str, object] = {
             group_id: (
                 group.state,

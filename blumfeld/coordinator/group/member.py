@@ -83,11 +83,11 @@ class Member:
         self.protocols = protocols
         self.assignment = assignment
         self.stored: EncodedMember | None = None
-        """The cached record encoding of the member, which is cleared when its metadata changes."""
+        """The member's cached entry in the group metadata record. It is cleared when the member changes."""
         self.join_ticket: Ticket | None = None
         self.sync_ticket: Ticket | None = None
         self.has_queued_response = False
-        """Whether the member's response is queued as part of a response to the whole group."""
+        """Whether the member's JoinGroup or SyncGroup response is queued but has not been sent yet."""
         self.is_new = False
         """Whether the member is still waiting for its first JoinGroup response, and so cannot send heartbeats."""
 

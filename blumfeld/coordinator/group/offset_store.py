@@ -92,7 +92,10 @@ class OffsetStore:
                 del self._pending[producer_id]
 
     def end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """Apply or discard a producer's pending offsets. A pending offset never replaces one from a later record."""
+        """Commit or discard the offsets of a producer's transaction.
+
+        A transactional offset does not replace an offset that was written later in the log.
+        """
         for (group_id, topic, partition), offset in self._pending.pop(producer_id, {}).items():
             self._close(group_id, topic, partition, producer_id)
             if committed:
@@ -101,7 +104,10 @@ class OffsetStore:
                     self.put(group_id, topic, partition, offset, -1)
 
     def _close(self, group_id: str, topic: str, partition: int, producer_id: int | None = None) -> set[int]:
-        """Remove one producer, or all if None, from a partition's open producers and return the removed IDs."""
+        """Stop tracking a producer's pending offset commit for a partition, and return the removed producer IDs.
+
+        If `producer_id` is None, all producers are removed.
+        """
         partitions = self._open_producers.get(group_id, {})
         producers = partitions.get((topic, partition), set())
         closed = set(producers) if producer_id is None else {producer_id} & producers

@@ -142,7 +142,10 @@ class Offsets:
         return to_write
 
     def _validate_size(self, request: OffsetCommitRequest) -> ErrorCode:
-        """Return the error for an oversized batch if the commit cannot fit in one, without building the records."""
+        """Return an error code if the commit has too many partitions to fit in one record batch, or else NONE.
+
+        The size is estimated without building the records.
+        """
         count = sum(len(topic.partitions) for topic in request.topics)
         is_too_large = count * MIN_RECORD_BYTES > self._max_record_bytes()
         return ErrorCode.UNKNOWN_SERVER_ERROR if is_too_large else ErrorCode.NONE

@@ -34,7 +34,10 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 RETRY_MS = 1_000
-"""The retry delay for writing an empty group, and the minimum wait when only absent static members remain."""
+"""The delay before a failed write of an empty group's metadata is retried.
+
+It is also the minimum time that a rebalance waits if the only members left are static members that have not rejoined.
+"""
 
 
 def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
@@ -121,7 +124,7 @@ class Rebalances:
         self._timers.cancel(("session", group.group_id, member_id))
 
     def mark_synced(self, group: ClassicGroup, member_id: str) -> None:
-        """Mark a member as synced, and cancel the sync timer if it was the last one."""
+        """Record that a member has sent SyncGroup, and cancel the sync timer once all members have."""
         group.pending_syncs.pop(member_id, None)
         if not group.pending_syncs:
             self._timers.cancel(("sync", group.group_id))

@@ -115,7 +115,7 @@ def emptied_group(group: ClassicGroup, now_ms: int) -> LogRecord:
 
 
 class EncodedMember(NamedTuple):
-    """A member's entry in the group record for one protocol, without the assignment."""
+    """A member's encoded entry in the group metadata record, without its assignment."""
 
     protocol: str | None
     fields: GroupMetadataValue.Member
@@ -123,7 +123,10 @@ class EncodedMember(NamedTuple):
 
 
 def stored(member: Member, protocol: str | None) -> EncodedMember:
-    """Return a member's cached record entry. Encoding 1,000 members at once would block the loop for 4 ms."""
+    """Return a member's entry for the group metadata record, encoding it only if it is not cached.
+
+    Encoding 1,000 members at once would block the event loop for 4 ms.
+    """
     cached = member.stored
     if cached is None or cached.protocol != protocol:
         fields = GroupMetadataValue.Member(
@@ -141,7 +144,10 @@ def stored(member: Member, protocol: str | None) -> EncodedMember:
 
 
 def _encoded(member: GroupMetadataValue.Member) -> bytes:
-    """Encode a member's fields up to the assignment, which comes last. This is much faster than the generic encoder."""
+    """Encode a member's entry in the group metadata record, except for the assignment, which comes last.
+
+    This is much faster than the generic encoder.
+    """
     instance_id, subscription = member.group_instance_id, member.subscription
     return b"".join(
         (
@@ -163,7 +169,7 @@ def _text(text: str) -> bytes:
 def stable_group(
     group: ClassicGroup, members: Iterable[tuple[Member, bytes]], *, leader: str | None, timestamp_ms: int
 ) -> LogRecord:
-    """Return the group record of a generation, with each member's assignment."""
+    """Return the group metadata record of a generation, with each member's assignment."""
     value = GroupMetadataValue(
         protocol_type=group.protocol_type or "",
         generation=group.generation,

@@ -104,7 +104,11 @@ class ShareGroupCoordinator:
     async def _join(
         self, request: ShareGroupHeartbeatRequest, client: Client, reply: Reply[ShareGroupHeartbeatResponse]
     ) -> ShareGroupHeartbeatResponse:
-        """Handle a join. If partitions are initializing, wait briefly and respond with a second heartbeat's result."""
+        """Handle the heartbeat of a member that joins a share group.
+
+        If partitions are being initialized, wait briefly and process the heartbeat again, so that the response can
+        include them.
+        """
         response = await reply if isinstance(reply, Awaitable) else reply
         initialization = self._initializations.get(request.group_id)
         if response.error_code or initialization is None:
@@ -322,7 +326,7 @@ class ShareGroupCoordinator:
         return await reply if isinstance(reply, asyncio.Future) else reply
 
     async def _write(self, group_id: str, decide: Callable[[GroupMachine], Decision]) -> int | RequestRejected:
-        """Write the records of a decision and wait until they are committed."""
+        """Write the records of a `Decision` and wait until they are committed."""
 
         def decide_and_respond(machine: GroupMachine, ticket: RequestTicket[int | RequestRejected], _: int) -> Decision:
             return decide(machine)._replace(responses=[Completion(ticket, 0)], await_commit=True)

@@ -134,7 +134,7 @@ class CoordinatorRuntime(Generic[M]):
         """Run a request on the state machine of partition `index`.
 
         Args:
-            decide: Called with the state machine, the request's ticket and the wall-clock time in ms.
+            decide: Called with the state machine, the request's `Ticket` and the wall-clock time in ms.
             make_error: Builds the response for an error code.
             transaction: The transaction in which to write the records, if any.
 
@@ -197,7 +197,10 @@ class CoordinatorRuntime(Generic[M]):
         return sorted(self._shards)
 
     def inactive_error(self, index: int) -> ErrorCode:
-        """Return the error code for a partition without an active shard, and prioritize it if it is waiting to load."""
+        """Return the error code for a request to a partition whose state is not loaded on this broker.
+
+        If the partition is waiting to be loaded, it is moved to the front of the queue.
+        """
         shard = self._shards.get(index)
         if shard is None or shard.state is State.FAILED:
             return ErrorCode.NOT_COORDINATOR
@@ -312,7 +315,7 @@ class CoordinatorRuntime(Generic[M]):
             self._arm()
 
     def clock_moved(self, grace_period_ms: Callable[[M, tuple[str, ...]], int] | None = None) -> None:
-        """Recheck the deadlines after a test has advanced, held or released the clock.
+        """Recheck the deadlines after a test has advanced, paused or resumed the clock.
 
         `grace_period_ms` returns the real time that must pass before a deadline may expire.
         """

@@ -27,13 +27,13 @@ if TYPE_CHECKING:
 
 
 class Ticket:
-    """An opaque handle for a request. A state machine keeps the ticket until it can respond."""
+    """An opaque handle for a request, which a state machine keeps until it can respond."""
 
     __slots__ = ()
 
 
 class Completion(NamedTuple):
-    """A response together with the ticket of the request that it completes."""
+    """A response together with the handle of the request that it answers."""
 
     ticket: Ticket
     response: object
@@ -54,13 +54,19 @@ class Decision(NamedTuple):
 
     records: Sequence[LogRecord] = ()
     responses: Iterable[Completion] = ()
-    """The responses to send. Those for a whole group are an iterator, which is consumed in time slices."""
+    """The responses to send.
+
+    Responses to all members of a group are given as an iterator, which is consumed in time slices.
+    """
     await_commit: bool = False
-    """Whether the responses expose persisted state and must therefore wait until all earlier writes are committed."""
+    """Whether the responses must wait until all earlier writes are committed.
+
+    This is set for responses that reveal persisted state.
+    """
     atomic: bool = True
     """Whether the records must be written as one batch. If false, they are split into batches as needed."""
     then: Callable[[], Decision] | None = None
-    """A callback that runs after the records are replayed. The decision that it returns must have no records."""
+    """A callback that runs after the records are replayed. It returns a `Decision` that must have no records."""
     committed: Callable[[], None] | None = None
     """A callback that runs once all writes so far are committed. It has no timeout, and is dropped if leadership is
     lost.

@@ -35,7 +35,7 @@ R = TypeVar("R")
 M = TypeVar("M", bound=StateMachine)
 
 COMMIT_KEY = ("commit",)
-"""The timer key for the oldest response that is waiting for the high watermark."""
+"""The key of the timer that fails a response if its records are not committed in time."""
 
 NO_TRANSACTION = (-1, -1, None)
 
@@ -55,7 +55,7 @@ class State(IntEnum):
 
 
 class RequestTicket(Ticket, Generic[R]):
-    """A ticket that holds the response to its request, or a future for the response."""
+    """The handle of a pending request, which holds its response or a future for the response."""
 
     __slots__ = ("_future", "_has_response", "_make_error", "_response")
 
@@ -215,7 +215,10 @@ class Shard(Generic[M]):
         make_error: Callable[[ErrorCode], R],
         transaction: Transaction | None = None,
     ) -> R | asyncio.Future[R]:
-        """Run a request on the state machine and execute the decision, in `transaction` if one is given."""
+        """Run a request on the state machine, write the resulting records and send the responses.
+
+        The records are written in `transaction`, if one is given.
+        """
         assert self.state is State.ACTIVE
         ticket = RequestTicket(make_error)
         self.execute(decide(self.machine, ticket, self._clock.time_ms()), ticket, transaction)
@@ -256,7 +259,10 @@ class Shard(Generic[M]):
     def execute(
         self, decision: Decision, ticket: RequestTicket[Any] | None = None, transaction: Transaction | None = None
     ) -> None:
-        """Execute a decision: append, replay and respond. A failed append fails all of the decision's requests."""
+        """Append the records of a `Decision`, replay them on the state machine and send its responses.
+
+        If the append fails, all of those requests get an error response.
+        """
         records, responses, await_commit, atomic, then, committed = decision
         if not records:
             assert then is None
@@ -289,7 +295,7 @@ class Shard(Generic[M]):
         self.release()
 
     def release(self) -> None:
-        """Run the callbacks and then send the responses whose records are now committed."""
+        """Run the commit callbacks and send the responses that were waiting for the high watermark."""
         while self._commit_callbacks and self._commit_callbacks[0][0] <= self.log.high_watermark:
             self._commit_callbacks.popleft()[1]()
         waiting = self._waiting

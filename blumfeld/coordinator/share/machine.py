@@ -90,7 +90,10 @@ class ShareMachine:
         self._config = config
         self._context = context
         self._leader_epochs: dict[ShareKey, int] = {}
-        """The highest leader epoch seen per share partition. Kept separately because a reset writes epoch 0."""
+        """The highest leader epoch seen for each share partition.
+
+        It is kept apart from the state, because resetting the state writes leader epoch 0.
+        """
         self._updates: dict[ShareKey, int] = {}
         """The number of updates since each share partition's last periodic snapshot."""
         self._snapshot_offsets: dict[ShareKey, int] = {}
@@ -234,7 +237,10 @@ class ShareMachine:
         return Decision(committed=lambda: self._context.delete_before(oldest))
 
     def _renew_snapshots(self, now_ms: int) -> Decision:
-        """Rewrite old snapshots, unless every snapshot is already a rewrite of an idle share partition."""
+        """Write a new snapshot for each share partition whose latest snapshot is old, so the log can be pruned.
+
+        Nothing is written if all share partitions have been idle since their snapshots were last rewritten.
+        """
         oldest_ms = now_ms - self._config.snapshot_interval_ms
         old: list[LogRecord] = []
         if any(state.created_ms == state.written_ms for state in self.states.values()):
@@ -356,5 +362,5 @@ def error_result(result_type: type[R], partition: int, error: ErrorCode, message
 
 
 def _respond(ticket: Ticket, response: object) -> Decision:
-    """Return a decision that sends a response once all earlier writes are committed."""
+    """Return a `Decision` that sends a response once all earlier writes are committed."""
     return Decision(responses=[Completion(ticket, response)], await_commit=True)

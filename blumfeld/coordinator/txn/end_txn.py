@@ -18,7 +18,11 @@ _OUTCOME = {TransactionState.COMPLETE_COMMIT: True, TransactionState.COMPLETE_AB
 def validate_end_txn(
     transaction: Transaction, producer_id: int, producer_epoch: int, *, committed: bool, client_version: int
 ) -> ErrorCode | None:
-    """Return None if the transaction should be ended, NONE for a retry of a completed request, or an error code."""
+    """Validate an EndTxn request, and return None if the transaction should be ended.
+
+    Otherwise return the error code for the response. That code is NONE if the request is a retry of one that has
+    succeeded.
+    """
     if client_version < EPOCH_BUMP_VERSION:
         return _validate_without_epoch_bump(transaction, producer_id, producer_epoch, committed=committed)
     return _validate_with_epoch_bump(transaction, producer_id, producer_epoch, committed=committed)
@@ -39,7 +43,10 @@ def _validate_without_epoch_bump(
 def _validate_with_epoch_bump(
     transaction: Transaction, producer_id: int, producer_epoch: int, *, committed: bool
 ) -> ErrorCode | None:
-    """Validate a KIP-890 request. An abort is valid even without an open transaction, which a client cannot know."""
+    """Validate an EndTxn request from a client whose epoch is bumped with each transaction (KIP-890).
+
+    An abort is valid even if no transaction is open, because the client cannot always know whether one is.
+    """
     if transaction.is_prepared:
         # Checked first, because the producer may already use its next producer ID.
         return ErrorCode.CONCURRENT_TRANSACTIONS

@@ -368,7 +368,7 @@ class TransactionMachine:
         )
 
     def _expire_old_ids(self, now_ms: int) -> Decision:
-        """Run one slice of the sweep that deletes IDs unused for transactional.id.expiration.ms."""
+        """Delete the next batch of transactional IDs that were unused for transactional.id.expiration.ms."""
         ids_to_check = self._ids_to_check or [*self.transactions]
         self._ids_to_check = []
         if not ids_to_check:
@@ -396,7 +396,7 @@ class TransactionMachine:
         return records.transaction_record(transactional_id, transaction, self._context.transaction_version)
 
     def _previous_epoch(self, transactional_id: str, current: Transaction) -> int:
-        """Return the epoch with which the producer may retry the request that gave it the current epoch."""
+        """Return the producer's previous epoch, which is still accepted if it retries its last request."""
         if current.client_version >= EPOCH_BUMP_VERSION and current.state is not TransactionState.EMPTY:
             return current.producer_epoch - 1 if current.producer_epoch else MAX_ISSUED_EPOCH
         return self._previous_epochs.get(transactional_id, NO_EPOCH)
@@ -407,7 +407,11 @@ def _is_idle(transaction: Transaction) -> bool:
 
 
 def _is_same_producer(current: Transaction, producer_id: int, producer_epoch: int) -> bool:
-    """Return whether the request is from the current producer, which may have missed its new producer ID."""
+    """Return whether the request comes from the current producer of the transactional ID.
+
+    The previous producer ID also matches if its epochs are exhausted, because the producer may not have received its
+    new ID.
+    """
     has_new_id = producer_id == current.previous_producer_id and producer_epoch >= MAX_ISSUED_EPOCH
     return producer_id == current.producer_id or has_new_id
 
@@ -421,7 +425,7 @@ def _validate_producer(current: Transaction | None, producer_id: int, producer_e
 
 
 def _respond(ticket: Ticket, response: object) -> Decision:
-    """Return a decision that sends a response once all earlier writes are committed."""
+    """Return a `Decision` that sends a response once all earlier writes are committed."""
     return Decision(responses=[Completion(ticket, response)], await_commit=True)
 
 

@@ -298,7 +298,10 @@ def _id(pending: _PendingMarkers) -> str:
 
 
 def _take(queue: _Batch) -> _Batch:
-    """Remove the next request's markers from a queue, skipping cancelled ones and taking each producer only once."""
+    """Remove and return the queued markers for the next WriteTxnMarkers request.
+
+    Cancelled markers are dropped. A request contains at most one transaction per producer ID.
+    """
     batch: _Batch = {}
     producers: set[int] = set()
     size = 0

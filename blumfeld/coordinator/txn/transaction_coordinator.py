@@ -67,7 +67,10 @@ MARKER_WAIT_S = 0.1
 Markers take a few milliseconds, while a client that gets CONCURRENT_TRANSACTIONS backs off for 20 to 100 ms.
 """
 BATCHED_MARKER_WAIT_S = 0.02
-"""The shorter marker wait for requests from brokers, which batch several transactions."""
+"""How long a request from another broker waits for the markers of the previous transaction.
+
+The wait is shorter than for clients, because a broker's request covers several transactions.
+"""
 
 
 class TransactionCoordinator:

@@ -11,7 +11,10 @@ from collections.abc import Callable
 from typing import Final, Generic, Protocol, TypeVar
 
 EVICTION_CHECKS: Final = 2
-"""The number of meters checked for eviction per new meter. It exceeds 1 so that idle meters drain."""
+"""The number of quota meters that are checked for eviction whenever a new meter is created.
+
+It is greater than 1 so that idle meters are removed faster than new ones are added.
+"""
 
 
 class Meter(Protocol):

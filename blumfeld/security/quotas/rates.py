@@ -19,7 +19,7 @@ class Window(NamedTuple):
 
     @property
     def full_ms(self) -> int:
-        """The total length of all samples except the open one."""
+        """The total length in milliseconds of all samples except the current one."""
         return (self.samples - 1) * self.sample_ms
 
 
@@ -67,7 +67,10 @@ class Rate:
         return total * MS / elapsed, elapsed
 
     def _effective_window_ms(self, elapsed_ms: int) -> int:
-        """Pad the elapsed time to a full window, which lets a new client use the window's allowance in a burst."""
+        """Return the period over which the rate is computed, which is at least all complete samples of a window.
+
+        As a result, a new client can use the quota of a whole window in one burst.
+        """
         missing = self._window.samples - 1 - elapsed_ms // self._window.sample_ms
         return max(elapsed_ms + max(missing, 0) * self._window.sample_ms, 1)
 

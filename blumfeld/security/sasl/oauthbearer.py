@@ -176,5 +176,8 @@ class OAuthBearerClient:
         return f"n,,\x01auth=Bearer {await self._get_token()}\x01\x01".encode()
 
     def step(self, token: bytes) -> bytes | None:
-        """Finish on an empty reply. Acknowledge an error reply, after which the server fails the authentication."""
+        """Process the server's reply, and return None if it is empty, which means success.
+
+        Otherwise the reply is an error. Return its acknowledgement, after which the server fails the authentication.
+        """
         return _END if token else None

@@ -56,7 +56,10 @@ class Credentials:
         return any(listener_config[name] != self._config[name] for name in _DYNAMIC_PROPERTIES)
 
     def replacement_error(self, before: Credentials) -> str | None:
-        """Return why these credentials may not replace `before` dynamically, or None. Clients verify the names."""
+        """Return the reason why this certificate may not replace the one in `before`, or None if it may.
+
+        By default, the new certificate must keep the subject and the alternative names, because clients verify them.
+        """
         new, old = self.certificate, before.certificate
         if new.subject.lower() != old.subject.lower() and not self._config.bool("ssl.allow.dn.changes"):
             return f"Keystore DistinguishedName does not match: existing={{{old.subject}}}, new={{{new.subject}}}"

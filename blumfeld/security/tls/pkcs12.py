@@ -51,12 +51,12 @@ def _trusted(data: bytes, password: str) -> Iterator[bytes]:
 
 
 def _kind(element: Element) -> str:
-    """Return the object identifier that starts a sequence."""
+    """Return the object identifier at the start of a DER sequence."""
     return object_identifier(children(element.whole)[0].content)
 
 
 def _content(element: Element) -> Element:
-    """Return the explicitly tagged value that follows the object identifier."""
+    """Return the explicitly tagged value that follows the object identifier in a DER sequence."""
     return children(children(element.whole)[1].whole)[0]
 
 

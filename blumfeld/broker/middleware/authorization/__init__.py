@@ -1,12 +1,12 @@
 """ACL authorization middleware, with one guard function per API.
 
-A guard has the name of its API and is defined in the module listed in `_FAMILIES`. It removes the unauthorized parts of
-a request, passes the rest to the handler, and merges the errors into the response in request order. If a whole response
-depends on the principal, as with a fetch session or a list of all topics, the handler checks `context.access` itself,
-which this middleware sets.
+A guard is the function that checks the ACLs for one API. It has the name of its API and is defined in the module listed
+in `_FAMILIES`. It removes the unauthorized parts of a request, passes the rest to the handler, and merges the errors
+into the response in request order. If a whole response depends on the principal, as with a fetch session or a list of
+all topics, the handler checks `context.access` itself, which this middleware sets.
 
-Invariant: an API that is in neither table is not served, so an omission cannot grant access. Super users bypass all
-guards.
+Invariant: an API that has no guard and is not listed as open to all clients is not served, so an omission cannot grant
+access. Super users bypass all guards.
 """
 
 from __future__ import annotations
@@ -123,13 +123,16 @@ _FAMILIES: Mapping[str, tuple[ApiKey, ...]] = {
         ApiKey.DESCRIBE_DELEGATION_TOKEN,
     ),
 }
-"""The APIs whose guards each module defines."""
+"""The APIs whose ACL checks each module defines."""
 
 _MODULES = {key: module for module, keys in _FAMILIES.items() for key in keys}
 
 
 class Authorization(Middleware):
-    """The middleware that checks the ACLs of requests to a broker listener. Guards are imported on first use."""
+    """The middleware that checks the ACLs of requests to a broker listener.
+
+    The module with an API's checks is imported on first use.
+    """
 
     def __init__(self, authorizer: Authorizer) -> None:
         self._authorizer = authorizer
@@ -139,14 +142,14 @@ class Authorization(Middleware):
 
 
 def load_guard(key: ApiKey) -> Guard:
-    """Import and return the guard of an API."""
+    """Import and return the function that checks the ACLs for an API."""
     module = importlib.import_module(f"blumfeld.broker.middleware.authorization.{_MODULES[key]}")
     guard: Guard = getattr(module, key.name.lower())
     return guard
 
 
 def with_guard(handler: Handler, guard: Guard, authorizer: Authorizer) -> Handler:
-    """Wrap a handler so that its guard authorizes each request first."""
+    """Wrap a handler so that the ACLs are checked before each request is handled."""
     access_of = authorizer.permissions_for
 
     def handle(subject: Any, context: Context, request: Any) -> Any:

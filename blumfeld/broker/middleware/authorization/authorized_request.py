@@ -44,7 +44,10 @@ class AuthorizedRequest:
         return self.access.may(operation, resource_type, name)
 
     def may_on_topic(self, operation: Operation, name: str | None) -> bool:
-        """Check an operation on a topic. An unknown topic (None) passes, so that the handler reports it."""
+        """Return whether the client may perform an operation on a topic.
+
+        An unknown topic (None) is allowed, so that the handler can report that it does not exist.
+        """
         return name is None or self.access.may(operation, ResourceType.TOPIC, name)
 
     def may_on_cluster(self, operation: Operation) -> bool:
@@ -65,7 +68,7 @@ class AuthorizedRequest:
     # Calling the handler.
 
     def handle(self) -> Any:
-        """Call the handler with the request, which the guard may have modified."""
+        """Call the handler with the request, from which unauthorized parts may have been removed."""
         return self.handler(self.broker, self.context, self.request)
 
     def deny(self, error: ErrorCode, **fields: Any) -> Any:

@@ -23,7 +23,7 @@ _CONFIGS_DENIED = {
 
 
 def _pass_through(call: AuthorizedRequest) -> Any:
-    """Pass the request through. The handler filters by permissions, or the controller authorizes the change."""
+    """Call the handler without an ACL check, because the handler or the controller does the check."""
     return call.handle()
 
 
@@ -31,7 +31,7 @@ metadata = describe_topic_partitions = describe_cluster = alter_configs = _pass_
 
 
 def _cluster(operation: Operation) -> Callable[[AuthorizedRequest], Any]:
-    """Return a guard that requires one operation on the cluster."""
+    """Return an ACL check that requires the given operation on the cluster."""
 
     def guard(call: AuthorizedRequest) -> Any:
         return call.handle() if call.may_on_cluster(operation) else call.deny(_DENIED)
@@ -116,7 +116,11 @@ def incremental_alter_configs(call: AuthorizedRequest) -> Any:
 
 
 def describe_delegation_token(call: AuthorizedRequest) -> Any:
-    """Show the tokens that the client owns, may renew or may DESCRIBE, or on whose owner it has DESCRIBE_TOKENS."""
+    """Remove from the response the delegation tokens that the client may not see.
+
+    A client may see a token if it is the owner or a renewer. It may also see the token if it has DESCRIBE on the token
+    or DESCRIBE_TOKENS on the owner.
+    """
     rules, principal = call.access.rules, call.context.principal[:2]
 
     def may_see(token: Any) -> bool:

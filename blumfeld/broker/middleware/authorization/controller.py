@@ -114,7 +114,10 @@ class GuardedController:
             return error_response(request, ErrorCode.NOT_CONTROLLER)
 
     async def _handle(self, _: object, context: ControllerContext, request: Request) -> Any:
-        """Call the controller. Raise on NOT_CONTROLLER, which merging with authorization errors would hide."""
+        """Pass the request to the controller, and raise `_NotController` if it is not the active one.
+
+        A NOT_CONTROLLER response would be hidden if it were merged with authorization errors.
+        """
         response = await self._controller.handle(request, context)
         if is_not_controller_error(response):
             raise _NotController
@@ -213,7 +216,11 @@ def _alter_configs(call: AuthorizedRequest) -> Any:
 
 
 def _create_delegation_token(call: AuthorizedRequest) -> Any:
-    """Require CREATE_TOKENS on the owner, unless the client is the owner or cannot request tokens at all."""
+    """Require CREATE_TOKENS on the owner if the client requests a token for another user.
+
+    Anonymous clients and clients that authenticated with a token are not checked here, because they may not request
+    tokens at all.
+    """
     request, principal = call.request, call.context.principal
     kind, name = request.owner_principal_type, request.owner_principal_name
     if not name or (kind, name) == (principal.kind, principal.name) or principal.by_token or principal == ANONYMOUS:
@@ -252,7 +259,7 @@ class ControllerAuthorization(Middleware):
 
 
 def local_api_guard(key: ApiKey) -> Guard:
-    """Return the guard for an API that a controller node serves without the quorum controller."""
+    """Return the ACL check for an API that a controller node serves without the quorum controller."""
     operation = CLUSTER_OPERATION_BY_API.get(key)
     if operation is None:
         return load_guard(key)

@@ -128,7 +128,7 @@ def _topics_of(subtopologies: Iterable[Any]) -> Iterator[str]:
 
 
 def list_groups(call: AuthorizedRequest) -> Any:
-    """List all groups with DESCRIBE on the cluster, otherwise only the groups that the client may describe."""
+    """List all groups if the client has DESCRIBE on the cluster, or else only the groups it may describe."""
     rules = call.access.rules
     if rules.allows(Operation.DESCRIBE, ResourceType.CLUSTER, CLUSTER_NAME):
         return call.handle()

@@ -96,7 +96,10 @@ def offset_fetch(call: AuthorizedRequest) -> Any:
 
 
 def _remove_denied_topics(call: AuthorizedRequest, group: Any, result_type: Any) -> dict[int, Any] | None:
-    """Remove unauthorized topics from the request and return their errors, or None if it requests all topics."""
+    """Remove unauthorized topics from a group's OffsetFetch request and return their error results.
+
+    Return None if the request asks for all topics.
+    """
     if group.topics is None:
         return None
     group.topics, denied = split_authorized(

@@ -21,7 +21,10 @@ _CLUSTER_DENIED = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
 
 def init_producer_id(call: AuthorizedRequest) -> Any:
-    """Require WRITE on the transactional ID or, without one, IDEMPOTENT_WRITE on the cluster or WRITE on any topic."""
+    """Require WRITE on the transactional ID.
+
+    A producer without a transactional ID needs either IDEMPOTENT_WRITE on the cluster or WRITE on any topic.
+    """
     transactional_id, rules = call.request.transactional_id, call.access.rules
     if transactional_id is not None:
         error = ErrorCode.NONE if call.may(Operation.WRITE, _TRANSACTION, transactional_id) else _DENIED
@@ -33,7 +36,10 @@ def init_producer_id(call: AuthorizedRequest) -> Any:
 
 
 def add_partitions_to_txn(call: AuthorizedRequest) -> Any:
-    """Require WRITE on the transactional ID and every topic from clients, and CLUSTER_ACTION from brokers."""
+    """Require WRITE on the transactional ID and on every topic.
+
+    The versions that only brokers send require CLUSTER_ACTION instead.
+    """
     request = call.request
     if call.context.api_version >= FIRST_BATCHED:
         return call.handle() if call.may_on_cluster(Operation.CLUSTER_ACTION) else call.deny(_CLUSTER_DENIED)

@@ -120,7 +120,7 @@ class ClassicMembers:
         return Decision(responses=responses, await_commit=True)
 
     def _becomes_classic(self, group: ConsumerGroup) -> bool:
-        """Return whether exactly one member uses the consumer protocol and the group may be downgraded without it."""
+        """Return whether the group can be downgraded once its only consumer-protocol member is gone."""
         config = self._shard.config
         are_classic = group.classic_members == len(group.members) - 1
         return are_classic and config.can_downgrade and len(group.members) <= config.max_size

@@ -71,7 +71,10 @@ def upgrade(shard: GroupShardState, classic: ClassicGroup) -> Upgraded:
 
 
 def _assigned_hash(shard: GroupShardState, members: list[ConsumerMember]) -> int:
-    """Return the metadata hash of the subscribed topics, or 0 to force a rebalance if partitions are unassigned."""
+    """Return the metadata hash of the topics that the members subscribe to.
+
+    If some partitions are unassigned, return 0 instead, which forces a rebalance.
+    """
     names = {name for member in members for name in member.subscribed_topics}
     topics = [topic for name in names if (topic := shard.metadata.topic(name)) is not None]
     assigned = sum(len(partitions) for member in members for partitions in member.owned.values())
@@ -82,7 +85,11 @@ def _assigned_hash(shard: GroupShardState, members: list[ConsumerMember]) -> int
 def _as_consumer_member(
     shard: GroupShardState, classic: ClassicGroup, member: Member, chosen: str, taken: set[tuple[bytes, int]]
 ) -> ConsumerMember:
-    """Convert a classic member. Partitions in `taken`, which the leader assigned twice, are left out."""
+    """Convert a classic group member into a consumer group member.
+
+    Partitions in `taken` already belong to another member and are left out. This happens if the group leader assigned a
+    partition twice.
+    """
     subscription = protocol.subscription(member.metadata(chosen) or member.protocols[0].metadata)
     owned: dict[bytes, dict[int, int]] = {}
     for topic_id, partitions in protocol.partitions(shard.metadata, member.assignment).items():
@@ -142,9 +149,10 @@ def downgrade(
     leaving: Collection[ConsumerMember],
     now_ms: int,
 ) -> tuple[list[LogRecord], dict[str, ClassicMembership]]:
-    """Return the records that downgrade the group without `leaving`, and the remaining members' protocols.
+    """Return the records that downgrade the group to a classic group, and the protocols of its members.
 
-    The record has no leader, which makes a coordinator that loads it rebalance the incomplete assignment.
+    The members in `leaving` are left out. The group metadata record names no leader, so a coordinator that loads it
+    starts a rebalance.
     """
     remaining = {m.member_id: m for m in group.members.values() if m not in leaving}
     classic = ClassicGroup(group.group_id)

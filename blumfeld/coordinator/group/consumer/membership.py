@@ -97,7 +97,7 @@ class Membership:
         now_ms: int,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
-        """Append the records for a member update, reconcile the member by one step, and return its new state."""
+        """Append the records for a member update, reconcile the member's assignment, and return the member."""
         epoch, has_subscription_changed = self.update_metadata(group, before, after, now_ms, to_write)
         target_epoch, target = self._target(group, epoch, after, now_ms, to_write)
         return self.reconcile(group, after, target_epoch, target, reported, has_subscription_changed, to_write)
@@ -130,7 +130,10 @@ class Membership:
         return epoch, has_names_changed or regex.has_changed
 
     def refresh(self, group: ConsumerGroup) -> Decision:
-        """Bump the group epoch if the topic metadata has changed. Classic heartbeats need this as they cannot write."""
+        """Bump the group epoch if the metadata of the subscribed topics has changed.
+
+        This runs after a classic member's heartbeat, because a Heartbeat request cannot write records itself.
+        """
         if not group.needs_metadata_refresh:
             return NOTHING
         metadata_hash = self._shard.hashes.of_topics(group.topics_without(()))
@@ -151,7 +154,7 @@ class Membership:
         has_subscription_changed: bool,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
-        """Move the member one step toward its target assignment and return its new state."""
+        """Move the member's assignment toward its target assignment and return the updated member."""
         if not has_subscription_changed and member.is_reconciled_to(epoch):
             return member
         topics = self._shard.metadata
@@ -194,7 +197,10 @@ class Membership:
         return group.assignment_epoch, group.target_of(member)
 
     def _assignment_wait_ms(self, group: ConsumerGroup, now_ms: int) -> int:
-        """Return the time until the next assignment may be computed; 0 if the last one has a future timestamp."""
+        """Return the time in milliseconds until the next target assignment may be computed.
+
+        Return 0 if the timestamp of the last assignment is in the future.
+        """
         interval_ms = self._shard.setting(group.group_id, "consumer.assignment.interval.ms")
         since_ms = group.assignment_timestamp_ms
         return max(since_ms + interval_ms - now_ms, 0) if since_ms <= now_ms else 0

@@ -24,7 +24,10 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import LogRecord
 
 REFRESH_INTERVAL_MS = 600_000
-"""The interval of refreshes when no topic has changed. Kafka has an undocumented config for this."""
+"""How often regular expressions are resolved again if no topic has changed.
+
+Apache Kafka has an undocumented config for this interval.
+"""
 
 
 class RegexChange(NamedTuple):
@@ -32,7 +35,7 @@ class RegexChange(NamedTuple):
 
     has_changed: bool = False
     is_resolved: bool = False
-    """Whether the expression has changed and its topics are already known."""
+    """Whether the member's regular expression has changed and the topics that it matches are already known."""
 
 
 class _Resolution(NamedTuple):
@@ -52,12 +55,12 @@ class Regexes:
         self._topic_filters: dict[str, Callable[[str], bool]] = {}
 
     def set_topic_filter(self, group_id: str, is_visible: Callable[[str], bool]) -> None:
-        """Limit the pending resolution to the topics that the requesting member is authorized to describe."""
+        """Restrict the pending regular expression match to the topics that the member may describe."""
         if group_id in self._in_progress and self._in_progress[group_id] is None:
             self._topic_filters[group_id] = is_visible
 
     def topics_changed(self) -> None:
-        """Mark all resolved expressions as stale, so that each group refreshes them on a later heartbeat."""
+        """Mark all resolved regular expressions as stale, so that later heartbeats resolve them again."""
         self._topics_version = self._shard.metadata.version
 
     def change(
@@ -68,7 +71,10 @@ class Regexes:
         now_ms: int,
         to_write: list[LogRecord],
     ) -> RegexChange:
-        """Handle a member's possibly changed expression, and schedule a resolution if one is needed."""
+        """Update the group after a member may have changed its regular expression subscription.
+
+        If necessary, schedule the matching of the group's regular expressions against the topic names.
+        """
         old, new = before.subscribed_regex or None, after.subscribed_regex or None
         is_resolved = must_resolve = False
         if old != new:
@@ -88,7 +94,10 @@ class Regexes:
         return RegexChange(old != new, is_resolved)
 
     def _needs_refresh(self, group: ConsumerGroup, now_ms: int) -> bool:
-        """Return whether a refresh is due. Refreshes are at least two heartbeat intervals apart (10 s by default)."""
+        """Return whether the group's regular expressions must be matched against the topic names again.
+
+        This happens at most once every two heartbeat intervals (10 s by default).
+        """
         if group.group_id in self._in_progress:
             return False
         last = next(iter(group.regexes.values()), None)
@@ -105,7 +114,10 @@ class Regexes:
         )
 
     def resume(self, group: ConsumerGroup | None, group_id: str, now_ms: int) -> Decision:
-        """Run the next slice of a resolution. After the last slice, return the records to write."""
+        """Continue matching a group's regular expressions against the topic names for one time slice.
+
+        Once all topics have been matched, return the records to write.
+        """
         work = self._in_progress.pop(group_id, None)
         is_visible = self._topic_filters.pop(group_id, None)
         if group is None or not group.regex_subscribers:

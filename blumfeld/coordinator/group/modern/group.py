@@ -199,7 +199,10 @@ class ModernGroup(Generic[M]):
         return self._refreshed_epoch < 0 or self.epoch < self._refreshed_epoch
 
     def mark_metadata_refreshed(self, epoch: int) -> None:
-        """Record that the metadata hash is current as of `epoch`, which may not be written yet."""
+        """Record that the hash of the topic metadata is up to date as of group epoch `epoch`.
+
+        The record for that epoch may not have been written yet.
+        """
         self._refreshed_epoch = epoch
 
     def request_metadata_refresh(self) -> None:
@@ -209,7 +212,10 @@ class ModernGroup(Generic[M]):
     # --- Previews of changes ---
 
     def subscribers_with(self, before: M | None, after: M | None) -> dict[str, int]:
-        """Return what `subscribers` would be if `before` were replaced by `after`. Either may be None."""
+        """Return the number of subscribers per topic if member `before` were replaced by `after`.
+
+        Either member may be None.
+        """
         if before is not None and after is not None and before.subscribed_topics == after.subscribed_topics:
             return self.subscribers
         changed = dict(self.subscribers)

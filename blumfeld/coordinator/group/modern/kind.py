@@ -38,7 +38,10 @@ class GroupShardState(NamedTuple):
     join_handler: JoinHandler
     """The classic JoinGroup handler. This and `rebalances` are needed to downgrade a group."""
     timers: Timers
-    """The shard's timers. A group type's keys start with its name: ("consumer", "session", group, member)."""
+    """The timers of this `__consumer_offsets` partition.
+
+    A timer key starts with the group type, for example ("consumer", "session", group, member).
+    """
     config: GroupConfig
     entropy: Entropy
     metadata: Metadata

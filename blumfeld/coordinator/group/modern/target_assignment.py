@@ -83,7 +83,7 @@ class TargetAssignmentBuilder(Generic[G]):
         return ComputedAssignment(targets, [*changed, self._assignments.epoch_record(group.group_id, epoch, now_ms)])
 
     def resume(self, group: G | None, group_id: str, now_ms: int) -> Decision:
-        """Run the next slice of a background computation when its timer fires."""
+        """Continue the background computation of a target assignment for one time slice."""
         work = self._work.pop(group_id, None)
         if group is None or (work is None and group.assignment_epoch >= group.epoch):
             return NOTHING
@@ -110,7 +110,10 @@ class TargetAssignmentBuilder(Generic[G]):
         return Decision(records, then=resume)
 
     def _in_slices(self, group: G) -> Generator[list[LogRecord], int, None]:
-        """Yield the records to write, or an empty list to end a slice. The caller sends in the current time."""
+        """Compute a target assignment in time slices, and yield the records to write after each slice.
+
+        The list is empty if there is nothing to write yet. The caller passes the current time with `send`.
+        """
         yield []
         epoch, members = group.epoch, dict(group.members)
         parts: list[GroupSpec] = []
@@ -140,7 +143,7 @@ class TargetAssignmentBuilder(Generic[G]):
     def _changed(
         self, group: G, members: Iterable[str], targets: Mapping[str, Assignment], present: Container[str]
     ) -> Iterator[LogRecord]:
-        """Yield a record for each changed target, skipping members that have left in the meantime."""
+        """Yield a record for each changed target assignment, skipping members that have left in the meantime."""
         for member_id in members:
             target = targets.get(member_id, NO_PARTITIONS)
             if group.targets.get(member_id) != target and member_id in present:
@@ -154,7 +157,7 @@ def _batches(members: Mapping[str, Any], size: int) -> Iterator[dict[str, Any]]:
 
 
 def _merge_specs(parts: list[GroupSpec]) -> GroupSpec:
-    """Merge the specs that were built from batches of one group's members."""
+    """Merge the assignor inputs that were built for separate batches of one group's members."""
     members = {member_id: member for part in parts for member_id, member in part.members.items()}
     counts = {topic_id: count for part in parts for topic_id, count in part.partition_counts.items()}
     firsts = [next(iter(part.members.values())).topic_ids for part in parts]

@@ -80,7 +80,7 @@ class ShareGroup(ModernGroup[ShareMember]):
         super().__init__(group_id)
         self.states = NO_STATES
         self.fully_assigned_at: tuple[StatePartitionMetadata, int] | None = None
-        """The partition metadata and assignment epoch for which all partitions were last found to be assigned."""
+        """The state partition metadata and assignment epoch at the last check that found no unassigned partition."""
 
     @property
     def state(self) -> str:

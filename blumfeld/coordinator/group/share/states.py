@@ -31,7 +31,10 @@ def missing(states: StatePartitionMetadata, names: Iterable[str], metadata: Meta
 
 
 def never_initialized(states: StatePartitionMetadata) -> StateTopics:
-    """Return the initializing partitions that have no state yet, excluding those with an unfinished offset reset."""
+    """Return the partitions whose share state is being initialized for the first time.
+
+    Partitions that are being initialized again because of an offset reset are excluded.
+    """
     return _without(states.initializing, states.initialized)
 
 

@@ -73,7 +73,10 @@ class _Process:
 
 
 class _Quota:
-    """The maximum number of tasks per member, recomputed so that the remaining members get even shares."""
+    """The maximum number of tasks per member, which is recomputed as members reach it.
+
+    This spreads the remaining tasks evenly over the remaining members.
+    """
 
     def __init__(self, tasks: int, members: int) -> None:
         self._tasks = tasks
@@ -81,7 +84,7 @@ class _Quota:
         self.limit = -(-tasks // members)
 
     def update(self, count: int) -> None:
-        """Record a member's new task count. A member that has reached the quota is no longer counted."""
+        """Record a member's new task count, and recompute the limit if the member has reached it."""
         if count == self.limit:
             self._members -= 1
             self._tasks -= count
@@ -139,7 +142,7 @@ class _StickyAssignor:
                     yield
 
     def _by_partition(self, names: Collection[str]) -> Iterator[Task]:
-        """Yield tasks ordered by partition first, which lets members keep their previous ranges."""
+        """Yield the tasks of the given subtopologies, ordered by partition and then by subtopology."""
         counts = [(name, self._work.task_counts[name]) for name in sorted(names)]
         for partition in range(max((count for _, count in counts), default=0)):
             yield from ((name, partition) for name, count in counts if partition < count)
@@ -156,7 +159,7 @@ class _StickyAssignor:
         return self._process_of(member_id).counts[member_id]
 
     def _should_yield(self, steps: int = 1) -> bool:
-        """Count steps and return whether it is time to yield."""
+        """Add `steps` to the amount of work done, and return whether the assignor should yield to other requests."""
         self._steps += steps
         if self._steps < STEPS_BETWEEN_YIELDS:
             return False

@@ -115,7 +115,10 @@ def _assignment(target: Target) -> _Member.Assignment:
 
 
 def endpoints(group: StreamsGroup, topology: Topology, changed: StreamsMember, metadata: Metadata) -> list[_Endpoints]:
-    """Return the partitions behind each member's endpoint, using `changed` as the new state of one member."""
+    """Return each member's interactive query endpoint with the partitions that the member serves.
+
+    `changed` is used in place of the group's stored state of that member.
+    """
     results = []
     for member in group.members.values():
         if member.endpoint is not None and member.member_id != changed.member_id:

@@ -93,7 +93,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         return ErrorCode.ILLEGAL_GENERATION if in_transaction else ErrorCode.STALE_MEMBER_EPOCH
 
     def _owned_all_since(self, member: StreamsMember, request: OffsetCommitRequest, epoch: int) -> bool:
-        """Return whether the member has owned the task of each partition since `epoch` or earlier (KIP-1251)."""
+        """Return whether the member has owned the tasks of all committed partitions since `epoch` (KIP-1251)."""
         readers = {} if self.topology is None else self.topology.readers
         for topic in request.topics:
             name = readers.get(topic.name, "")

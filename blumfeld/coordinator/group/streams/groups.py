@@ -238,7 +238,10 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
     def _new_epoch(
         self, group: StreamsGroup, topology: Topology, to_write: list[LogRecord], *, has_member_changed: bool
     ) -> tuple[ConfiguredTopology, int]:
-        """Return the configured topology and the group epoch, bumped if a member, topic or config has changed."""
+        """Return the configured topology and the new group epoch.
+
+        The epoch is bumped if a member, a topic or an assignment config has changed.
+        """
         metadata_hash = group.metadata_hash
         configured = group.configured
         if configured is None or group.needs_metadata_refresh or group.topology is None:

@@ -74,7 +74,7 @@ class StreamsMember(NamedTuple):
         return self.state is MemberState.STABLE and self.member_epoch == assignment_epoch
 
     def moved_to(self, epoch: int, state: MemberState, owned: Owned, revoking: Owned = NOTHING_OWNED) -> StreamsMember:
-        """Return a copy of the member after a reconciliation step."""
+        """Return a copy of the member with an updated reconciliation state and tasks."""
         return self._replace(
             member_epoch=epoch, previous_epoch=self.member_epoch, state=state, owned=owned, revoking=revoking
         )

@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 STANDBYS = "num.standby.replicas"
 TASK_COST = 3
-"""The cost of assigning one task, in partitions. It scales the size limit for assigning within a request."""
+"""The work of assigning one streams task, relative to assigning one partition.
+
+It is used to decide whether an assignment is small enough to be computed during the heartbeat.
+"""
 
 
 class Assignments:
@@ -34,7 +37,10 @@ class Assignments:
         return {STANDBYS: str(self._shard.setting(group_id, f"streams.{STANDBYS}"))}
 
     def spec(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> GroupSpec:
-        """Return a spec that only conveys the amount of work. The assignor reads its real input from the group."""
+        """Return a placeholder `GroupSpec` whose size reflects the work of assigning the group's tasks.
+
+        The streams assignor reads its real input from the group.
+        """
         counts = {} if group.configured is None else group.configured.task_counts
         cost = TASK_COST * (1 + int(self.configs(group.group_id)[STANDBYS]))
         sizes = {name.encode(): count * cost for name, count in counts.items()}

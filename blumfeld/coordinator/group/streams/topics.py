@@ -108,10 +108,11 @@ class _PartitionCounts:
         return max(counts)
 
     def _count_repartition_topics(self) -> None:
-        """Give each repartition topic without a fixed size the partition count of its writer's largest source topic.
+        """Compute the partition count of each repartition topic for which the topology sets none.
 
-        Apache Kafka loops over the subtopologies until all counts are known, using the source counts known at each
-        visit. This method visits each subtopology once, in an order that gives the same result.
+        The count is that of the largest source topic of the subtopology that writes to the topic. Apache Kafka loops
+        over the subtopologies until all counts are known, using the source counts known at each visit. This method
+        visits each subtopology once, in an order that gives the same result.
         """
         counts = self._decided
         readers: dict[str, list[int]] = {}

@@ -29,7 +29,11 @@ def assign_uniformly(spec: GroupSpec) -> AssignorRun:
 
 
 def _assign_homogeneous(spec: GroupSpec) -> Generator[None, None, dict[str, Assignment] | None]:
-    """Assign a homogeneous group. Return None if previous targets overlap, as after a partially written assignment."""
+    """Compute the assignment for a group whose members all subscribe to the same topics.
+
+    Return None if a partition is in the previous target assignments of two members. This can happen if an assignment
+    was only partly written.
+    """
     topic_ids = next(iter(spec.members.values())).topic_ids
     if not topic_ids:
         return {}
@@ -79,7 +83,10 @@ def _assign_homogeneous(spec: GroupSpec) -> Generator[None, None, dict[str, Assi
 def _kept(
     target: Assignment, subscribed: dict[bytes, set[int]], quota: int, free: list[tuple[bytes, int]]
 ) -> tuple[Assignment, int]:
-    """Return the partitions that a member keeps and its remaining quota. Add the excess to `free`."""
+    """Return the partitions that a member keeps, and how many more partitions it may receive.
+
+    Partitions beyond `quota` are appended to `free`.
+    """
     load = sum(map(len, target.values()))
     if load <= quota and all(topic_id in subscribed for topic_id in target):
         return target, quota - load
