@@ -40,12 +40,15 @@ class ActiveFault(NamedTuple):
 
     @property
     def id(self) -> str:
-        """An ID for forms. It lists all nodes, so it stays valid if the fault expires on some of them."""
+        """The ID by which an HTML form refers to this fault.
+
+        It lists the fault's ID on every node, so it stays valid if the fault expires on some of the nodes.
+        """
         return " ".join(f"{node}:{fault_id}" for node, fault_id in self.ids.items())
 
     @property
     def text(self) -> str:
-        """The description, with the number of affected requests."""
+        """The fault's description. For a request fault, it includes the number of affected requests."""
         if self.kind != FAULT:
             return self.description
         scope = " (the limit applies to each broker)" if len(self.ids) > 1 and "--times" in self.command else ""

@@ -34,7 +34,10 @@ def kafka_command(visit: Visit, tool: str, *args: str) -> str:
 
 
 def reusable_path(file: str | None) -> str:
-    """Return a path by which a command in another shell can read a client properties file, or "" for no file."""
+    """Return the path of the client properties file to show in a command line, or "" if there is no file.
+
+    A path that another shell could not read, such as a pipe, is replaced with `client.properties`.
+    """
     if file is None:
         return ""
     is_reusable = os.path.isfile(file) and not os.path.abspath(file).startswith(("/dev/fd/", "/dev/stdin", "/proc/"))

@@ -1,7 +1,7 @@
 """Group the connections that brokers report into clients.
 
 Connections belong to the same client if they have the same client ID, software, host and user. The input is the
-response of the control ports' `group_into_clients` endpoint. This module does no I/O.
+response of the control ports' `clients` endpoint. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -147,7 +147,7 @@ class Client:
 
 
 def group_into_clients(responses: Mapping[int, Iterable[Mapping[str, Any]]]) -> list[Client]:
-    """Build the list of clients from each broker's response to the `group_into_clients` endpoint."""
+    """Build the list of clients from each broker's response to the `clients` control endpoint."""
     found: dict[ClientIdentity, Client] = {}
     for broker, response in responses.items():
         for item in response:

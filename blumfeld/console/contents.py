@@ -40,7 +40,10 @@ _JSON_TOKEN: Final = re.compile(
 
 
 class JsonLine(NamedTuple):
-    """One line of rendered JSON. `kind` is "line", or "opens" or "closes" for the ends of a collapsible block."""
+    """One line of rendered JSON.
+
+    `kind` is "opens" for the first line of a collapsible block, "closes" for its last line, and otherwise "line".
+    """
 
     kind: str
     text: str
@@ -48,7 +51,7 @@ class JsonLine(NamedTuple):
 
 
 class RenderedContent(NamedTuple):
-    """A key or value prepared for display: collapsible JSON lines if there are any, and `text` otherwise."""
+    """A record key or value that is prepared for display, either as collapsible JSON lines or as `text`."""
 
     kind: str
     line: str

@@ -19,8 +19,9 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 10.0
 STEP_TIMEOUT_S: Final = 60.0
-"""The timeout of one snapshot step. It is long because a step covers all of a broker's data and an abandoned step is
-left half done.
+"""The timeout of each control request that saves or restores a cluster snapshot.
+
+It is long because one request processes all of a broker's data, and abandoning it leaves the work half done.
 """
 MAX_RESPONSE_BYTES: Final = 16 << 20
 """The maximum response size. The description of 500 clients can exceed one megabyte."""
@@ -53,7 +54,10 @@ class Controls:
 
     @property
     def options(self) -> list[str]:
-        """The CLI options that select this cluster. They name ready files, because a URL can contain a secret."""
+        """The `--ready-file` options with which a CLI command finds this cluster's control ports.
+
+        The URLs are not passed directly, because they can contain a secret.
+        """
         return [word for file in self._ready_files for word in ("--ready-file", file)]
 
     @property
@@ -80,7 +84,10 @@ class Controls:
         return decode_response(name, response.status, response.body)
 
     async def run_steps(self, steps: Steps[int]) -> None:
-        """Send the requests that the `steps` generator yields, in order, and pass each response or error back to it."""
+        """Send the control requests that the generator `steps` yields, one at a time.
+
+        Each response is sent back into the generator, and each error is raised in it.
+        """
         try:
             node, endpoint, arguments = next(steps)
             while True:

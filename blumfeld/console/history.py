@@ -25,7 +25,10 @@ WIDTH: Final = 600
 HEIGHT: Final = 60
 """The chart's size in SVG units. Pages stretch it to fit."""
 _TICK_STEPS_S: Final = (1, 2, 5, 10, 15, 60, 120, 300, 600, 900, 3600, 7200, 21_600, 86_400)
-"""The intervals between time labels. Up to four multiples of each are whole numbers of seconds, minutes or hours."""
+"""The possible intervals between the labels of the chart's time axis, in seconds.
+
+The first four multiples of each interval are whole numbers of seconds, minutes or hours.
+"""
 
 Points: TypeAlias = Sequence[tuple[float, int]]
 """A series of (time in seconds, lag) samples."""
@@ -43,13 +46,13 @@ class Curve(NamedTuple):
 
     @property
     def lag_ticks(self) -> list[tuple[float, int]]:
-        """The labels of the vertical axis: the distance from the top in percent, and the lag."""
+        """The labels of the chart's vertical axis, as (distance from the top in percent, lag) pairs."""
         top = max(self.top, 1)
         return [(100 - lag / top * 100, lag) for lag in dict.fromkeys((0, top // 2, top))]
 
     @property
     def time_ticks(self) -> list[tuple[float, str]]:
-        """The labels of the horizontal axis: the distance from the left in percent, and the age of the samples."""
+        """The labels of the chart's time axis, as (distance from the left in percent, text) pairs."""
         step_s = next((step_s for step_s in _TICK_STEPS_S if self.span_s <= step_s * 4), self.span_s // 3)
         ages_s = range(0, int(self.span_s) + 1, int(step_s))
         return [
@@ -63,7 +66,7 @@ class LagHistory:
     def __init__(self) -> None:
         self._times: deque[float] = deque(maxlen=MAX_POINTS)
         self._lags: dict[str, array[int]] = {}
-        """Each group's samples, aligned with the end of `_times`."""
+        """The lag samples of each group. The last sample belongs to the last entry of `_times`."""
 
     def add(self, now_s: float, lags: Mapping[str, int]) -> None:
         """Record the current lag of each group, and drop the groups that are not in `lags`."""

@@ -1,9 +1,10 @@
 """A cached overview of the cluster's topics, brokers and groups, refreshed in the background for all browsers.
 
-Offsets, sizes and groups are fetched in batches, and each of these parts then rests ten times as long as it took.
-Thousands of topics therefore cause little broker load, and none while no page is open. Metadata is fetched in every
-refresh, so a failed broker shows up promptly. Pages render the cached data immediately: a value is None until it has
-been fetched, and `gaps` lists the parts that could not be fetched.
+The overview has three parts besides the metadata: offsets, sizes and groups. Each part is fetched in batches, and is
+then cached for ten times as long as the fetch took. Thousands of topics therefore cause little broker load, and none
+while no page is open. Metadata is fetched in every refresh, so a failed broker shows up promptly. Pages render the
+cached data immediately: a value is None until it has been fetched, and `gaps` lists the parts that could not be
+fetched.
 
 The overview has its own connections, so page requests never wait behind a refresh.
 
@@ -44,10 +45,13 @@ RETRY_DELAY_S: Final = 1.0
 PAGE_WAIT_S: Final = 0.3
 """How long a page waits for the first refresh, or for the refresh that follows a change."""
 IDLE_S: Final = 10.0
-"""The idle time after which the next page waits for fresh data instead of showing the cached data."""
+"""The time without page views after which the next page waits for a refresh of the cached data."""
 RETRY_TIMEOUT_S: Final = 2.0
 BATCH_TIMEOUT_MS: Final = 3000
-"""The broker timeout of one batch. `RETRY_TIMEOUT_S` limits the retries of a batch."""
+"""The timeout of the broker requests for one batch of partitions or groups.
+
+`RETRY_TIMEOUT_S` limits how long a failed batch is retried.
+"""
 MAX_RATE_WINDOW_S: Final = 300.0
 """The maximum age of the previous end offset sample from which a produce rate is computed."""
 
@@ -76,7 +80,7 @@ class Topic:
     rate: float | None = None
     """The produce rate in records per second."""
     last_end_sample: tuple[float, int] | None = None
-    """The time and value of the last sum of the end offsets."""
+    """The previous sample for the produce rate: its time and the sum of the partitions' end offsets."""
     lag: int | None = None
     """The largest lag of any group on this topic, or None if no group consumes it."""
     groups: int = 0
@@ -120,13 +124,13 @@ class Overview:
         self._refresh_task: asyncio.Task[None] | None = None
         self._refresh_requested = asyncio.Event()
         self._is_fresh = asyncio.Event()
-        """Set once a refresh has succeeded or failed since the last change or idle period."""
+        """An event that is set when a refresh finishes, and cleared when the cached data becomes stale."""
         self._last_view_at = 0.0
         self._invalidated = asyncio.Event()
         self._fetched_at: dict[str, float] = {}
-        """The time of each part's last successful fetch."""
+        """The time of the last successful fetch of each part of the overview, such as offsets or groups."""
         self._due_at: dict[str, float] = {}
-        """The time at which each part is next due to be fetched."""
+        """The time at which each part of the overview is due to be fetched again."""
         self.topics: dict[str, Topic] = {}
         self.brokers: dict[int, Broker] = {}
         self.online_broker_count = 0
@@ -142,7 +146,7 @@ class Overview:
         self.failure: Exception | None = None
         """The error of the last refresh, or None if it succeeded."""
         self.gaps: dict[str, str] = {}
-        """The error message of each part that could not be fetched."""
+        """The error message for each part of the overview that could not be fetched."""
 
     @property
     def is_known(self) -> bool:
@@ -151,7 +155,7 @@ class Overview:
 
     @property
     def age_s(self) -> float | None:
-        """The age of the oldest cached part, or None if nothing is cached."""
+        """The age in seconds of the oldest data in the overview, or None if nothing is cached."""
         return self._clock.monotonic() - min(self._fetched_at.values()) if self._fetched_at else None
 
     async def ensure_fresh(self) -> None:
@@ -210,7 +214,7 @@ class Overview:
         return max(MIN_INTERVAL_S, REST_FACTOR * (now - started_at))
 
     async def _refresh_part(self, part: str, fetch: Callable[[], Awaitable[None]]) -> None:
-        """Fetch one part of the overview if it is due or a page is waiting for fresh data."""
+        """Fetch the offsets, sizes or groups, if their cached data has expired or a page awaits fresh data."""
         started_at = self._clock.monotonic()
         if started_at < self._due_at.get(part, started_at) and self._is_fresh.is_set():
             return

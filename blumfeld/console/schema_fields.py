@@ -1,6 +1,6 @@
-"""Keys and values of the produce form that are edited as JSON and encoded with a registry's schema.
+"""Convert between the JSON text in the produce form and keys or values encoded with a registry's schema.
 
-The functions block on the registry, so pages call them in a thread.
+The functions block while they query the schema registry, so pages call them in a thread.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class _Original(NamedTuple):
 
 
 def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | None:
-    """Decode the key or value of the record that the form copies. Return None if no schema applies."""
+    """Decode the key or value of the record that is being copied. Return None if it has no schema."""
     data = None if record is None else getattr(record, part)
     if record is None or data is None or len(data) > MAX_JSON_BYTES:
         return None
@@ -38,7 +38,7 @@ def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | N
 
 
 def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[str, str]:
-    """Return the form values of the parts that have a schema. Raises ValueError."""
+    """Return the produce form's initial fields for a key and value that have a schema. Raises ValueError."""
     values: dict[str, str] = {}
     for part in PARTS:
         if original := _original(serde, record, part):

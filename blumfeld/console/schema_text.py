@@ -10,7 +10,10 @@ from blumfeld.schemas.registry_client import RegisteredSchema
 
 CONTEXT_LINES: Final = 8
 MAX_COMPARED_LINES: Final = 2000
-"""The number of lines between the first and the last change above which they are shown as one replacement."""
+"""The maximum number of lines that a diff compares one by one.
+
+A larger changed region is shown as a single replacement.
+"""
 
 
 class DiffLine(NamedTuple):

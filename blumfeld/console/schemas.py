@@ -38,12 +38,18 @@ FORMATS: Final = {"avsc": "Avro", "proto": "Protobuf"}
 MAX_SCHEMAS: Final = 1000
 """The maximum number of in-memory schemas, and of cached readers."""
 MAX_UNKNOWN_IDS: Final = 20
-"""The number of unknown IDs after which a page stops looking up IDs, because any binary data can look like one."""
+"""The maximum number of unknown schema IDs that one page looks up in the registry.
+
+The limit is needed because any binary data can look like a schema ID.
+"""
 _NAME: Final = r"-(key|value)(?:\.([0-9]{1,10}))?(?:\.([A-Za-z_][A-Za-z0-9_.]*))?\.(avsc|proto)"
 _MESSAGE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
 
 Reader: TypeAlias = Callable[[bytes, bool], Any]
-"""A function that decodes bytes or raises ValueError. Its flag is True if the data had a schema registry prefix."""
+"""A function that decodes a key or value, or raises ValueError.
+
+Its boolean argument is True if the data had a schema registry prefix.
+"""
 
 
 class Schema(NamedTuple):
@@ -76,7 +82,10 @@ class Decoder:
         self._readers = readers
         self._serde = serde
         self._fetched: dict[int | str, LoadedSchema | str] = {}
-        """The registry's schemas by ID or GUID. A string is the error message, which is empty for an unknown ID."""
+        """The schemas fetched from the registry, by ID or GUID.
+
+        A failed lookup is stored as its error message, and an unknown ID as an empty string.
+        """
         self._missing: dict[int | str, None] = {}
         self._unknown_ids = 0
         self._failure = ""
@@ -100,7 +109,10 @@ class Decoder:
         return problem
 
     async def load_missing(self) -> bool:
-        """Fetch the registry schemas that `decode` lacked. Return whether those records must be decoded again."""
+        """Fetch the schemas that earlier `decode` calls needed from the registry.
+
+        Return whether the records of those calls must be decoded again.
+        """
         missing, self._missing = list(self._missing), {}
         return bool(missing) and await run_in_daemon_thread(partial(self._fetch, missing), "registry")
 

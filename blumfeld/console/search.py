@@ -84,7 +84,7 @@ class Search:
         """The offsets at which the previous page ended. Empty on the first page."""
         self.read = self._number("read") or 0
         self.found = self._number("found") or 0
-        """The number of matches on previous pages. `read` is the number of offsets that those pages scanned."""
+        """The number of matching records on previous pages. `read` counts the offsets that those pages scanned."""
 
     def _number(self, name: str) -> int | None:
         requested = self.query.get(name, "").replace(",", "").strip()
@@ -108,7 +108,10 @@ class Search:
 
     @property
     def waits_for_outcomes(self) -> bool:
-        """Whether this is a live tail that stops at the last stable offset to avoid passing pending records."""
+        """Whether this search is a live tail of only committed or only aborted records.
+
+        Such a search stops at the last stable offset, so that it does not skip the records of open transactions.
+        """
         return self.start_mode == "live" and self.only in (Outcome.COMMITTED, Outcome.ABORTED)
 
     @property
@@ -205,7 +208,7 @@ def format_positions(positions: Mapping[int, int]) -> str:
 
 
 class DecodedContent(Content):
-    """A record decoded with a schema or an internal record format, so that filters match the displayed content."""
+    """A record's decoded content, so that search filters match the text that the page displays."""
 
     __slots__ = ("decoded",)
 
@@ -300,9 +303,10 @@ def size_of(record: Consumed) -> int:
 
 
 class Matcher(NamedTuple):
-    """The filter callbacks of a `Scan`.
+    """The callbacks with which a `Scan` filters records.
 
-    `is_wanted` is None if every record matches. `may_match` is None if raw bytes cannot rule out a match.
+    `is_wanted` tests a record, and is None if every record matches. `may_match` is a quick test on raw bytes, and is
+    None if the filter has no such test.
     """
 
     is_wanted: Callable[[Record], bool] | None = None
@@ -327,7 +331,10 @@ class Result(NamedTuple):
     rows: list[Row]
     read: int
     total: int
-    """The number of offsets in the whole search, including gaps. `read` is the number scanned so far."""
+    """The number of offsets that the whole search covers, including those that hold no record.
+
+    `read` is the number of offsets scanned so far.
+    """
     found: int
     time_ms: int | None
     next_url: str
@@ -336,7 +343,10 @@ class Result(NamedTuple):
     """How the browser loads the next page automatically: "append", "prepend", or "" for not at all."""
     low: str
     high: str
-    """The position token of the page's upper bound. `low` is the token of the lower bound."""
+    """The upper end of the scanned offset range in each partition, formatted for a URL.
+
+    `low` is the lower end.
+    """
     notices: list[str]
     partitions: int
 

@@ -155,9 +155,9 @@ class Visit:
     show = render
 
     async def shared(self, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T:
-        """Call `cached`."""
+        """Call `cached`. This is the method's former name."""
         return await self.cached(question, ask)
 
     def go(self, url: str, said: str = "") -> Response:
-        """Call `redirect`."""
+        """Call `redirect`. This is the method's former name."""
         return self.redirect(url, said)

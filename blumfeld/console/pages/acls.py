@@ -32,7 +32,7 @@ from blumfeld.console.visit import Visit
 page = Page("ACLs", "/access/acls", menu="access", order=10)
 
 FIELDS: Final = ("principal", "permission", "operation", "resource", "name", "pattern", "host")
-"""The names of the elements of `AclBinding.words`."""
+"""The names of an ACL's fields, in the order of `AclBinding.words`."""
 PRODUCE: Final = "produce"
 CONSUME: Final = "consume"
 """Shorthands for several ACLs, like the `--producer` and `--consumer` options of the CLI."""

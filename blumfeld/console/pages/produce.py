@@ -118,7 +118,7 @@ async def _encode(
 
 
 async def _source_record(visit: Visit) -> Consumed | None:
-    """Fetch the record that the query string names, or return None if it names none."""
+    """Fetch the record at the partition and offset in the query string. Return None if there is no offset."""
     query = visit.query
     if not query.get("offset"):
         return None

@@ -25,7 +25,7 @@ T = TypeVar("T")
 page = Page("Schemas", "/schemas", order=22, needs_registry=True)
 
 MAX_LISTED_VERSIONS: Final = 200
-"""The number of most recent versions that a subject's page offers."""
+"""The maximum number of schema versions that a subject's page lists. The newest are kept."""
 _NO_REGISTRY: Final = Failure(
     HTTPStatus.OK,
     "No schema registry",

@@ -63,7 +63,11 @@ def transaction_url(name: str) -> str:
 
 
 async def _requested_transaction(visit: Visit) -> tuple[Transaction, list[BlockedPartition]]:
-    """Load the transaction that the query string names, by transactional ID or as hanging in one partition."""
+    """Load the transaction that the URL's query parameters select, and the partitions that it blocks.
+
+    The parameter `id` is the transactional ID. If `topic` and `partition` are given too, only the hanging transactions
+    of that partition are searched.
+    """
     name, topic, partition = (visit.query.get(part, "") for part in ("id", "topic", "partition"))
 
     async def load() -> tuple[Transaction, list[BlockedPartition]]:
