@@ -88,7 +88,7 @@ class AdvertisedListenerCheck(Middleware):
         return self._track_coordinator(handler) if key is ApiKey.FIND_COORDINATOR else handler
 
     def _update_watching(self) -> None:
-        """Start or stop inspecting all requests, depending on whether any client is tracked."""
+        """Inspect requests of all APIs only while some client is expected to connect to the advertised address."""
         if self._is_watching != bool(self._tracked):
             self._is_watching = not self._is_watching
             self._dispatcher.set_middleware(Layer.ADVERTISED_LISTENER_CHECK, self)

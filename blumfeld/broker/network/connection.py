@@ -49,7 +49,7 @@ MIN_FRAME_BYTES = 8  # api key, api version, correlation id
 FIRST_ALLOCATION_BYTES = 1 << 20
 CLOSE_GRACE_S = 0.1
 APPEND_GRACE_S = 30.0
-"""The time for which a half-closed connection waits for Produce requests with acks=0 that are still being validated."""
+"""How long a half-closed TCP connection stays open for acks=0 Produce requests that are being validated."""
 MAX_QUEUED_REQUESTS = 100
 MANY_REQUESTS = 5
 """The default number of in-flight requests per connection in Apache Kafka's clients."""

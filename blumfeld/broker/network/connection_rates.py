@@ -25,7 +25,7 @@ BROKER_RATE: Final = "max.connection.creation.rate"
 IP_RATE: Final = "connection_creation_rate"
 MAX_DELAY_MS: Final = 10_000
 _MIN_RATE: Final = 1e-3
-"""The rate used in place of 0, to avoid a division by zero."""
+"""The connection rate that replaces a configured limit of 0, to avoid a division by zero."""
 
 
 class ConnectionRates:

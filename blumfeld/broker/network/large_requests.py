@@ -46,7 +46,7 @@ def _after_string(body: memoryview, position: int, version: int) -> int:
 
 
 def _count(body: memoryview, position: int, version: int) -> tuple[int, int]:
-    """Return an array's length and the position of its first element."""
+    """Read an array length from an encoded request, and return it with the position of the first element."""
     if version >= _FLEXIBLE:
         size, position = decode_unsigned_varint(body, position)
         return size - 1, position

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from blumfeld.security.sasl.exchange import ServerExchange
 
 MAX_HANDSHAKE_BYTES: Final = 16 << 10
-"""The size limit for ApiVersions and SaslHandshake requests. Tokens may be larger."""
+"""The size limit for ApiVersions and SaslHandshake requests. SASL tokens may be larger."""
 _KEY_AND_VERSION = Struct(">hh")
 _ERROR_CODE = slice(8, 10)  # in an ApiVersions response, after the size and correlation ID
 _TLS_HANDSHAKE = b"\x16\x03"
@@ -230,7 +230,10 @@ class SaslAuthenticator:
         return self._reject(header, response, error.reason)
 
     def _handle_raw_token(self, token: bytes) -> list[Buffer] | Awaitable[list[Buffer]]:
-        """Process a raw token after a version 0 handshake. This format cannot carry an error response."""
+        """Process a SASL token that is sent without a request header, after SaslHandshake version 0.
+
+        This format cannot carry an error response.
+        """
         try:
             step = self._current_exchange().step(token)
             if isinstance(step, Step):

@@ -139,7 +139,7 @@ class TlsListener:
         connection.abort()
 
     def run_handshake_step(self, step: Callable[[], T], done: Callable[[asyncio.Future[T]], None]) -> None:
-        """Run a handshake step in the listener's handshake thread, which runs one step at a time."""
+        """Run part of a TLS handshake in the listener's handshake thread, which runs one call at a time."""
         self._thread.do(step).add_done_callback(done)
 
     def is_tls(self, connection: TlsTransport, first: memoryview) -> bool:

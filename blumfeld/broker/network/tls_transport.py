@@ -118,7 +118,7 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
         self._encryption.run_handshake_step(self._step, self._on_step_done)
 
     def _step(self) -> bool:
-        """Run one handshake step in the worker thread and return whether the handshake is done. May raise SSLError."""
+        """Advance the TLS handshake in the worker thread and return whether it is complete. May raise SSLError."""
         if self._tls is None:
             self._tls = self._encryption.credentials.context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         try:

@@ -79,11 +79,14 @@ class DeliveryState:
         """The offset after the last in-flight record."""
         self.runs = Runs()
         self.next_lock_ms: int | None = None
-        """The time of the next lock expiry check, which is no later than the earliest expiry."""
+        """The time of the next check for expired acquisition locks, which is no later than the earliest expiry."""
         self._waiting: list[StateBatch] = []
-        """The acknowledgements to include in the next write."""
+        """The acknowledgements to include in the next write to the share coordinator."""
         self._expired: list[StateBatch] = []
-        """The lock expiries to include in the next write. They have already taken effect."""
+        """The expired acquisition locks to include in the next write to the share coordinator.
+
+        The records have already been released.
+        """
         self._writing: list[StateBatch] | None = None
         self._expired_writing: list[StateBatch] = []
         self._persisted_start = start
@@ -211,7 +214,7 @@ class DeliveryState:
 
     @property
     def has_changes(self) -> bool:
-        """True if any change is waiting to be written."""
+        """True if any state change is waiting to be written to the share coordinator."""
         return bool(self._waiting or self._expired or self._must_persist_start)
 
     @property
@@ -220,7 +223,10 @@ class DeliveryState:
         return bool(self._waiting)
 
     def take_change(self) -> StateUpdate | None:
-        """Start a write and return its contents, or return None if there are no changes or a write is in flight."""
+        """Return the state changes to write to the share coordinator, and mark the write as in flight.
+
+        Return None if there are no changes or if another write is in flight.
+        """
         if self._writing is not None or not self.has_changes:
             return None
         change = StateUpdate(self.start, self.complete_count, self._expired + self._waiting)
@@ -305,7 +311,10 @@ class DeliveryState:
 
 
 def _after_delivery(run: Run, state: RecordState, limits: ShareGroupLimits) -> RecordState:
-    """Return the state after a delivery. A record released after its last attempt is archived."""
+    """Return the state of a record after a delivery attempt has ended.
+
+    A record that is released after its last allowed attempt is archived.
+    """
     is_exhausted = state is RecordState.AVAILABLE and run.deliveries >= limits.max_deliveries
     return RecordState.ARCHIVED if is_exhausted else state
 

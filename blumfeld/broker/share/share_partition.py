@@ -50,7 +50,7 @@ STALE_STATE_ERRORS: Final = frozenset(
         ErrorCode.INVALID_REQUEST,
     }
 )
-"""The write errors that mean the local state is stale and must be reloaded."""
+"""The share coordinator errors which mean that the local share state is stale and must be reloaded."""
 
 
 class SharePartition:
@@ -102,9 +102,9 @@ class SharePartition:
         self._is_writing = False
         self._scheduled_expiry_ms: int | None = None
         self._queued: list[RequestTicket[ErrorCode]] = []
-        """The requests whose acknowledgements go into the next write."""
+        """The requests whose acknowledgements go into the next write to the share coordinator."""
         self._waiting: list[RequestTicket[ErrorCode]] = []
-        """The requests whose acknowledgements are in the current write."""
+        """The requests whose acknowledgements are being written to the share coordinator."""
 
     # Loading.
 
@@ -237,7 +237,7 @@ class SharePartition:
         return ticket.reply()
 
     def _write(self) -> None:
-        """Write the pending changes. If a write is in flight, they are written after it."""
+        """Write the pending state changes to the share coordinator, after any write that is already in flight."""
         assert self.deliveries is not None
         change = self.deliveries.take_change()
         if change is None:

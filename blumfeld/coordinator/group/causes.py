@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 
 MAX_GROUPS: Final = 1_000
 MAX_CAUSES: Final = 5
-"""The number of reasons kept per group. The oldest reason is dropped first."""
+"""The number of rebalance reasons kept per group. The oldest reason is dropped first."""
 MAX_REASON_LENGTH: Final = 500
-"""The maximum length of a reason in characters, since member IDs can be long."""
+"""The maximum length of a rebalance reason in characters. Reasons contain member IDs, which can be long."""
 
 
 class RebalanceCause(NamedTuple):

@@ -70,7 +70,7 @@ class ClassicGroup:
         self.pending_syncs: dict[str, None] = {}
         self.awaiting_join = 0
         self.metadata_bytes = 0
-        """An upper bound on the bytes that the members' subscriptions take in the group's record."""
+        """An upper bound on the size of the members' subscriptions in the group metadata record, in bytes."""
         self.initial_delay_deadline_ms: int | None = None
         """The latest time at which the initial rebalance delay ends, even if members keep joining.
 
@@ -311,7 +311,10 @@ class ClassicGroup:
 
 
 def max_metadata_bytes(protocols: Iterable[MemberProtocol]) -> int:
-    """Return the size of a member's largest protocol metadata, which bounds its subscription in the group record."""
+    """Return the size in bytes of the largest metadata among a member's protocols.
+
+    The member's subscription in the group metadata record cannot be larger than this.
+    """
     return max((len(metadata) for _, metadata in protocols), default=0)
 
 

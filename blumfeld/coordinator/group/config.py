@@ -17,7 +17,10 @@ MAX_PENDING_JOINS = 10_000
 """The maximum number of issued but unused member IDs per group. Kafka has no such limit."""
 
 MEMBER_ID_PREFIX_CHARACTERS = 8_000
-"""The maximum length of the client or instance ID in a member ID, which must fit in a record. Kafka has no limit."""
+"""The maximum length of the client ID or instance ID that becomes part of a member ID.
+
+The member ID must fit in the group metadata record. Apache Kafka has no such limit.
+"""
 
 
 SETTINGS: Mapping[str, int] = {

@@ -76,7 +76,7 @@ class HeartbeatTracker:
 
 
 def _put(entries: dict[K, V], key: K, value: V) -> None:
-    """Store a value, evicting the least recently stored one at the size limit."""
+    """Store a value in a size-limited mapping, and evict the oldest entry if the mapping is full."""
     entries.pop(key, None)
     entries[key] = value
     if len(entries) > MAX_ENTRIES:

@@ -96,7 +96,7 @@ class Member:
 
     @classmethod
     def from_record(cls, stored: GroupMetadataValue.Member, protocol: str | None) -> Member:
-        """Create a member from a group record, which stores only the selected protocol."""
+        """Create a member from a group metadata record, which stores only the selected protocol."""
         return cls(
             stored.member_id,
             stored.group_instance_id,

@@ -242,13 +242,16 @@ class Rebalances:
                 yield Completion(ticket, join_error(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
 
     def on_response_sent(self, group: ClassicGroup, member: Member) -> None:
-        """Restart a member's session now that its queued response is being sent."""
+        """Restart a member's session timer when its queued JoinGroup or SyncGroup response is sent."""
         member.has_queued_response = False
         if group.members.get(member.member_id) is member:
             self.renew_session(group, member)
 
     def _complete_empty(self, group: ClassicGroup, now_ms: int, responses: list[Completion]) -> Decision:
-        """Write the record that makes a group without members Empty. The join timer retries a failed write."""
+        """Write the group metadata record that moves a group without members to the Empty state.
+
+        If the write fails, the join timer retries it.
+        """
         self._timers.schedule(("join", group.group_id), RETRY_MS)
 
         def emptied() -> Decision:

@@ -94,7 +94,7 @@ def offset_tombstone(group_id: str, topic: str, partition: int) -> LogRecord:
 
 
 def new_group(group_id: str, now_ms: int) -> LogRecord:
-    """Return the record of a new, empty group."""
+    """Return the group metadata record of a new, empty classic group."""
     value = GroupMetadataValue(
         protocol_type="", generation=0, protocol=None, leader=None, current_state_timestamp=now_ms, members=[]
     )
@@ -102,7 +102,7 @@ def new_group(group_id: str, now_ms: int) -> LogRecord:
 
 
 def emptied_group(group: ClassicGroup, now_ms: int) -> LogRecord:
-    """Return the record of the next generation of a group whose last member has left."""
+    """Return the group metadata record that starts a new generation after the last member has left."""
     value = GroupMetadataValue(
         protocol_type=group.protocol_type or "",
         generation=group.generation + 1,

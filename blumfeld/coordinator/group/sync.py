@@ -61,7 +61,7 @@ class SyncHandler:
     def _store_assignments(
         self, group: ClassicGroup, request: SyncGroupRequest, ticket: Ticket, now_ms: int
     ) -> Decision:
-        """Write the group record with the leader's assignment, and respond to all waiting members."""
+        """Write the group metadata record with the leader's assignment, and respond to all waiting members."""
         assignments = {assignment.member_id: assignment.assignment for assignment in request.assignments}
         record = records.stable_group(
             group,

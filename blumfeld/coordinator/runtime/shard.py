@@ -40,7 +40,7 @@ COMMIT_KEY = ("commit",)
 NO_TRANSACTION = (-1, -1, None)
 
 RESPONSES_PER_SLICE = 16
-"""The number of responses to send between checks of the clock."""
+"""The number of responses to send before checking whether the time slice is used up."""
 
 _RECORD_OVERHEAD_BYTES = 32
 _BATCH_OVERHEAD_BYTES = 61

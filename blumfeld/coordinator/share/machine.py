@@ -99,7 +99,7 @@ class ShareMachine:
         self._snapshot_offsets: dict[ShareKey, int] = {}
         self._pruned = 0
         self._timers_running = False
-        """Whether the periodic timers are running. They stop while there are no states."""
+        """Whether the prune and snapshot timers are running. They stop while no share partition has state."""
 
     # --- Requests ---
 

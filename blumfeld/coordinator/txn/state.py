@@ -56,7 +56,7 @@ class Transaction(NamedTuple):
 
     producer_id: int
     previous_producer_id: int = NO_ID
-    """The producer ID before the last transition."""
+    """The producer ID that the transactional ID had before its last state transition."""
     next_producer_id: int = NO_ID
     """The producer ID to use once the transaction completes, if the epochs of the current ID are exhausted."""
     producer_epoch: int = NO_EPOCH
@@ -66,7 +66,7 @@ class Transaction(NamedTuple):
     updated_ms: int = NO_TIME
     started_ms: int = NO_TIME
     client_version: int = 0
-    """The transaction version that the client used for its last transition."""
+    """The transaction version (KIP-890) of the client request that caused the last state transition."""
 
     @property
     def is_exhausted(self) -> bool:

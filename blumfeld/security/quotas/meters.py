@@ -30,7 +30,7 @@ K = TypeVar("K")
 
 
 class Meters(Generic[K, M]):
-    """A map from keys to meters that creates missing meters with `factory`."""
+    """A mapping from quota keys to usage meters, which creates missing meters with `factory`."""
 
     __slots__ = ("_factory", "_meters")
 

@@ -111,7 +111,7 @@ class TokenBucket:
         return tokens
 
     def record(self, amount: float, limit: float, now_ms: int) -> None:
-        """Take `amount` tokens, even if the balance becomes negative."""
+        """Take `amount` tokens from the token bucket, even if its balance becomes negative."""
         self._tokens = self._refill(limit, now_ms) - amount
 
     def throttle_ms(self, limit: float, now_ms: int) -> int:

@@ -72,7 +72,7 @@ class ClientExchange(Protocol):
     """The client side of one SASL authentication."""
 
     def first(self) -> bytes | Awaitable[bytes]:
-        """Return the client's initial token."""
+        """Return the first SASL token that the client sends."""
         ...
 
     def step(self, token: bytes) -> bytes | Awaitable[bytes | None] | None:

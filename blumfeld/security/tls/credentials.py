@@ -37,7 +37,7 @@ class Credentials:
         self._listener = listener
         self._config = listener_config = config.for_listener(listener)
         self.fingerprints = store_fingerprints(listener_config)
-        """The fingerprints of the store files when they were loaded."""
+        """The fingerprints of the key store and trust store files at load time, used to detect changes."""
         uses_client_auth = not is_sasl or f"{LISTENER_PREFIX}{listener.lower()}.{_CLIENT_AUTH}" in config.unknown
         keys = require_key_store(listener_config)
         self.certificate = read_certificate(keys.chain[0])
@@ -47,7 +47,7 @@ class Credentials:
         self.principal_mapper = None if is_sasl else PrincipalMapper(listener_config)
 
     def current_fingerprints(self) -> Fingerprints:
-        """Return the current fingerprints of the store files."""
+        """Return values that change whenever the key store or trust store file changes."""
         return store_fingerprints(self._config)
 
     def is_changed_by(self, config: Config) -> bool:

@@ -23,7 +23,7 @@ ReportedPartitions: TypeAlias = Mapping[bytes, Collection[int]] | None
 
 
 class Target(NamedTuple):
-    """The target of a member's reconciliation."""
+    """The target assignment toward which a member is reconciled."""
 
     epoch: int
     assignment: Assignment
@@ -36,7 +36,7 @@ class Target(NamedTuple):
 def reconciled(
     member: ConsumerMember, target: Target, reported: ReportedPartitions, *, has_subscription_changed: bool
 ) -> ConsumerMember:
-    """Return the member after the next reconciliation step, or unchanged if no step is possible."""
+    """Return the member with its assignment moved toward the target, or unchanged if it cannot advance yet."""
     if member.state is MemberState.STABLE:
         if member.member_epoch != target.epoch:
             return _next_step(member, member.member_epoch, target, reported)

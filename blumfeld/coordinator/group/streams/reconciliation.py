@@ -38,7 +38,7 @@ class _Difference(NamedTuple):
     revoked: dict[str, list[int]]
     added: dict[str, list[int]]
     has_unreleased: bool
-    """Whether some target tasks are not free yet."""
+    """Whether some tasks of the target assignment are still owned by other members."""
 
 
 def reconciled(
