@@ -107,7 +107,7 @@ def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version
 def check_removals(
     config_file: str | None, settings: tuple[str, ...], unset: tuple[str, ...], *, no_config: bool
 ) -> str | None:
-    """Reject options that both set and remove the same setting, and return the `config_file` of the request."""
+    """Reject options that both set and remove the same setting, and return the `config_file` for `StartOptions`."""
     from blumfeld.launch.kept_settings import NO_FILE
 
     if no_config and config_file is not None:

@@ -1,4 +1,4 @@
-"""Reserve the last file descriptors of the process for files.
+"""Reserve the highest file descriptor numbers for files, so that sockets cannot use them all.
 
 A rejected connection can be retried, but a log that cannot open a file takes its whole log directory offline.
 """
@@ -15,7 +15,10 @@ RESERVED_DESCRIPTORS: Final = 64
 
 
 def is_reserved_descriptor(descriptor: int) -> bool:
-    """Return whether a new descriptor is in the reserved range. The OS always assigns the lowest free number."""
+    """Return whether a newly opened descriptor is among the highest numbers, which are reserved for files.
+
+    The OS always assigns the lowest free number, so such a descriptor means that few are left.
+    """
     limit = system.open_file_limit()
     return limit is not None and descriptor >= limit - min(RESERVED_DESCRIPTORS, limit // 4)
 

@@ -83,7 +83,10 @@ class DirectSocket:
 
 
 def direct_socket(transport: asyncio.BaseTransport, loop: asyncio.AbstractEventLoop) -> DirectSocket | None:
-    """Return a `DirectSocket` for the transport, or None with TLS, without sendfile, or if descriptors are scarce."""
+    """Return a `DirectSocket` for the transport.
+
+    Return None if the connection uses TLS, the platform has no `sendfile`, or few file descriptors are left.
+    """
     if not _HAS_SENDFILE or transport.get_extra_info("sslcontext") is not None:
         return None
     original = transport.get_extra_info("socket")

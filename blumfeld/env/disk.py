@@ -52,7 +52,7 @@ class File(Protocol):
         ...
 
     def read_cached(self, position: int, size: int) -> Buffer | None:
-        """Read like `read_at`, but return None if any of the bytes are not in the page cache."""
+        """Read like `read_at`, but return None if any bytes are not in the page cache or the system cannot tell."""
         ...
 
     def is_cached(self, position: int, size: int) -> bool:
@@ -147,9 +147,9 @@ class Disk(Protocol):
         ...
 
     def write_file_atomically(self, path: str, data: Buffer, sync: bool = True) -> None:
-        """Replace a small file atomically, so that a crash leaves either the old or the new contents.
+        """Replace a small file atomically, so that a process crash leaves either the old or the new contents.
 
-        With `sync` (the default), the new contents are durable on return.
+        With `sync` (the default), this also holds after a power failure, and the new contents are durable on return.
         """
         ...
 
@@ -193,7 +193,10 @@ def make_durable_directories(disk: Disk, path: str) -> None:
 _buffers = ReadBuffers()
 _probe = bytearray(1)
 PROBE_BYTES = 256 << 10
-"""The distance between the bytes that `is_cached` probes. The kernel loads and evicts runs of adjacent pages."""
+"""The distance between the file positions that `is_cached` checks for presence in the page cache.
+
+Sampling is enough because the kernel loads and evicts runs of adjacent pages.
+"""
 _pread, _pwrite = system.pread, system.pwrite
 _preadv: Any = getattr(os, "preadv", None)
 _pwritev: Any = getattr(os, "pwritev", None)

@@ -1,4 +1,4 @@
-"""The `Env` object, which bundles the I/O interfaces and is passed down from `launch/`."""
+"""The `Env` object, which bundles the I/O interfaces and is passed to each component of a node or client."""
 
 from __future__ import annotations
 

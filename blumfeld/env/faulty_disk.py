@@ -82,7 +82,10 @@ class FaultyNode(Node):
         self.size = self.durable_size
 
     def _persist_changes(self, random: Random, until: int, *, ordered: bool) -> None:
-        """Persist the first `until` changes. Unless `ordered` is set, each sector gets its own random cutoff."""
+        """Apply the first `until` unsynced changes to the file's durable contents.
+
+        Unless `ordered` is set, each disk sector instead keeps a random number of the writes to it.
+        """
         pending, size = self.pending, self.durable_size
         for position, data in pending[:until]:
             size = position if data is None else max(size, position + len(data))
@@ -108,7 +111,10 @@ class FaultyNode(Node):
         cutoffs: dict[int, int],
         until: int | None,
     ) -> None:
-        """Persist the sectors of one write that reached the disk. In ordered mode, only the last write is torn."""
+        """Copy a randomly chosen subset of the sectors of one unsynced write to the durable contents.
+
+        This simulates a torn write. If the changes are persisted in order, only the last write is torn.
+        """
         start = position
         end = position + len(data)
         while start < end:
@@ -129,7 +135,10 @@ def _put(content: bytearray, position: int, data: bytes) -> None:
 
 
 def _next_truncation(pending: list[_Write], start: int, size: int) -> int:
-    """Return the index of the first truncation at or after `start`. Later changes cannot survive without it."""
+    """Return the index of the first unsynced truncation at or after `start`, or `len(pending)` if none.
+
+    A later change can survive a power loss only if this truncation does too.
+    """
     for index, (position, data) in enumerate(pending):
         if data is None:
             if position < size and index >= start:
@@ -303,7 +312,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         self.handles: set[FaultyFile] = set()
         self.max_free_bytes = _UNLIMITED
         self.calls = 0
-        """The number of calls so far that could have failed."""
+        """The number of disk operations so far at which a fault could have been injected."""
         self._power_until: int | None = None
 
     # Test controls.
@@ -352,7 +361,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
             self._power_until = None if power is None else max(power, self.calls)
 
     calm = faults_suspended
-    """The earlier name, which is public through the simulation's `Host.disk`."""
+    """The former name of `faults_suspended`, kept because tests reach it through the public `Host.disk`."""
 
     def kill(self) -> None:
         """Simulate a process crash: drop all handles and locks, but keep all written data."""

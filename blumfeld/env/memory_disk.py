@@ -191,7 +191,7 @@ class MemoryDisk(TreeDisk[MemoryNode]):
     """
 
     volatile: Final = True
-    """A marker that data does not outlive the process and `sync` never blocks, so callers need no worker thread."""
+    """A flag that marks this disk as in-memory. Its `sync` never blocks, so callers need no worker thread."""
 
     def __init__(self, *, max_bytes: int | None = None, clock: Clock | None = None) -> None:
         super().__init__()

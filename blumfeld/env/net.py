@@ -25,8 +25,10 @@ DEFAULT_BACKLOG = 50  # Kafka's socket.listen.backlog.size
 SYSTEM_DEFAULT = -1
 """The buffer size value that leaves the size to the operating system's auto-tuning."""
 SERVERS_PER_SOCKET: Final = 4
-"""The number of servers per listening socket. uvloop accepts one connection per server in each iteration, so with one
-server, new connections to a busy broker would wait for hundreds of iterations.
+"""The number of asyncio servers that accept connections from each listening socket.
+
+uvloop accepts one connection per server in each event loop iteration. With a single server, new connections to a busy
+broker would wait for hundreds of iterations.
 """
 
 

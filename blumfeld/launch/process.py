@@ -1,7 +1,7 @@
 """Management of a `blumfeld` child process: start, readiness, signals and output.
 
-The supervisor of `up --brokers N` and the test fixtures use this module. The child always exits when its parent dies,
-because its standard input is a pipe that only the parent holds (`--stop-with-stdin`).
+The supervisor of `up --brokers N` and the test fixtures use this module. Unless it is suspended, the child exits when
+its parent dies, because its standard input is a pipe that only the parent holds (`--stop-with-stdin`).
 """
 
 from __future__ import annotations

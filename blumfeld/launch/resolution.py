@@ -70,14 +70,14 @@ class StartOptions(NamedTuple):
     cluster_id: str | None = None
     guard: ClusterSecurity | None = None
     unset: tuple[str, ...] = ()
-    """The names of saved settings to remove. A `config_file` of `NO_FILE` removes the saved properties file path."""
+    """The names of saved settings to remove."""
     grow: bool = False
     default_profile: str | None = None
     """The profile to use if none is given or saved."""
 
     @property
     def changes(self) -> Settings:
-        """The changes that this request makes to the saved settings."""
+        """The changes that these options make to the saved settings."""
         path = self.config_file and os.path.abspath(self.config_file)
         return Settings(self.profile, path, self.settings, self.unset)
 
@@ -139,7 +139,7 @@ class _Sources(NamedTuple):
 
     @property
     def profile(self) -> str | None:
-        """The profile that is given, saved or the default of the request, or None."""
+        """The profile that is given or saved, or else the command's default profile, or None."""
         return self.request.profile or self.inherited.profile or self.request.default_profile
 
     def config(

@@ -4,8 +4,8 @@ The files are in a directory that only its owner can read: `guard/` in the data 
 users, TLS, OAuth and ACL modules each add their settings to a `ClusterSecurity` before the node properties are
 resolved. It is then saved, and every process that starts a node of the plan reads it.
 
-The client listener of a secured cluster is named CLIENTS. Nodes connect to each other on a loopback listener named
-INTERNAL and authenticate with a shared secret.
+The client listener of a secured cluster is named CLIENTS. If there are several nodes, they connect to each other on the
+loopback listeners INTERNAL and CONTROLLER. These use SASL/PLAIN with a shared secret, and never TLS.
 """
 
 from __future__ import annotations

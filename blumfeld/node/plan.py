@@ -76,7 +76,7 @@ class Plan:
     config_file: str | None = None
     """The path of the properties file for all nodes."""
     guard: str | None = None
-    """The directory of the cluster's security files (see `Guard`), or None if the cluster is not secured."""
+    """The directory of the cluster's security files (see `ClusterSecurity`), or None if the cluster is not secured."""
     is_temporary: bool = False
     """Whether the data is temporary and is therefore not fsynced. It survives a killed process but not a power failure.
     """

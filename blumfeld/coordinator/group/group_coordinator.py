@@ -181,7 +181,7 @@ class GroupCoordinator:
     # --- Partitioning ---
 
     def partition_for(self, group_id: str) -> int:
-        """The partition of `__consumer_offsets` that the group belongs to."""
+        """Return the `__consumer_offsets` partition of a group."""
         return self.topic.partition_for(group_id)
 
     # --- Membership ---

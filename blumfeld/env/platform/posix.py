@@ -50,7 +50,7 @@ def native_path(path: str) -> str:
 
 
 def open_shared(path: str, flags: int) -> int:
-    """Open a file without hindering other processes that rename it. This is an `opener` for the built-in `open`."""
+    """Open a file so that other processes can still rename it. This is an `opener` for the built-in `open`."""
     return os.open(path, flags)
 
 
@@ -135,7 +135,10 @@ def python_child(environment: Mapping[str, str], inherited: socket | None = None
 
 
 def send_socket(child: Child, inherited: socket) -> None:
-    """Finish handing a socket to a child that has just started, and whose standard input is a pipe."""
+    """Pass a socket to a child process that was just started with the options from `python_child`.
+
+    The child's standard input must be a pipe. On POSIX systems the child inherits the socket, so this does nothing.
+    """
 
 
 def receive_socket(descriptor: int) -> socket:
@@ -161,7 +164,7 @@ def request_stop(child: Child) -> None:
 
 
 def forward_signal(child: Child, number: int) -> None:
-    """Pass a signal on to a child in this process group, unless the terminal has already sent it there."""
+    """Forward a signal to a child process, unless the terminal has already sent the signal to it."""
     if number not in (signal.SIGINT, signal.SIGQUIT) or not _is_in_foreground():
         child.send_signal(number)
 
@@ -198,7 +201,10 @@ def take_stdin() -> int:
 
 
 def take_foreground(terminal: int) -> Callable[[], None]:
-    """Move to a new foreground process group if in the foreground. Return a function that hands the terminal back."""
+    """Move this process to a new process group, and make that the terminal's foreground group.
+
+    Do nothing if the process runs in the background. Return a function that restores the previous foreground group.
+    """
     try:
         previous_group = os.tcgetpgrp(terminal)
         if previous_group != os.getpgrp():

@@ -45,9 +45,9 @@ _JOB_EXTENDED_LIMITS, _KILL_ON_JOB_CLOSE = 9, 0x2000
 _MAX_SELECTED: Final = 500
 """The number of sockets per call of `select`, which accepts at most 512."""
 _MAX_WAIT_S: Final = 0.25
-"""The longest wait in `select`, which Ctrl-C does not interrupt."""
+"""The maximum timeout of one `select` call. On Windows, Ctrl-C does not interrupt `select`."""
 _MAX_PARTIAL_WAIT_S: Final = 0.001
-"""The longest wait in `select` while it watches only some of the sockets."""
+"""The maximum timeout of a `select` call when there are too many sockets to watch in one call."""
 
 
 # Files.
@@ -94,7 +94,10 @@ class Child(Protocol):
 
 
 _suspended: WeakSet[Child] = WeakSet()
-"""The suspended children. Windows counts suspensions, so a second one would need a second `resume`."""
+"""The suspended child processes, tracked so that none is suspended twice.
+
+Windows counts suspensions, so a child that was suspended twice would have to be resumed twice.
+"""
 
 
 def python_child(environment: Mapping[str, str], inherited: socket | None = None) -> dict[str, Any]:
@@ -185,7 +188,10 @@ def handle_signal(loop: AbstractEventLoop, number: int, callback: Callable[[], o
 
 
 def take_stdin() -> int:
-    """Move standard input to a new descriptor. A pending read blocks other uses of it, such as by a DLL that loads."""
+    """Move standard input to a new descriptor and return that descriptor.
+
+    On Windows, a blocked read of standard input would block other uses of it, for example while a DLL loads.
+    """
     descriptor = os.dup(sys.stdin.fileno())
     with open(os.devnull, "rb") as empty:
         os.dup2(empty.fileno(), sys.stdin.fileno())

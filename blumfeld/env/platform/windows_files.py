@@ -27,9 +27,15 @@ from typing import Final
 _SHARE_READ_WRITE_DELETE: Final = 7
 _CREATE_NEW, _OPEN_EXISTING, _OPEN_ALWAYS = 1, 3, 4
 _MAX_PLAIN_PATH: Final = 240
-"""The longest path that needs no prefix. Without the prefix, a directory's path is limited to 247 characters."""
+"""The maximum length of a path that is used without Windows' extended-length prefix.
+
+Without the prefix, a directory's path is limited to 247 characters.
+"""
 _DEVICE_NAME: Final = re.compile(r"[\\/](con|prn|aux|nul|com\d|lpt\d)\.", re.IGNORECASE)
-"""Matches a name such as `aux.events-0`, which is a device in a path without the prefix."""
+"""The pattern of file names that Windows treats as devices, such as `aux.events-0`.
+
+Such a name refers to a regular file only in a path with the extended-length prefix.
+"""
 _RETRY_DELAYS_S: Final = (0.001, 0.005, 0.02, 0.1, 0.25, 0.5, 1.0)
 
 
@@ -38,7 +44,7 @@ class _OpenFile:
 
     def __init__(self, path: str, flags: int) -> None:
         self.path = path
-        """The result of `_key`, or an empty string once the file has been removed."""
+        """The open file's normalized path, or an empty string once the file has been removed."""
         self.flags = flags
         self.lock = threading.Lock()
 
@@ -150,7 +156,7 @@ def replace(source: str, target: str) -> None:
 
 
 def _move_aside_if_open(path: str) -> str | None:
-    """Free the name of an open file that is about to be removed, and return its new path.
+    """Rename a file that is about to be removed if it is still open, and return its new path.
 
     Some file systems keep the name of a removed file until it is closed. Recovery removes leftover `.deleted` files.
     """

@@ -1,7 +1,8 @@
 """Java system properties in `KAFKA_OPTS` and similar variables, and the JAAS file that one of them names.
 
-`KAFKA_OPTS=-Djava.security.auth.login.config=/etc/kafka/jaas.conf`: the file's section `KafkaServer` is every
-listener's sasl.jaas.config, and `<listener>.KafkaServer` is that listener's. Properties for a listener's mechanism win.
+With `KAFKA_OPTS=-Djava.security.auth.login.config=/etc/kafka/jaas.conf`, the file's section `KafkaServer` supplies the
+`sasl.jaas.config` of all listeners, and the section `<listener>.KafkaServer` that of one listener. A property for a
+listener's mechanism takes precedence over both.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""SASL as Bitnami's image configures it: users of clients, brokers and controllers in variables, and its defaults.
+"""Translation of the SASL variables and defaults of Bitnami's image into broker properties.
 
-The variables become the login modules of each SASL listener, and the SCRAM users of a new cluster. Explicit properties
-win.
+The variables name the users of clients, brokers and controllers. They become the login modules of each SASL listener,
+and the SCRAM users of a new cluster. Explicit properties take precedence.
 """
 
 from __future__ import annotations

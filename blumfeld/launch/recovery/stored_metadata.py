@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 OFFSET_MARGIN = 1_000_000
-"""The offset increment of the new snapshot. It exceeds any records that only the lost voters had."""
+"""The offset increment of the new snapshot. It must exceed the number of records that only the lost voters had."""
 
 
 class StoredMetadata(NamedTuple):

@@ -52,7 +52,7 @@ def enable_tls(security: ClusterSecurity, advertised: Iterable[str] = (), fault:
 
 
 def enable_client_certificate(security: ClusterSecurity) -> None:
-    """Issue a certificate for `CN=client`, add it to the client settings. Call `enable_tls` first."""
+    """Issue a certificate for `CN=client` and add it to the client settings. Call `enable_tls` first."""
     from blumfeld.launch.security.certificate_authority import Authority
 
     issued = Authority.kept(security.files[CA_KEY], security.files[CA]).issue(CLIENT_NAME)

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class SimulatedNames(Resolver):
-    """A host's implementation of `env.names.Resolver`."""
+    """A host's implementation of `env.resolver.Resolver`."""
 
     __slots__ = ("_host",)
 

@@ -35,7 +35,7 @@ class SimulatedThreads:
         return 0
 
     def tune_for_load(self) -> None:
-        """Do nothing, because simulated threads do not compete for a CPU."""
+        """Do nothing, because a simulation must not change the memory allocator of the test process."""
 
 
 class _Work(Future[Any]):

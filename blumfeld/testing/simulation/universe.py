@@ -4,7 +4,8 @@ Virtual time jumps from one event to the next. An event is a scheduled callable,
 segment's arrival or a thread's completion. This module has no knowledge of brokers.
 
 Invariants:
-- A run depends only on its seed, never on real time, object addresses or real threads.
+- A run depends on its seed, never on real time, object addresses or real threads. Code that iterates over a set of
+  strings also depends on PYTHONHASHSEED.
 - The seed decides the order of events that are scheduled for the same instant.
 - `fingerprint` hashes the events of a run, so two runs with the same seed have the same fingerprint.
 """
@@ -130,7 +131,7 @@ class Universe:
             host = self.hosts[name] = Host(self, name, len(self.hosts) + 1)
         return host
 
-    # --- RemoteTask ---
+    # --- Running the simulation ---
 
     def run(self, main: Coroutine[Any, Any, T], *, on: str = "world", limit_s: float = 3_600.0) -> T:
         """Run the simulation until a coroutine finishes.
