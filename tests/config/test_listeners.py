@@ -119,7 +119,11 @@ def test_first_controller_listener_is_used_to_reach_controllers(settings: list[s
             "without controller listeners",
         ),
         (["advertised.listeners=PLAINTEXT://0.0.0.0:9092"], "advertised.listeners", "0.0.0.0"),
-        (["advertised.listeners=PLAINTEXT://:9093"], "advertised.listeners", "empty host with a different port"),
+        (
+            ["advertised.listeners=PLAINTEXT://:9093"],
+            "advertised.listeners",
+            "empty host is allowed only with the port",
+        ),
         (["advertised.listeners=SSL://a:1"], "advertised.listeners", "named in listeners: PLAINTEXT"),
         (
             ["advertised.listeners=PLAINTEXT://a:1,PLAINTEXT://b:1"],
