@@ -9,9 +9,10 @@ from typing import Any, Final
 
 import click
 
+from blumfeld.cli.registry_options import RegistryOptions, warn_of_ignored_registry
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.env.threads import run_in_daemon_thread
-from blumfeld.schemas.registry_client import RegistryClient, RegistryError
+from blumfeld.schemas.registry_client import RegistryError
 from blumfeld.schemas.serde import Decoded, Serde
 from blumfeld.schemas.wire_format import read_frame
 
@@ -21,8 +22,10 @@ MAX_WARNINGS: Final = 10
 class RecordDecoder:
     """A decoder that leaves data unchanged, with a warning, if it does not match its schema."""
 
-    def __init__(self, registry: RegistryClient) -> None:
-        self._serde = Serde(registry)
+    def __init__(self, registry: RegistryOptions) -> None:
+        client = registry.create_optional_client()
+        self._serde = None if client is None else Serde(client)
+        self._is_required = registry.is_selected
         self._warned: set[tuple[str, int | str]] = set()
 
     async def decode(self, record: Consumed) -> tuple[Consumed, dict[str, Any]]:
@@ -44,7 +47,7 @@ class RecordDecoder:
 
     async def _decode_part(self, record: Consumed, part: str, data: bytes | None) -> Decoded | None:
         frame = read_frame(data, part, record.headers)
-        if frame is None:
+        if frame is None or self._serde is None:
             return None
         serde, schema_id = self._serde, frame.schema_id
         try:
@@ -54,7 +57,11 @@ class RecordDecoder:
                 return loaded.decode(frame.body, as_json=True)
             reason = f"The registry has no schema {schema_id}."
         except RegistryError as error:
-            raise click.ClickException(f"{error}\nUse --no-registry to print records without decoding them.") from None
+            if self._is_required:
+                raise click.ClickException(f"{error}\nUse --no-registry to print records undecoded.") from None
+            warn_of_ignored_registry(str(error))
+            self._serde = None  # each further request could take as long as its timeout
+            return None
         except ValueError as error:
             reason = str(error)
         if (part, schema_id) not in self._warned and len(self._warned) < MAX_WARNINGS:

@@ -1,29 +1,72 @@
-"""The options that select a schema registry. The registry client is imported only if a registry is configured."""
+"""The options that select a schema registry. The registry client is imported on first use.
+
+Invariant: `$SCHEMA_REGISTRY_URL` alone never makes a command fail or changes data that programs read, because it is
+often set for other tools.
+"""
 
 from __future__ import annotations
 
 import functools
 import os
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
+from click.core import ParameterSource
 
 if TYPE_CHECKING:
     from blumfeld.schemas.registry_client import RegistryClient
 
 USER_INFO: Final = "SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"
+SHARED_URL: Final = "SCHEMA_REGISTRY_URL"
+
+
+class RegistryOptions(NamedTuple):
+    """A configured schema registry. `is_selected` is False if only `$SCHEMA_REGISTRY_URL` names it."""
+
+    url: str
+    ca_file: str | None
+    cert_file: str | None
+    is_selected: bool
+
+    def create_client(self) -> RegistryClient:
+        """Return a client. Raises ClickException if the URL or a TLS file is invalid."""
+        from blumfeld.schemas.registry_client import RegistryClient
+
+        user_info = os.environ.get(USER_INFO)
+        try:
+            return RegistryClient(self.url, user_info=user_info, ca_file=self.ca_file, cert_file=self.cert_file)
+        except ValueError as error:
+            raise click.ClickException(str(error)) from None
+
+    def create_optional_client(self) -> RegistryClient | None:
+        """Return a client, or warn and return None if the registry is misconfigured and was not selected."""
+        try:
+            return self.create_client()
+        except click.ClickException as error:
+            if self.is_selected:
+                raise
+            warn_of_ignored_registry(error.message)
+            return None
+
+
+def warn_of_ignored_registry(reason: str) -> None:
+    """Report that a command continues without the registry of `$SCHEMA_REGISTRY_URL`."""
+    click.echo(f"Warning: ${SHARED_URL} is ignored. {reason}", err=True)
 
 
 def registry_options(function: Callable[..., None]) -> Callable[..., None]:
-    """Add the registry options to a command, whose `registry` argument is then a `RegistryClient` or None."""
+    """Add the registry options to a command, whose `registry` argument is then `RegistryOptions` or None."""
 
     @click.option(
         "--registry",
-        envvar="SCHEMA_REGISTRY_URL",
+        envvar="BLUMFELD_SCHEMA_REGISTRY",
         show_envvar=True,
         metavar="URL",
-        help=f"Schema registry URL. For basic authentication, put USER:PASSWORD in the URL or ${USER_INFO}.",
+        help=(
+            f"Encode and decode records with this schema registry. ${SHARED_URL} applies only to schema options and "
+            f"to human-readable output. For basic authentication, put USER:PASSWORD in the URL or ${USER_INFO}."
+        ),
     )
     @click.option("--no-registry", is_flag=True, help="Do not use a schema registry, even if one is configured.")
     @click.option(
@@ -49,16 +92,10 @@ def registry_options(function: Callable[..., None]) -> Callable[..., None]:
         registry_cert: str | None,
         **arguments: Any,
     ) -> None:
-        client = _connect(registry, registry_ca, registry_cert) if registry and not no_registry else None
-        function(*positional, registry=client, **arguments)
+        source = click.get_current_context().get_parameter_source
+        is_selected = bool(registry) or ParameterSource.COMMANDLINE in (source("registry_ca"), source("registry_cert"))
+        url = None if no_registry else registry or os.environ.get(SHARED_URL)
+        options = RegistryOptions(url, registry_ca, registry_cert, is_selected) if url else None
+        function(*positional, registry=options, **arguments)
 
     return wrapper
-
-
-def _connect(url: str, ca_file: str | None, cert_file: str | None) -> RegistryClient:
-    from blumfeld.schemas.registry_client import RegistryClient
-
-    try:
-        return RegistryClient(url, user_info=os.environ.get(USER_INFO), ca_file=ca_file, cert_file=cert_file)
-    except ValueError as error:
-        raise click.ClickException(str(error)) from None

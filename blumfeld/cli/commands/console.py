@@ -11,7 +11,7 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.broker_options import Integer
-from blumfeld.cli.registry_options import registry_options
+from blumfeld.cli.registry_options import RegistryOptions, registry_options, warn_of_ignored_registry
 from blumfeld.cli.server_files import read_password, read_ready_files
 from blumfeld.cli.session import (
     UNKNOWN_TOPIC_TIMEOUT_S,
@@ -99,7 +99,7 @@ def command(
     ready_files: tuple[str, ...],
     descriptor: int | None,
     stop_with_stdin: bool,
-    registry: RegistryClient | None,
+    registry: RegistryOptions | None,
 ) -> None:
     """Serve a web console for a cluster's topics, groups, brokers and configs. Press Ctrl-C to stop.
 
@@ -121,13 +121,14 @@ def command(
             command_config = next((node.clients["java"] for node in nodes if "java" in node.clients), None)
         bootstrap_servers = ",".join(node.bootstrap_servers for node in nodes if node.brokers) or servers or bootstrap
         access = read_client_security(command_config)
-        has_credentials = access.login is not None or (registry is not None and registry.has_credentials)
+        client = _create_registry_client(registry, may_hold_credentials=bool(password) or no_password)
+        has_credentials = access.login is not None or (client is not None and client.has_credentials)
         _check_password_required(host, password or "", has_credentials=has_credentials, no_password=no_password)
         parse_servers(bootstrap_servers, access)
         server_socket = open_socket(host, port) if descriptor is None else system.receive_socket(descriptor)
         click.echo(f"blumfeld console  {url_of(server_socket)}\n  cluster  {bootstrap_servers}")
-        if registry is not None:
-            click.echo(f"  registry {registry.url}")
+        if client is not None:
+            click.echo(f"  registry {client.url}")
         files = [] if has_explicit_servers else ready_files
         _run(
             bootstrap_servers,
@@ -135,7 +136,7 @@ def command(
             server_socket,
             password or "",
             schemas,
-            registry,
+            client,
             read_only,
             files,
             stop_with_stdin,
@@ -143,6 +144,17 @@ def command(
         )
     except (ValueError, StartError) as error:
         raise click.ClickException(str(error)) from error
+
+
+def _create_registry_client(registry: RegistryOptions | None, *, may_hold_credentials: bool) -> RegistryClient | None:
+    """Return the console's registry client. A registry that was not selected never prevents the start."""
+    if registry is None:
+        return None
+    client = registry.create_optional_client()
+    if client is not None and client.has_credentials and not (registry.is_selected or may_hold_credentials):
+        warn_of_ignored_registry("The registry has credentials, so the console needs a password to use it.")
+        return None
+    return client
 
 
 def _check_password_required(host: str, password: str, *, has_credentials: bool, no_password: bool) -> None:

@@ -7,23 +7,20 @@ import shlex
 import sys
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import aclosing, contextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from blumfeld.cli.broker_options import Integer
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
 from blumfeld.cli.progress import ProgressBar
-from blumfeld.cli.registry_options import registry_options
+from blumfeld.cli.registry_options import RegistryOptions, registry_options
 from blumfeld.cli.session import EMPTY_CELL, client_command, parse_escapes
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.consumer.filters import Content, Filter
 from blumfeld.client.errors import CorruptRecords
 from blumfeld.client.record_json import text, to_fields
-
-if TYPE_CHECKING:
-    from blumfeld.schemas.registry_client import RegistryClient
 
 FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
 LINE_END = b"\n"
@@ -122,11 +119,11 @@ async def command(
     raw: bool,
     delimiter: bytes | None,
     read_committed: bool,
-    registry: RegistryClient | None,
+    registry: RegistryOptions | None,
 ) -> None:
     """Print the records of TOPIC. By default, wait for new records.
 
-    With a schema registry, keys and values that have a schema are printed and filtered as JSON.
+    With --registry, keys and values that have a schema are printed and filtered as JSON.
 
     \b
     Examples:
@@ -147,7 +144,8 @@ async def command(
     end = delimiter if delimiter is not None else b"" if raw else LINE_END
 
     decoder = None
-    if registry is not None and (where or not raw):
+    is_for_programs = raw or as_json or template is not None
+    if registry is not None and ((where or not raw) if registry.is_selected else not is_for_programs):
         from blumfeld.cli.record_decoding import RecordDecoder
 
         decoder = RecordDecoder(registry)

@@ -20,7 +20,7 @@ from blumfeld.cli.input_lines import BYTES as AS_BYTES
 from blumfeld.cli.input_lines import InputLines, InvalidLine, Line, is_legacy_text
 from blumfeld.cli.line_sender import LineSender, NumberedMessage, Stopped
 from blumfeld.cli.progress import BYTES, ProgressBar
-from blumfeld.cli.registry_options import registry_options
+from blumfeld.cli.registry_options import RegistryOptions, registry_options
 from blumfeld.cli.session import client_command, parse_escapes, parse_pair
 from blumfeld.client import record_json
 from blumfeld.client.cluster import ClusterClient
@@ -33,7 +33,6 @@ from blumfeld.rpc.node_client import LinkError
 
 if TYPE_CHECKING:
     from blumfeld.cli.record_encoding import RecordEncoder
-    from blumfeld.schemas.registry_client import RegistryClient
 
 RECORDS_PER_BATCH = 500
 READ_BYTES = 64 << 10
@@ -161,12 +160,12 @@ async def command(
     value_message: str | None,
     key_message: str | None,
     schema_header: bool,
-    registry: RegistryClient | None,
+    registry: RegistryOptions | None,
 ) -> None:
     """Produce VALUES, or each line of standard input, to TOPIC.
 
-    A missing topic is created if the cluster allows automatic topic creation. With a schema registry, keys and values
-    that have a schema are read as JSON and encoded.
+    A missing topic is created if the cluster allows automatic topic creation. With --registry or a schema option, keys
+    and values that have a schema are read as JSON and encoded.
 
     \b
     Examples:
@@ -190,10 +189,10 @@ async def command(
     if registry is None and has_schema_options:
         raise click.UsageError("The schema options need a schema registry. Use --registry or set $SCHEMA_REGISTRY_URL.")
     encoder = None
-    if registry is not None and (has_schema_options or not raw):
+    if registry is not None and (has_schema_options or (registry.is_selected and not raw)):
         from blumfeld.cli.record_encoding import RecordEncoder
 
-        create = partial(RecordEncoder, registry, topic, schemas, messages, uses_header=schema_header)
+        create = partial(RecordEncoder, registry.create_client(), topic, schemas, messages, uses_header=schema_header)
         encoder = await run_in_daemon_thread(create, "registry")
         is_requested = click.get_current_context().get_parameter_source("registry") is ParameterSource.COMMANDLINE
         if (is_requested or has_schema_options) and not (encoder.encoders or from_json):

@@ -43,7 +43,8 @@ def test_round_trip(shell: Shell, kafka: Kafka, registry: RegistryClient, name: 
 @pytest.mark.full
 def test_the_variable_affects_only_topics_with_a_subject(kafka: Kafka, registry: RegistryClient, tmp_path: Path):
     def run(*arguments: str, stdin: str | None = None):
-        return blumfeld(*arguments, stdin=stdin, bootstrap=kafka.bootstrap_servers, SCHEMA_REGISTRY_URL=registry.url)
+        servers = kafka.bootstrap_servers
+        return blumfeld(*arguments, stdin=stdin, bootstrap=servers, BLUMFELD_SCHEMA_REGISTRY=registry.url)
 
     topic, file = kafka.topic(), tmp_path / "order.proto"
     file.write_text('syntax = "proto3"; message A {} message B { int32 amount = 1; }')
@@ -84,3 +85,35 @@ def test_an_unreachable_registry_is_an_error(shell: Shell, kafka: Kafka):
             assert "Cannot reach the schema registry" in error
             assert "s3cret" not in error
         assert "needs a password" in shell.fails("console", option)
+
+
+def test_the_shared_variable_changes_no_data(shell: Shell, kafka: Kafka, registry: RegistryClient):
+    def run(*arguments: str) -> str:
+        done = blumfeld(*arguments, bootstrap=shell.servers, SCHEMA_REGISTRY_URL=registry.url)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    topic = kafka.topic()
+    schema_id = registry.register(f"{topic}-value", '"int"')
+    run("produce", topic, "1")
+    run("produce", topic, "--value-schema", str(schema_id), "1")
+    assert [record.value for record in kafka.consume(topic)] == [b"1", b"\0" + schema_id.to_bytes(4) + b"\2"]
+    consume = ("consume", topic, "--from-start")
+    assert run(*consume) == "1\n1\n"
+    for output in (["--json"], ["--format", "{value}"], ["--raw", "--where", "1"]):
+        assert run(*consume, *output) == shell(*consume, *output)
+
+
+@pytest.mark.parametrize("scheme", ["http", pytest.param("mock", marks=pytest.mark.full)])
+def test_an_unusable_shared_variable_fails_no_command(shell: Shell, kafka: Kafka, scheme: str):
+    topic = kafka.topic()
+    kafka.produce(topic, b"\0\0\0\0\1x")
+    kafka.produce(topic, b"\0\0\0\0\2y")
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        url = f"{scheme}://127.0.0.1:{reserved.getsockname()[1]}"
+        produced = blumfeld("produce", topic, "-q", "z", bootstrap=shell.servers, SCHEMA_REGISTRY_URL=url)
+        consumed = blumfeld("consume", topic, "--from-start", bootstrap=shell.servers, SCHEMA_REGISTRY_URL=url)
+    assert (produced.returncode, produced.stderr) == (0, "")
+    assert (consumed.returncode, consumed.stdout) == (0, "\0\0\0\0\1x\n\0\0\0\0\2y\nz\n")
+    assert consumed.stderr.count("Warning: $SCHEMA_REGISTRY_URL is ignored") == 1
