@@ -10,6 +10,8 @@ Invariants:
 - The state contains only committed records that were read from the topic, including this instance's own.
 - The state is rebuilt when the topic ID or the leader epoch changes, because the log may have been replaced or
   truncated. It is also rebuilt after a gap in the offsets, because compaction may have removed unread tombstones.
+- An append starts with a successful read. The leader discards a producer ID after `producer.id.expiration.ms`, and
+  would then accept a batch from an instance whose state is older than that.
 - The store sends requests only on behalf of a caller. An idle registry does not trigger the faults that a test injects.
 """
 
@@ -131,7 +133,10 @@ class Store:
         exception or a cancellation, the records may still be appended.
         """
         assert self._leader is not None, "the caller has caught up"
-        topic_id, offset = self._leader.topic_id, self._position
+        topic_id, offset, state = self._leader.topic_id, self._position, self.state
+        await self.catch_up()
+        if self.state is not state or self._position != offset:
+            return False
         env = self._cluster.env
         write = self._write = _Write(batches.Header(WRITE_ID_HEADER, env.entropy.token(8).hex().encode()))
         now_ms = env.clock.time_ms()

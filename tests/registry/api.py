@@ -10,6 +10,7 @@ import httpx
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
 from blumfeld.env.environment import Env
+from blumfeld.protocol.messages.describe_producers import DescribeProducersRequest
 from blumfeld.registry.access import Access
 from blumfeld.registry.app import App
 from blumfeld.registry.service import Registry
@@ -71,3 +72,10 @@ class Api:
         consumer, topic = Consumer(self.client), self.store.topic
         ends = await consumer.offsets(topic, [0], LATEST)
         return [record async for record in consumer.records(topic, {0: 0}, stop_at=ends)]
+
+    async def producer_count(self) -> int:
+        """Return the number of producer IDs that the topic's leader has not expired."""
+        leader = (await self.client.topic(self.store.topic)).partitions[0].leader_id
+        topic = DescribeProducersRequest.Topic(name=self.store.topic, partition_indexes=[0])
+        response = await self.client.broker(leader, DescribeProducersRequest(topics=[topic]))
+        return len(response.topics[0].partitions[0].active_producers)

@@ -99,11 +99,17 @@ async def test_a_schema_above_the_topics_size_limit_is_rejected(api: Api) -> Non
 
 
 @pytest.mark.parametrize("count", [1, 2])
-async def test_an_append_on_an_outdated_state_leaves_no_record(api: Api, broker: Cluster, count: int) -> None:
+async def test_an_append_on_an_outdated_state_leaves_no_record(
+    api: Api, broker: Cluster, count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def skip_one_read() -> None:
+        monkeypatch.undo()
+
     async with Api(broker, api.store.topic) as other:
         await other.store.catch_up()
         for subject in "abcdefg":  # more batches than a broker remembers per producer
             await api.register(subject, '"int"')
+        monkeypatch.setattr(other.store, "catch_up", skip_one_read)  # only the broker can then reject the batch
         assert not await other.store.append([records.context_record(".late")] * count)
         assert len(await api.records()) == 7
         assert await other.store.append([records.context_record(".late")] * count)
@@ -168,3 +174,15 @@ async def test_ids_survive_restore_and_reset(api: Api, broker: Cluster) -> None:
     broker.restore()
     assert (await api.ok("GET /subjects/saved/versions/1"))["id"] == 1
     assert await api.register("last", '"float"') == (5, 1)
+
+
+async def test_an_idle_instance_does_not_append_after_its_producer_id_has_expired() -> None:
+    config = {"producer.id.expiration.ms": 1, "producer.id.expiration.check.interval.ms": 10}
+    with Cluster(config=config) as cluster:
+        async with Api(cluster) as idle, Api(cluster) as active:
+            await idle.store.catch_up()
+            await active.register("a", '"int"')
+            while await active.producer_count():
+                await asyncio.sleep(0.01)
+            assert not await idle.store.append([records.context_record(".late")])
+            assert len(await active.records()) == 1
