@@ -178,11 +178,12 @@ def _safe_for_produce(effect: Effect, request: Any) -> Effect:
     """Replace an effect from which a correctly configured producer cannot recover."""
     if effect is Effect.LOST_RESPONSE:
         return effect
-    # A partition accepts any sequence number from a producer that it does not know. If only the first batch were
-    # rejected, a pipelined second batch would be written, and the retry of the first would be out of order.
+    # A real rejection also hits the batches that are pipelined behind it. If only one batch of an idempotent producer
+    # were rejected, the next would be out of order. librdkafka then bumps its epoch for all partitions, and the broker
+    # cannot recognize the retry of a batch that it wrote in the previous epoch.
     batches = (partition.records for topic in request.topic_data for partition in topic.partition_data)
     with suppress(CorruptBatch):
-        if any(data and RecordBatch(data).base_sequence == 0 for data in batches):
+        if any(data and RecordBatch(data).base_sequence >= 0 for data in batches):
             return Effect.TIMEOUT_AFTER_WRITE
     return effect
 

@@ -87,6 +87,20 @@ def test_idempotent_producers_write_each_record_once_and_in_order(cluster: Clust
     assert faults or seed == 3
 
 
+@seeds(0)
+def test_librdkafka_pipelines_to_several_partitions_without_duplicates(cluster: Cluster, seed: int) -> None:
+    from confluent_kafka import Producer
+
+    topic = cluster.kafka.topic(partitions=3)
+    with chaos(cluster, seed) as faults:
+        producer = Producer({**cluster.clients.confluent, "enable.idempotence": True, "batch.num.messages": 2})
+        for number in range(300):
+            producer.produce(topic, str(number), partition=number % 3)
+        assert producer.flush(TIMEOUT_S) == 0
+    assert set(faults) <= {"lost response", "timeout after write"}
+    assert sorted(int(record.value or b"") for record in cluster.kafka.consume(topic)) == list(range(300))
+
+
 def test_the_test_client_and_writes_without_acks_are_exempt(cluster: Cluster) -> None:
     topic = cluster.kafka.topic()
     with chaos(cluster, LOST_RESPONSE) as faults:
