@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.client import waiting
+from blumfeld.client.consumer.blocked import blocked_records
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing.matching import Matcher, format_record
@@ -45,6 +46,18 @@ class _Search:
             self._records, self.missing_topic = (), error
         self.found = list(filter(self._matcher, self._records))
         return len(self.found)
+
+    def check_blocked(self) -> None:
+        """Raise AssertionError if an open transaction hides further matching records that are already committed."""
+        __tracebackhide__ = True
+        if not self._read_committed or self.missing_topic is not None:
+            return
+        blocked = list(filter(self._matcher, self._kafka._run(blocked_records(self._kafka._cluster, self._topic))))
+        if blocked:
+            raise AssertionError(
+                f"{self._topic} has unexpected committed records with {self._matcher}, which read_committed consumers "
+                f"will receive when an earlier open transaction ends {_listing(blocked)}"
+            )
 
     def failure(self, times: int | None) -> AssertionError:
         """Return the error that describes the difference from `times` matching records."""
@@ -84,7 +97,10 @@ def assert_produced(
     poll(lambda: search.count() >= (1 if times is None else times), timeout_s)
     if quiet_s and len(search.found) == times:
         poll(lambda: search.count() != times, quiet_s)
-    if (times is None and search.found) or len(search.found) == times:
+    if len(search.found) == times:
+        search.check_blocked()
+        return search.found
+    if times is None and search.found:
         return search.found
     raise search.failure(times)
 
@@ -95,6 +111,7 @@ def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s
     search = _Search(kafka, topic, matcher, read_committed)
     if poll(search.count, timeout_s) or search.missing_topic is not None:
         raise search.failure(0)
+    search.check_blocked()
 
 
 def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, partition: int, timeout_s: float) -> int:
@@ -140,3 +157,5 @@ def assert_consumed(kafka: Kafka, group: str, topic: str, timeout_s: float) -> N
         raise AssertionError(f"expected group {group} to consume {topic} up to offsets {ends}, but {status.observed}")
     if not any(ends.values()):
         raise AssertionError(f"expected group {group} to consume {topic}, but the topic is empty")
+    if all(name != topic for name, _ in kafka.committed(group)):
+        raise AssertionError(f"expected group {group} to consume {topic}, but the topic has only aborted records")

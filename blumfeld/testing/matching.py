@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 from collections.abc import Callable, Iterable, Mapping
 from types import EllipsisType
@@ -45,6 +46,8 @@ class Matcher:
     def _predicate(self, label: str, expected: object) -> Callable[[bytes | None], object]:
         if expected is ...:
             return _anything
+        if inspect.iscoroutinefunction(expected):  # its result would always be true
+            raise TypeError(f"{label}: expected a regular function, got the coroutine function {expected!r}")
         if callable(expected):
             self._descriptions.append(f"{label} matching {getattr(expected, '__name__', expected)}")
             return expected

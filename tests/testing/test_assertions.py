@@ -196,3 +196,40 @@ def test_markers_and_aborted_records_need_no_commit(kafka: Kafka, kafka_topic: s
     with kafka.transaction() as transaction:
         transaction.produce(kafka_topic, "not committed yet")
         assert_not_consumed()
+
+
+def test_an_open_transaction_does_not_hide_a_duplicate(kafka: Kafka, kafka_topic: str) -> None:
+    kafka.produce(kafka_topic, "tea")
+    with kafka.transaction() as blocking:
+        blocking.produce(kafka_topic, "tea", "soup")
+        with kafka.transaction() as aborted:
+            aborted.produce(kafka_topic, "tea", "soup")
+            aborted.abort()
+        kafka.assert_produced(kafka_topic, "tea", times=1, read_committed=True)
+        kafka.assert_not_produced(kafka_topic, "soup", read_committed=True, timeout=0)
+        with kafka.transaction() as committed:
+            committed.produce(kafka_topic, "tea")
+        kafka.produce(kafka_topic, "cake")
+        with pytest.raises(AssertionError, match=r"unexpected committed records with value b'tea'.*\(all 1\)"):
+            kafka.assert_produced(kafka_topic, "tea", times=1, read_committed=True)
+        with pytest.raises(AssertionError, match="an earlier open transaction"):
+            kafka.assert_not_produced(kafka_topic, "cake", read_committed=True, timeout=0)
+        with pytest.raises(AssertionError, match="no record with value b'cake'"):
+            kafka.assert_produced(kafka_topic, "cake", read_committed=True, timeout=0)
+
+
+def test_consumed_fails_if_there_are_only_aborted_records(kafka: Kafka, kafka_topic: str) -> None:
+    with kafka.transaction() as transaction:
+        transaction.produce(kafka_topic, "tea")
+        transaction.abort()
+    with pytest.raises(AssertionError, match="only aborted records"):
+        kafka.assert_consumed("misspelled", kafka_topic)
+
+
+def test_an_async_predicate_is_rejected(kafka: Kafka, kafka_topic: str) -> None:
+    async def is_soup(value: bytes | None) -> bool:
+        return value == b"soup"
+
+    kafka.produce(kafka_topic, "tea")
+    with pytest.raises(TypeError, match="value: expected a regular function"):
+        kafka.assert_produced(kafka_topic, is_soup)
