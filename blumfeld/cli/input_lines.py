@@ -171,7 +171,10 @@ def _reject_utf16_without_bom(start: bytes) -> None:
 
 
 def _utf16_or_bytes(start: bytes, *, at_eof: bool) -> str | None:
-    """Classify input that starts with a UTF-16 BOM. It is text if it has Latin-1 characters and no binary controls."""
+    """Decide whether input that starts with a UTF-16 byte order mark is text or binary data.
+
+    It is text if it has Latin-1 characters and no control characters that indicate binary data.
+    """
     try:
         text = codecs.getincrementaldecoder("utf-16")().decode(start)
     except UnicodeDecodeError:

@@ -55,7 +55,10 @@ class ForwardingGroup(click.Group):
 
 
 def _find_command(word: str, context: click.Context | None) -> str | None:
-    """Return the full command named `word` in this group or a parent. Kafka's tools spell commands like `--create`."""
+    """Find the command named `word` in this command group or a parent group, and return its full path.
+
+    This provides a suggestion for users of Kafka's tools, which write commands as options, such as `--create`.
+    """
     while context is not None:
         if isinstance(context.command, click.Group) and word in context.command.list_commands(context):
             return f"{context.command_path} {word}"

@@ -56,7 +56,7 @@ _FAULTS: Final[dict[Effect, tuple[dict[str, Any], str]]] = {
         "rejected with COORDINATOR_LOAD_IN_PROGRESS",
     ),
 }
-"""The settings of the request fault for each effect, and its description in the report."""
+"""For each kind of chaos fault, the request fault settings that cause it and its text in the report."""
 
 
 class Chaos:
@@ -149,7 +149,10 @@ class Chaos:
 
 
 def _subject(broker: Broker, request: Any) -> tuple[str, int | None] | None:
-    """Return a request's group, its transactional ID or its first topic partition, or None to leave it alone."""
+    """Return the group, transactional ID or first topic partition that a request applies to.
+
+    Return None if chaos mode must not inject a fault into the request.
+    """
     if request.KEY is ApiKey.END_TXN:
         return request.transactional_id[:MAX_NAME_LENGTH], None
     if request.KEY in (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT):
@@ -175,7 +178,11 @@ async def _remove_member(broker: Broker, commit: Any) -> bool:
 
 
 def _safe_for_produce(effect: Effect, request: Any) -> Effect:
-    """Replace an effect from which a correctly configured producer cannot recover."""
+    """Return the fault to inject into a Produce request in place of the scheduled fault `effect`.
+
+    Rejecting a producer's first batch could make its retry fail as out of order, so that batch gets a timeout after the
+    write instead.
+    """
     if effect is Effect.LOST_RESPONSE:
         return effect
     # A real rejection also hits the batches that are pipelined behind it. If only one batch of an idempotent producer

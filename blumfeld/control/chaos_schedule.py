@@ -23,7 +23,10 @@ from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.keys import ApiKey
 
 MAX_STREAMS: Final = 1_000
-"""The maximum number of tracked streams. The least recently used one is evicted first."""
+"""The maximum number of (API, topic or group or transactional ID) pairs whose requests are counted.
+
+The least recently used pair is evicted first.
+"""
 MAX_CLIENTS_PER_STREAM: Final = 100
 MIN_PROBABILITY: Final = 0.005
 
@@ -53,7 +56,7 @@ EFFECTS: Final[Mapping[ApiKey, tuple[Effect | None, ...]]] = {
     ApiKey.TXN_OFFSET_COMMIT: _COMMIT_EFFECTS,
     ApiKey.END_TXN: (None, Effect.COORDINATOR_LOADING, None, None, None),
 }
-"""The five equally likely effects for each API. None leaves the request alone."""
+"""For each API, five equally likely faults to inject. None means that no fault is injected."""
 
 
 @dataclass(slots=True)
@@ -62,11 +65,11 @@ class _Stream:
     first_effect: int
     requests: int = 0
     retrying: set[str] = field(default_factory=set)
-    """The client IDs whose previous request was affected."""
+    """The IDs of the clients whose previous request received an injected fault."""
 
 
 class ChaosSchedule:
-    """The sequence of effects for one seed on one broker."""
+    """The sequence of faults that chaos mode injects on one broker, as determined by a random seed."""
 
     def __init__(self, seed: int) -> None:
         self._seed = seed
@@ -74,7 +77,7 @@ class ChaosSchedule:
         self._stream_counts: Counter[ApiKey] = Counter()
 
     def next_effect(self, key: ApiKey, subject: str, client_id: str) -> Effect | None:
-        """Count a request for a topic, group or transactional ID, and return its effect, if there is one."""
+        """Count a request for a topic, group or transactional ID, and return the fault to inject, if any."""
         stream, effects = self._stream(key, subject), EFFECTS[key]
         if client_id in stream.retrying:
             stream.retrying.remove(client_id)

@@ -40,7 +40,10 @@ _READ_ONLY_APIS: Final = frozenset(
     {ApiKey.METADATA, ApiKey.FETCH, ApiKey.OFFSET_FETCH, ApiKey.DESCRIBE_TOPIC_PARTITIONS}
 )
 _ALWAYS_EDITED_APIS: Final = frozenset({ApiKey.METADATA, ApiKey.FETCH})
-"""The APIs whose responses are always edited, because most versions or errors have no top-level error code."""
+"""The APIs for which an error is injected by editing the real response.
+
+Their responses have no top-level error code in most versions, or do not use it for most errors.
+"""
 _CONTROLLER_APIS: Final = UNGUARDED_APIS | {ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS}
 _FETCH_SESSION_ERRORS: Final = frozenset(
     {
@@ -75,7 +78,7 @@ def affected_partitions(broker: Broker, request: Request) -> Iterable[PartitionR
 async def inject_error(
     fault: Fault, handler: Handler, broker: Broker, context: Context, request: Any
 ) -> AnyResponse | None:
-    """Return the response to a request that a fault fails, either entirely or for the matching partitions."""
+    """Build the response to a request with an injected error, for the whole request or for some partitions."""
     assert fault.error is not None
     key, code = request.KEY, fault.error
     if key is ApiKey.FETCH and code in _FETCH_SESSION_ERRORS:
@@ -226,7 +229,7 @@ class _DeniedRequest(AuthorizedRequest):
 
 
 def _empty_response(broker: Broker, context: Context, request: Any) -> Response:
-    """Return an empty response. It stands in for the handler once authorization has denied everything."""
+    """Return an empty response. This replaces the request handler after authorization has denied everything."""
     response: Response = type(request).RESPONSE()
     return response
 

@@ -58,7 +58,10 @@ class FaultInjector(Middleware):
             self._purgatory.expire_matching(is_fetch)  # complete the waiting fetches, which would miss the fault
 
     def remove(self, fault_id: str) -> Fault | None:
-        """Remove a fault. Requests that it held continue, or their connections close if the response was dropped."""
+        """Remove a fault, and release the requests that it is holding.
+
+        If the fault dropped a request's response, that request's connection is closed.
+        """
         fault = self._faults.pop(fault_id, None)
         if fault is not None:
             fault.removed.set()

@@ -54,7 +54,10 @@ MAX_SNAPSHOTS = 100
 CHUNK_BATCHES = 100
 CHUNK_BYTES = 1 << 20
 _OFFSETS_AND_SHARES = frozenset({0, 1, *range(10, 16)})
-"""The key types in `__consumer_offsets` that describe no member that a rebalance would wait for."""
+"""The `__consumer_offsets` record types that a snapshot keeps: offset commits and share group records.
+
+Other types describe group members, which a rebalance after the restore would have to wait for.
+"""
 
 
 @dataclass(frozen=True, slots=True)

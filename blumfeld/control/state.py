@@ -120,7 +120,10 @@ def topic_removal_records(image: MetadataImage) -> list[Record]:
 
 
 def config_removal_records(image: MetadataImage) -> list[Record]:
-    """Return the metadata records that delete all quotas and all configs except topic configs, which go with topics."""
+    """Return the metadata records that delete all quotas and all dynamic configs except topic configs.
+
+    Topic configs are deleted together with their topics.
+    """
     records: list[Record] = [
         ConfigRecord(resource_type=resource.type, resource_name=resource.name, name=name, value=None)
         for resource, configs in image.configs.resources.items()

@@ -217,8 +217,9 @@ class ForkServer:
                 self._process.kill()
 
     def _close_after_fork(self) -> None:
-        """Close inherited descriptors after the owner forks, so that the copy does not keep the server or brokers
-        alive.
+        """Close the fork server's sockets in a child that the client process has forked itself.
+
+        Otherwise that child would keep the fork server and its brokers running.
         """
         self._socket.close()
         for child in self._children:
@@ -381,7 +382,10 @@ def _signal(parent: int | None, number: signal.Signals) -> None:
 
 
 def _is_connected(parent: int | None, control: socket.socket) -> bool:
-    """Return whether `parent` is alive and still connected. After it disconnects, it only waits for this process."""
+    """Return whether the client process `parent` is alive and still connected to the fork server.
+
+    A client that has disconnected is only waiting for the fork server to exit.
+    """
     if parent != os.getppid():
         return False
     try:

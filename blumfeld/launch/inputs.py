@@ -48,7 +48,10 @@ class Inputs(NamedTuple):
     original: Mapping[str, str]
 
     def expand(self, layers: Sequence[Layer]) -> Sequence[Layer]:
-        """Resolve placeholders, and paths into Bitnami's copy of the mounted directory. Raises ConfigError."""
+        """Resolve config provider placeholders, and map paths in Bitnami's config directory to mounted files.
+
+        Raises ConfigError.
+        """
         resolved = with_placeholders_resolved(layers, self.original)
         return [_with_copied_paths(layer, self.environment) for layer in resolved]
 

@@ -44,7 +44,10 @@ class Settings(NamedTuple):
     unset: tuple[str, ...] = ()
 
     def without(self, newer: Settings) -> Settings:
-        """Return the part of these settings that a later start with `newer` inherits."""
+        """Return these saved settings without those that `newer` replaces or removes.
+
+        A setting that opens the control port is dropped too, because a later start must not inherit it.
+        """
         replaced = {*parse_settings(newer.values), *newer.unset}
         values = (text for text in without_names(replaced, self.values) if not _opens_control_port(text))
         return Settings(
@@ -98,12 +101,12 @@ class SavedSettings(NamedTuple):
 
     settings: Settings
     files: Sequence[tuple[str, Settings]] = ()
-    """Paths with their new contents."""
+    """The settings files to write, as (path, settings) pairs."""
     warnings: Sequence[str] = ()
     are_copies: bool = False
     """Whether all files have the same contents, so that a write to a failed log directory can be skipped."""
     lists_nodes: bool = False
-    """Whether the files are overrides that `settings` does not include."""
+    """Whether `files` holds per-node overrides, which `settings` does not include."""
 
     def describe(self) -> list[str]:
         """Return the lines to print at start-up, with the overrides of single nodes."""
@@ -175,7 +178,11 @@ def of_log_directories(directories: Iterable[str]) -> Settings:
 def files_of_log_directories(
     directories: Sequence[str], settings: Settings, changes: Settings
 ) -> list[tuple[str, Settings]]:
-    """Return the files in which to save `settings`. A node of a plan saves only `changes`, next to the plan."""
+    """Return the (path, settings) pairs to save for a node with these log directories.
+
+    A node of a cluster plan saves only its overrides, updated with `changes`, in a file next to the plan. Any other
+    node saves `settings` in each log directory.
+    """
     planned = _planned_node(directories[0])
     if planned is not None:
         return [(f"{planned[1].directory}{NODE_SUFFIX}", of_node(planned[1]).updated_with(changes))]
@@ -183,7 +190,7 @@ def files_of_log_directories(
 
 
 def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
-    """Return the plan and the node that own a log directory, if it is `DIR/<id>` of a cluster in DIR."""
+    """Return the cluster plan and the node that a log directory belongs to, or None if it is in no plan."""
     path = os.path.abspath(directory)
     if not is_cluster_directory(os.path.dirname(path)):
         return None
@@ -199,10 +206,10 @@ def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings
 
 @contextmanager
 def restored_on_failure(plan: Plan, home: str | None, *failures: type[Exception]) -> Iterator[None]:
-    """Restore the plan file of `home` if the block, which saves `plan` there, raises one of `failures`.
+    """Restore the previous plan file in `home` if the `with` block raises one of `failures`.
 
-    Otherwise a setting that made one start fail would be saved and make every later start fail. A plan that added nodes
-    or enabled security is not reverted, because the metadata may already depend on it.
+    The block saves `plan` there. Without the restore, a setting that made one start fail would make every later start
+    fail. A plan that added nodes or enabled security is not reverted, because the metadata may already depend on it.
     """
     before = Plan.load(os.path.join(home, PLAN_FILE)) if home is not None and is_cluster_directory(home) else None
     try:

@@ -45,7 +45,9 @@ if TYPE_CHECKING:
 
 DEFAULT_PORT = 9092
 SHARED_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
-"""The cluster ID of nodes that configure a quorum but no ID. It is fixed, as in Apache Kafka's image, so they agree.
+"""The default cluster ID of a node that is configured with a quorum but without a cluster ID.
+
+As in Apache Kafka's image, it is a constant, so that all such nodes use the same ID.
 """
 _NODE_PROPERTIES = ("node.id", "process.roles", "listeners", "controller.quorum.voters")
 _FACTORS = (
@@ -278,7 +280,10 @@ def _override_warnings(given: Config) -> list[str]:
 
 
 def _without_inherited_control(config: Config, request: StartOptions, settings: Settings) -> Config:
-    """Disable a control port that only the saved profile or properties file enables. `settings` includes `request`."""
+    """Disable the control port if only an earlier start's saved profile or properties file enables it.
+
+    `settings` is the saved settings combined with the options in `request`.
+    """
     origin = config.origin(CONTROL_PORT)
     is_inherited = origin == f"profile {settings.profile}" or (
         origin == settings.config_file and not request.config_file
@@ -386,7 +391,10 @@ def _first(environment: Mapping[str, str], names: Iterable[str]) -> str | None:
 
 
 def _default_properties(node_id: int | None, profile: str) -> dict[str, str | list[str]]:
-    """Return the default ID and listener of a broker that configures neither, apart from a legacy `broker.id`."""
+    """Return the default properties of a broker that configures neither a node ID nor listeners.
+
+    `node_id` is the value of the legacy `broker.id`, if that is set.
+    """
     proposed: dict[str, str | list[str]] = {
         "node.id": "1" if node_id is None else str(node_id),
         "listeners": f"PLAINTEXT://{LOOPBACK}:{DEFAULT_PORT}",

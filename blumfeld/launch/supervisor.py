@@ -62,9 +62,9 @@ class Supervisor:
         self._dead: set[int] = set()
         self._stopped_on_request: set[int] = set()
         self._lock = threading.Lock()
-        """Held while a child is started or its state is checked, which `SupervisedBroker` does from other threads."""
+        """The lock for starting a child or checking its state, which `SupervisedBroker` does from other threads."""
         self.on_restarted: Callable[[Ready], object] = lambda ready: None
-        """Called with a child's new ready file after it was restarted on request."""
+        """A callback that receives a child's new ready file after the control port has restarted the child."""
         self.ready_files = [os.path.join(temp_dir, f"{node.id}.ready") for node in plan.nodes]
         """The path of each child's ready file."""
 
@@ -167,15 +167,15 @@ class Supervisor:
 
     @property
     def _ready_count(self) -> int:
-        """The number of children that are running and ready. A ready file alone could be left by a killed child."""
+        """The number of broker processes that are running and have written their ready file."""
         children = zip(self._children.values(), self.ready_files, strict=True)
         return sum(child.is_running and Ready.read(file) is not None for child, file in children)
 
     def stop(self) -> int:
-        """Stop all children and return the first nonzero exit code, or 0.
+        """Stop all broker processes and return the first nonzero exit code, or 0.
 
-        Children that had already exited are considered only if all of them had, and never if they were stopped on
-        request.
+        The exit code of a broker that was stopped through the control port is ignored. That of a broker that had exited
+        earlier counts only if no other broker was still running.
         """
         with self._lock:
             self._stopping.set()

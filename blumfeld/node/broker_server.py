@@ -105,7 +105,7 @@ class BrokerRole:
         """Called after a dynamic change has opened or closed listeners."""
         self._throttling: QuotaEnforcement | None = None
         self._middleware: dict[Layer, Middleware | None] = {}
-        """The middleware that changes at run time. Listeners that open later get it too."""
+        """The request middleware that is installed at run time, by layer. New listeners get it too."""
         self._pace = TimeSlicer(env.clock.monotonic, budgets.METADATA_SLICE_S)
         purgatory = Purgatory(env.clock)
         self.admission = ConnectionLimits(config, protected=inter_broker if len(listeners.broker) > 1 else None)
@@ -136,7 +136,7 @@ class BrokerRole:
             replica_selector=replica_selector,
         )
         self.on_fault: Callable[[str], None] = logging.getLogger("blumfeld.launch.broker_role").error
-        """Called with the reason when the node must stop. The node replaces it."""
+        """The callback for fatal errors, which receives a description. It only logs until `Node` replaces it."""
         self._log_ends = LogEndReporter(self.data_plane.replicas)
         self._lifecycle = BrokerLifecycle(
             env,

@@ -41,7 +41,10 @@ if TYPE_CHECKING:
 
 METADATA_DIRECTORY = "__cluster_metadata-0"
 VOTER_DIRECTORY_ID_KEY = "voter.directory.id"
-"""A Blumfeld-specific key in `meta.properties` for the directory ID to vote with. Apache Kafka ignores it."""
+"""The `meta.properties` key for the former directory ID that a replaced directory uses as a voter.
+
+The key is specific to Blumfeld, and Apache Kafka ignores it.
+"""
 
 
 def _metadata_root(config: Config) -> str:
@@ -54,7 +57,10 @@ def metadata_directory(config: Config) -> str:
 
 
 def separate_metadata_root(config: Config) -> str | None:
-    """Return `metadata.log.dir` unless it is one of the log directories, in which case it shares their lock."""
+    """Return `metadata.log.dir` if it is separate from the log directories, and otherwise None.
+
+    Only a separate directory needs its own lock.
+    """
     root = _metadata_root(config)
     return None if realpath(root) in map(realpath, config.log_dirs) else root
 
@@ -78,8 +84,8 @@ def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None
     """Write `meta.properties` with the planned IDs to the first log directory, unless it is already formatted.
 
     A directory that replaces a lost one gets a new directory ID, so that the quorum treats it as a new replica. In a
-    two-node cluster the survivor cannot be elected without it, so it votes with its former ID. That is safe because the
-    survivor has every committed record.
+    two-node cluster, however, the surviving node needs this node's vote to become the leader. This node then votes with
+    its former directory ID. That is safe because the surviving node has every committed metadata record.
     """
     disk, directory, own_id = env.disk, config.log_dirs[0], plan.node(node_id).directory_id
     home = parent(directory)
@@ -229,7 +235,7 @@ def parse_initial_controllers(text: str, listener: str = "CONTROLLER") -> VoterS
 
 
 def former_directory_id(disk: Disk, directory: str) -> bytes | None:
-    """Return the former directory ID with which a replaced directory votes, or None if it has none."""
+    """Return the ID of the lost directory that this directory replaces as a voter, or None if there is none."""
     with suppress(OSError, ValueError):
         identity = decode_properties(disk.read_file(join(directory, META_PROPERTIES)))
         return uuid_from_text(identity[VOTER_DIRECTORY_ID_KEY]) if VOTER_DIRECTORY_ID_KEY in identity else None

@@ -26,7 +26,10 @@ _log = logging.getLogger("blumfeld")
 
 TIMEOUT_S = 30.0
 SINGLE_BROKER_WAIT_S = 1.0
-"""The time that a broker with no configured peers waits for other brokers before it lowers a replication factor."""
+"""How long to wait for other brokers before creating a startup topic with fewer replicas than requested.
+
+This applies to a broker whose configuration names no other nodes.
+"""
 RETRY_BACKOFF_S = 0.1
 RETRIABLE_ERRORS = frozenset(
     {ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_CONTROLLER}

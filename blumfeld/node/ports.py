@@ -50,7 +50,10 @@ def is_free(host: str, port: int) -> bool:
 
 
 def _claim(port: int) -> bool:
-    """Try to reserve `port` until this process exits or has reserved `MAX_CLAIMS` newer ports. Return success."""
+    """Try to reserve `port` against other Blumfeld processes, and return whether that succeeded.
+
+    The reservation lasts until this process exits or has reserved `MAX_CLAIMS` newer ports.
+    """
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as claim:
             claim.bind(("127.0.0.1", port))

@@ -35,7 +35,10 @@ if TYPE_CHECKING:
     from blumfeld.storage.log_manager import LogManager
 
 BLANK_VOTER_WAIT_MS = 5_000
-"""How long a majority of empty voters waits for the remaining ones before it starts a new cluster."""
+"""How long a majority of voters with empty metadata logs waits for the other voters.
+
+After this time, the majority starts a new cluster without them.
+"""
 
 
 async def create_raft(

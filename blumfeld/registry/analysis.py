@@ -40,7 +40,7 @@ _NO_SOURCE: Final = Source("", "")
 
 
 class Parser:
-    """The parser of one job.
+    """The schema parser for one background job.
 
     Args:
         digests: A cache of the digests of canonical texts, which all jobs share.
@@ -83,14 +83,17 @@ def _digest(text: str) -> bytes:
 
 @dataclass(frozen=True)
 class Job(ABC, Generic[T]):
-    """A computation on a submitted schema, on numbered stored schemas, or on both."""
+    """A computation that parses schemas in a worker thread.
+
+    Its inputs are the submitted schema `source`, the (version number, schema) pairs in `stored`, or both.
+    """
 
     source: Source = _NO_SOURCE
     stored: tuple[tuple[int, Source], ...] = ()
 
     @property
     def size(self) -> int:
-        """The number of characters to parse."""
+        """The total length in characters of the schemas that the job parses."""
         return self.source.size + sum(source.size for _, source in self.stored)
 
     @abstractmethod
@@ -132,7 +135,10 @@ class Match(Job[list[int]]):
 
 @dataclass(frozen=True)
 class Compare(Job[list[str]]):
-    """The job that returns the incompatibilities with the newest stored version that has any."""
+    """The job that checks a new schema for compatibility with stored versions, newest first.
+
+    It returns the incompatibilities with the first version that fails the check.
+    """
 
     level: str = "BACKWARD"
 
@@ -154,7 +160,7 @@ class Compare(Job[list[str]]):
 
 
 class Pending(Exception):
-    """A query or decision needs the result of a job that has not run."""
+    """An exception that signals that a registry operation needs a schema parsing job to run first."""
 
     def __init__(self, job: Job[Any]) -> None:
         super().__init__()
@@ -162,7 +168,7 @@ class Pending(Exception):
 
 
 class Results:
-    """The results of the jobs of one request."""
+    """The results of the schema parsing jobs of one request."""
 
     def __init__(self) -> None:
         self._results: dict[Job[Any], Any] = {}

@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Decision(Generic[T]):
-    """The records to append atomically, and the result that holds once they are committed."""
+    """The outcome of a registry change: the records to append atomically, and the result to return afterwards."""
 
     records: Sequence[Record]
     result: T
@@ -42,7 +42,10 @@ def register(
     schema_id: int | None = None,
     number: int | None = None,
 ) -> Decision[Version]:
-    """Register a schema, or return its live version. `schema_id` and `number` are the requested ID and version."""
+    """Register a schema under a subject, or return the existing version if it is already registered.
+
+    `schema_id` and `number` are the schema ID and version that the request asks for, if any.
+    """
     subject, context = candidate.subject, context_of(candidate.subject)
     check_name(subject)
     content, matches = queries.identify(state, results, candidate)
@@ -158,7 +161,7 @@ def _removal_records(state: State, versions: Sequence[Version]) -> list[Record]:
 
 
 def _require_unreferenced(state: State, versions: Sequence[Version]) -> None:
-    """Raise RegistryError if a live version outside `versions` references one of them."""
+    """Raise RegistryError if one of `versions` is referenced by another version that is not deleted."""
     deleted_together = {records.key_of(found) for found in versions}
     for found in versions:
         for referrer in queries.referrers(state, found):

@@ -97,7 +97,7 @@ def by_metadata(state: State, subject: str, properties: Mapping[str, str], *, de
 
 
 def referrers(state: State, target: Version) -> list[Version]:
-    """Return the live versions that reference a version."""
+    """Return the schema versions that reference the given version, except soft-deleted ones."""
     return [found for found in state.by_reference.get((target.subject, target.version)) if not found.deleted]
 
 
@@ -132,7 +132,10 @@ def is_normalized(state: State, candidate: Candidate) -> bool:
 
 
 def identify(state: State, results: Results, candidate: Candidate) -> tuple[Content, list[Version]]:
-    """Return a candidate's canonical content, and the versions of its subject, soft-deleted or not, that equal it."""
+    """Return the canonical form of a submitted schema, and the versions of its subject that are equal to it.
+
+    Soft-deleted versions are included.
+    """
     subject = candidate.subject
     content = pin(state, subject, candidate.content)
     stored = state.versions(subject, deleted=True)
@@ -153,7 +156,10 @@ def identify(state: State, results: Results, candidate: Candidate) -> tuple[Cont
 
 
 def check_compatibility(state: State, results: Results, candidate: Candidate, number: int | None) -> list[str]:
-    """Return a schema's incompatibilities with one version or, if `number` is None, those that registering finds."""
+    """Return the incompatibilities of a submitted schema with the version `number` of its subject.
+
+    If `number` is None, check the schema against the subject's versions as registering it would.
+    """
     subject = candidate.subject
     earlier = state.versions(subject)
     if earlier and number is not None:

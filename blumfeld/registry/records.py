@@ -20,7 +20,10 @@ CLEAR_SUBJECT: Final = "CLEAR_SUBJECT"
 CONTEXT: Final = "CONTEXT"
 NOOP: Final = "NOOP"
 HIGHEST_ID_SUBJECT: Final = "__blumfeld_highest_id"
-"""The subject of the NOOP record that keeps a context's highest ID. Other registries skip NOOP records."""
+"""The subject of the NOOP record that stores the highest schema ID of a context.
+
+Other schema registries skip NOOP records.
+"""
 _TENANT: Final = "default"
 
 
@@ -90,7 +93,10 @@ def context_record(context: str) -> Record:
 
 
 def highest_id_record(context: str, highest_id: int) -> Record:
-    """Return the record that keeps a context's highest ID after compaction has removed the schema with that ID."""
+    """Return a record that stores a context's highest schema ID.
+
+    It preserves the ID after compaction has removed the schema that had it.
+    """
     return Record(Key(NOOP, qualify(HIGHEST_ID_SUBJECT, context)).encode(), _encode({"highestId": highest_id}))
 
 

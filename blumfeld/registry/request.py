@@ -20,7 +20,10 @@ T = TypeVar("T")
 
 MAX_BODY_DEPTH: Final = 20
 MAX_BODY_VALUES: Final = 20_000
-"""The limits on the JSON around a schema, such as its metadata. The schema itself is one string."""
+"""The maximum number of JSON values in a request body. `MAX_BODY_DEPTH` limits their nesting.
+
+The schema itself counts as one value, because it is sent as a string.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,17 +58,20 @@ class ApiRequest:
 
     @property
     def subject(self) -> str:
-        """The qualified subject in the path. Without one, the name of the context or the registry."""
+        """The subject in the URL path, qualified with its context.
+
+        If the path has no subject, this is the name that stands for the context or for the whole registry.
+        """
         return qualify(self.path.get("subject", ""), self.context or DEFAULT_CONTEXT)
 
     def target(self, state: State) -> str:
-        """Return the subject in the path, or the subject for which its config makes it an alias."""
+        """Return the subject in the URL path. If that subject is configured as an alias, return its target."""
         alias = state.configs.get(self.subject, {}).get("alias")
         return qualify(alias, self.context or DEFAULT_CONTEXT) if alias else self.subject
 
     @property
     def subject_hint(self) -> str:
-        """The qualified `subject` parameter, which selects the context of an ID."""
+        """The `subject` query parameter, qualified with its context. It selects where a schema ID is looked up."""
         return qualify(self.text("subject"), self.context or DEFAULT_CONTEXT)
 
     @property

@@ -32,11 +32,14 @@ T = TypeVar("T")
 
 REQUEST_TIMEOUT_S: Final = 30.0
 CATCH_UP_WAIT_S: Final = 3.0
-"""How long a read waits for the cluster before it tries the state in memory."""
+"""How long a read waits for the latest records of the schemas topic before it uses the state in memory."""
 CACHED_WAIT_S: Final = 0.25
-"""The same for a lookup by ID or GUID, whose result only a permanent delete can change."""
+"""How long a lookup by schema ID or GUID waits for the schemas topic before it uses the state in memory.
+
+The wait is short because only a permanent delete can change the result of such a lookup.
+"""
 CACHED_MAX_AGE_S: Final = 1.0
-"""How long after the last read of the topic a lookup by ID or GUID does not contact the cluster."""
+"""The maximum age of the in-memory state with which a lookup by schema ID or GUID is served directly."""
 LARGE_JOB_CHARS: Final = 64 << 10
 _STORE_ERRORS: Final = (ClientError, LinkError, ProtocolError)
 
@@ -60,7 +63,7 @@ class Registry:
         await self._large_jobs.close()
 
     def peek(self, query: Callable[[State, Results], T]) -> T:
-        """Run a query that needs no job on the state in memory."""
+        """Run a query on the state in memory, without reading the topic. The query must not parse schemas."""
         return query(self._store.state, Results())
 
     async def read(self, query: Callable[[State, Results], T], *, cached: bool = False) -> T:
@@ -69,7 +72,7 @@ class Registry:
             return await self._read(query, Results(), cached=cached)
 
     async def write(self, subject: str, decide: Callable[[State, Results], Decision[T]]) -> T:
-        """Make a decision about a subject, append its records and return its result."""
+        """Run an operation that changes a subject, append its records to the topic, and return its result."""
         results = Results()
         async with self._request():
             decision = await self._read(decide, results)

@@ -20,25 +20,25 @@ K = TypeVar("K", bound=Hashable)
 
 
 class Index(Generic[K]):
-    """The versions that share a value, such as an ID. Soft-deleted versions are included."""
+    """An index of schema versions by one attribute, such as the schema ID. It includes soft-deleted versions."""
 
     def __init__(self) -> None:
         self._versions: dict[K, dict[tuple[str, int], Version]] = {}
 
     def get(self, value: K) -> list[Version]:
-        """Return all versions with this value."""
+        """Return all schema versions that are indexed under this value."""
         return list(self._versions.get(value, {}).values())
 
     def first(self, value: K) -> Version | None:
-        """Return one version with this value, if there is any."""
+        """Return one of the schema versions that are indexed under this value, or None if there is none."""
         return next(iter(self._versions.get(value, {}).values()), None)
 
     def add(self, value: K, version: Version) -> None:
-        """Add a version under a value."""
+        """Add a schema version to the index under a value."""
         self._versions.setdefault(value, {})[version.subject, version.version] = version
 
     def remove(self, value: K, version: Version) -> None:
-        """Remove a version from a value."""
+        """Remove a schema version from the index entry of a value."""
         versions = self._versions.get(value, {})
         versions.pop((version.subject, version.version), None)
         if not versions:
@@ -63,10 +63,10 @@ class State:
         self.contexts: set[str] = set()
         self.by_id: Index[tuple[str, int]] = Index()
         self.by_content: Index[tuple[str, Content]] = Index()
-        """Like `by_id`, this index is keyed by context first."""
+        """The schema versions by (context, schema content)."""
         self.by_guid: Index[str] = Index()
         self.by_reference: Index[tuple[str, int]] = Index()
-        """The versions that reference a (subject, version)."""
+        """For each (subject, version), the schema versions that reference it."""
         self._key_bytes: dict[Key, tuple[bytes, ...]] = {}
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
@@ -88,7 +88,10 @@ class State:
         return next((self.modes[scope] for scope in scopes_of(subject) if scope in self.modes), "READWRITE")
 
     def tombstones(self, key: Key) -> list[Record]:
-        """Return a tombstone for each spelling of a stored key. Other registries order a key's fields differently."""
+        """Return a tombstone for each serialized form in which a key occurs in the topic.
+
+        There can be several forms, because other schema registries order a key's JSON fields differently.
+        """
         return [Record(data, None) for data in self._key_bytes.get(key, ())]
 
     def apply(self, record: Record) -> None:
@@ -143,7 +146,7 @@ class State:
                 self.contexts.discard(key.subject)
 
     def subjects_in(self, scope: str) -> list[str]:
-        """Return the stored subjects that a subject name, a context or the default context covers."""
+        """Return the stored subjects in `scope`, which names either one subject or a whole context."""
         context, name = split(scope)
         if name:
             return [scope] if scope in self.subjects else []
@@ -179,7 +182,7 @@ class State:
 
 
 _NOT_CONFIGS = ("subject", "offset", "ts")
-"""The fields of a CONFIG value that describe the record itself."""
+"""The fields of a CONFIG record's value that are bookkeeping data rather than settings."""
 
 
 def _decode_version(key: Key, value: Mapping[str, Any]) -> Version:

@@ -44,7 +44,10 @@ def scopes_of(subject: str) -> list[str]:
 
 
 def has_prefix(subject: str, prefix: str) -> bool:
-    """Return whether a subject matches a `subjectPrefix`, which selects one context unless it starts with `:*:`."""
+    """Return whether a subject matches the `subjectPrefix` parameter.
+
+    A prefix matches subjects of one context only, unless it starts with `:*:`.
+    """
     context, name = split(subject)
     if prefix.startswith(ANY_CONTEXT):
         return name.startswith(prefix.removeprefix(ANY_CONTEXT))

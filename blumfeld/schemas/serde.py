@@ -15,7 +15,7 @@ from blumfeld.schemas.wire_format import HEADER_NAMES, Headers, read_frame, writ
 
 MAX_CACHED_SCHEMAS: Final = 1000
 UNKNOWN_ID_TTL_S: Final = 5.0
-"""How long an ID that the registry does not know is not looked up again."""
+"""How long the client caches the fact that the registry does not know a schema ID."""
 _AVRO_TYPES: Final = ("record", "enum", "fixed", "map", "int", "long", "float", "double", "bytes")
 
 
@@ -69,7 +69,10 @@ class Encoder:
         return self._payload(value), (HEADER_NAMES[part], write_schema_id(self.schema.guid) + self._message_type)
 
     def parse(self, text: str) -> Any:
-        """Parse JSON text. Text that fits the schema only as a string, such as a key, needs no quotes."""
+        """Parse JSON text into a value for this schema.
+
+        If the text matches the schema only as a plain string, it is returned as that string and needs no quotes.
+        """
         try:
             value = json.loads(text)
         except (ValueError, RecursionError) as error:
@@ -102,7 +105,10 @@ class Serde:
     def __init__(self, client: RegistryClient) -> None:
         self.client = client
         self._cache: dict[int | str, tuple[float, LoadedSchema | str | None]] = {}
-        """The expiry time and the schema by ID or GUID. A string is the reason why the schema is unusable."""
+        """The cached lookups by schema ID or GUID, as (expiry time, result) pairs.
+
+        The result is the schema, an error message if the schema is unusable, or None if it is unknown.
+        """
         self._lock = threading.Lock()
 
     def latest(self, topic: str, part: str = "value", message: str = "") -> Encoder | None:
@@ -180,7 +186,10 @@ class Serde:
 
 
 def guess_schema_type(text: str, file_name: str = "") -> str:
-    """Return AVRO, JSON or PROTOBUF from a file's extension or else from the text. JSON that fits both is Avro."""
+    """Guess whether a schema is AVRO, JSON or PROTOBUF, from its file extension or else from its text.
+
+    A schema that is valid as both Avro and JSON Schema is treated as Avro.
+    """
     if file_name.endswith(".avsc"):
         return "AVRO"
     if file_name.endswith(".proto") or not text.lstrip().startswith(("{", "[", '"')):

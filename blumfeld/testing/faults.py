@@ -16,7 +16,10 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle, Cluster
 
 _unchecked: deque[Fault] = deque(maxlen=1000)
-"""The faults that `take_unfired` has not judged yet. The limit matters only without pytest."""
+"""The injected faults that `take_unfired` has not checked yet.
+
+The pytest plugin drains this queue, so its size limit matters only when pytest is not used.
+"""
 
 
 class Fault(UndoHandle):
@@ -30,7 +33,7 @@ class Fault(UndoHandle):
         self._fault_ids = fault_ids
         self._counts: dict[str, int] = {}
         self._confirmed: set[str] = set()
-        """The IDs whose count is up to date."""
+        """The IDs of the per-broker faults whose count of affected requests is known to be current."""
         super().__init__(what, self._remove)
 
     @property
@@ -43,7 +46,10 @@ class Fault(UndoHandle):
         return sum(self._counts.values())
 
     def _has_never_fired(self) -> bool:
-        """Return whether every broker confirms a count of zero. A broker that stopped or is paused cannot confirm."""
+        """Return whether all brokers report that this fault affected no request.
+
+        The result is False if a broker cannot be asked because it has stopped or is paused.
+        """
         if self._undo is not None:
             self._read_counts()
         return not any(self._counts.values()) and self._confirmed == set(self._fault_ids.values())
@@ -90,7 +96,10 @@ def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options:
 
 
 def take_unfired() -> list[Fault]:
-    """Return the faults that never fired, each only once. A fault in an open `with` block waits for a later call."""
+    """Return the injected faults that affected no request and that no earlier call has checked.
+
+    A fault whose `with` block is still open is left for a later call.
+    """
     finished = [fault for fault in _unchecked if not is_in_block(fault)]
     for fault in finished:
         _unchecked.remove(fault)

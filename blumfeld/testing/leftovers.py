@@ -39,7 +39,10 @@ def end_offsets(cluster: Cluster) -> EndOffsets:
 
 
 def find_leftovers(cluster: Cluster, initial: EndOffsets) -> list[str]:
-    """Describe, one per line, the differences from a cluster that has only the `initial` records."""
+    """Describe the state that earlier tests left in a cluster, with one line for each finding.
+
+    `initial` holds the end offsets that the cluster's topics had before the first test.
+    """
     lines: list[str] = []
 
     async def collect(client: ClusterClient) -> None:

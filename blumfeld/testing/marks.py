@@ -26,18 +26,24 @@ def cluster_arguments(item: pytest.Item) -> dict[str, Any] | None:
 
 
 def cluster_key(arguments: dict[str, Any] | None) -> str:
-    """Return a key that is equal for tests that share a cluster. It is empty for the session's broker."""
+    """Return the key by which tests with the same `Cluster` arguments share a cluster.
+
+    The key is empty for tests that use the session's default broker.
+    """
     return repr(sorted(arguments.items())) if arguments else ""
 
 
 def isolation(item: pytest.Item) -> object:
-    """Return the isolation level that the test's closest mark or the ini file sets. A mark's value is not validated."""
+    """Return a test's `kafka_isolation` setting, from its closest `kafka` mark or else from the ini file.
+
+    A value from a mark is not validated.
+    """
     levels = (mark.kwargs[ISOLATION] for mark in _marks(item) if ISOLATION in mark.kwargs)
     return next(levels, default_isolation(item.config))
 
 
 def default_isolation(config: pytest.Config) -> str:
-    """Return the isolation level that the ini file sets."""
+    """Return the `kafka_isolation` setting from pytest's ini file."""
     return str(config.getini("blumfeld_isolation") or config.getini("kafka_isolation") or TOPICS)
 
 

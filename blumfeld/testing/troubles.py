@@ -108,6 +108,6 @@ def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> UndoHa
 
 
 def active_controller(cluster: Cluster) -> int | None:
-    """Return the controller that a majority of the brokers follows, or None."""
+    """Return the ID of the active controller that a majority of the brokers reports, or None."""
     found = [item.control.call("node")["active_controller"] for item in running_brokers(cluster) if not item.is_paused]
     return next((item for item in found if item is not None and found.count(item) * 2 > len(cluster.brokers)), None)

@@ -20,11 +20,14 @@ if TYPE_CHECKING:
     from blumfeld.testing.isolation import Isolation
 
 _REPORT_ATTRIBUTE: Final = "blumfeld_unfired_faults"
-"""The attribute of a test report that carries the faults, also from a pytest-xdist worker to the terminal."""
+"""The name of the test report attribute that lists the faults that never fired.
+
+pytest-xdist passes the attribute from a worker to the main process.
+"""
 
 
 class UnfiredFaults:
-    """The pytest plugin that checks each fault once it can no longer fire."""
+    """The pytest plugin that reports injected faults that ended without affecting any request."""
 
     def __init__(self, isolation: Isolation) -> None:
         self._isolation = isolation
@@ -33,13 +36,13 @@ class UnfiredFaults:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
-        """Check the faults of a test that passed, so that `-W error` makes the test itself fail."""
+        """After a test has passed, report its faults that never fired. With `-W error`, a warning fails the test."""
         __tracebackhide__ = True
         self._check(item)
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_teardown(self, item: pytest.Item) -> None:
-        """Check the faults of a test that failed, and those of the fixtures that were just torn down."""
+        """Report the faults that never fired in a failed test, or in the fixtures that were just torn down."""
         __tracebackhide__ = True
         self._check(item)
 
@@ -58,14 +61,14 @@ class UnfiredFaults:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
-        """Attach the faults that were found since the previous report."""
+        """Attach the newly found faults that never fired to the test's report."""
         outcome = yield
         if self._unreported and outcome.excinfo is None:
             setattr(outcome.get_result(), _REPORT_ATTRIBUTE, self._unreported)
             self._unreported = []
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Collect the faults of a report."""
+        """Collect the faults that never fired from a test report, for the terminal summary."""
         self._summary += getattr(report, _REPORT_ATTRIBUTE, ())
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:

@@ -48,13 +48,16 @@ PASSWORD: Final = "BLUMFELD_REGISTRY_PASSWORD"  # noqa: S105  a variable name, n
 REQUEST_TIMEOUT_MS: Final = 5_000
 CONNECT_TIMEOUT_MS: Final = 3_000
 CONTAINER_START_TIMEOUT_MS: Final = 60_000
-"""How long to wait for a cluster that a variable names. In a compose file, the brokers start at the same time."""
+"""How long to wait for the Kafka cluster if its address comes from an environment variable.
+
+With Docker Compose, the brokers start at the same time as the registry.
+"""
 _PEM_FILE: Final = click.Path(exists=True, dir_okay=False)
 
 
 @dataclass(frozen=True, slots=True)
 class _Server:
-    """The HTTP side of a registry."""
+    """The listening socket, TLS context and access settings of the registry's HTTP server."""
 
     listening: socket.socket
     tls: SSLContext | None

@@ -91,9 +91,10 @@ def _expand(option: str, value: str, defined: Mapping[str, str], path: str) -> s
 
 
 def jaas_layer(environment: Mapping[str, str], *, uses_sasl: bool = True) -> Layer | None:
-    """Return the broker properties that the JAAS file stands for, or None if no file is named or mounted.
+    """Convert the JAAS file to broker properties. Return None if no JAAS file is named or mounted.
 
-    A file that cannot be read matters only to SASL listeners that need it. Their error names the file and the cause.
+    An unreadable file causes an error only for the SASL listeners that need it. That error names the file and the
+    cause.
 
     Raises:
         ConfigError: A listener uses SASL, and the file refers to a system property that is not defined.

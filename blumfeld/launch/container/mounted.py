@@ -52,14 +52,20 @@ def bitnami_file(name: str, environment: Mapping[str, str]) -> str | None:
 
 
 def copied_path(path: str, environment: Mapping[str, str]) -> str:
-    """Return the mounted file that Bitnami's image would have copied to `path`, or else `path`."""
+    """Map a missing path in Bitnami's config directory to the mounted file of the same name.
+
+    Bitnami's image copies mounted files into that directory at startup. Any other path is returned unchanged.
+    """
     if not path.startswith(f"{BITNAMI_CONFIG}/") or os.path.exists(path):
         return path
     return bitnami_file(os.path.relpath(path, BITNAMI_CONFIG), environment) or path
 
 
 def _may_exist(path: str) -> bool:
-    """Return whether `path` may exist. A broken link or unreadable directory counts, so reading it fails."""
+    """Return whether `path` exists, even as a broken link, or cannot be checked for lack of permission.
+
+    In those cases the caller's read fails with an error, so the file is not silently ignored.
+    """
     try:
         os.lstat(path)
     except OSError as error:

@@ -98,7 +98,10 @@ def _clients(environment: Mapping[str, str], *, has_plain_file: bool) -> tuple[l
 
 
 def _check_passwords(users: Sequence[str], passwords: Sequence[str]) -> tuple[str, ...]:
-    """Return a warning for each user without a password. Raises ConfigError if a password may have been cut short."""
+    """Return a warning for each user that has no password.
+
+    Raises ConfigError if there are more passwords than users, because a password may then contain a separator.
+    """
     if len(passwords) > len(users):
         allowed = (
             f"one password for each of the {len(users)} users in KAFKA_CLIENT_USERS, not {len(passwords)};"
@@ -112,7 +115,10 @@ def _check_passwords(users: Sequence[str], passwords: Sequence[str]) -> tuple[st
 
 
 def _account(environment: Mapping[str, str], prefix: str, default_user: str) -> dict[str, str]:
-    """Return a node account as `{user: password}`, or an empty dict if it has no password."""
+    """Read the inter-broker or controller credentials from the variables that start with `prefix`.
+
+    Return `{user: password}`, or an empty dict if no password is set.
+    """
     password = environment.get(f"{prefix}_PASSWORD")
     return {environment.get(f"{prefix}_USER") or default_user: password} if password else {}
 

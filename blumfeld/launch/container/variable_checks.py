@@ -79,7 +79,8 @@ def _check_limits(limits: Mapping[str, str], defined: Mapping[str, str], origin:
 def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Mapping[str, str]) -> None:
     """Raise ConfigError if a variable overrides a security setting of the file mounted for Bitnami's image.
 
-    That image ignores all variables when the file is mounted, so a compose file may still have old, open ones.
+    That image ignores all variables when the file is mounted, so a Compose file may still contain outdated variables
+    that would disable security.
     """
     if os.path.dirname(path) != os.path.normpath(bitnami_mount(environment)) or not _restricts_access(from_file):
         return
@@ -116,7 +117,7 @@ def _restricts_access(properties: Mapping[str, str]) -> bool:
 
 
 def _security_part(name: str, text: str) -> set[str]:
-    """Reduce a value to the part that decides which clients are accepted."""
+    """Return the security-relevant elements of a property's value, so that two values can be compared."""
     if name == "listeners":
         return {listener.partition(":")[0].upper() for listener in split_list(text)}
     return set(split_list(text)) if name.startswith(_SECURITY) else set()

@@ -28,7 +28,10 @@ _COMPACTED = ("__consumer_offsets", "__transaction_state")
 
 
 class Move(NamedTuple):
-    """A stray log that becomes the live log `restored`. `displaced` is the live log that had this name."""
+    """A planned rename of a stray log directory to the partition log `restored`.
+
+    `displaced` is the existing log of that partition, if there is one.
+    """
 
     node: StoppedNode
     stray: PartitionLog
@@ -37,7 +40,7 @@ class Move(NamedTuple):
 
 
 class Draft:
-    """A mutable copy of an image's topics and configs."""
+    """A mutable copy of the topics and configs of a metadata image, which a repair edits."""
 
     def __init__(self, image: MetadataImage) -> None:
         self.base = image
@@ -46,7 +49,10 @@ class Draft:
         self.configs = {resource: dict(values) for resource, values in image.configs.resources.items()}
         self.moves: list[Move] = []
         self.foreign: set[tuple[str, int]] = set()
-        """The partitions whose logs were written under other metadata, which allocated its own producer IDs."""
+        """The partitions whose logs were written with a different metadata log.
+
+        The producer IDs in these logs may be allocated again to other producers.
+        """
 
     def image(self) -> MetadataImage:
         by_id = {id_: TopicImage(name, id_, self.partitions[name]) for name, id_ in self.topic_ids.items()}
@@ -60,7 +66,7 @@ class Draft:
         self.keep_records(name)
 
     def keep_records(self, name: str) -> None:
-        """Turn retention off for a topic that has no retention of its own."""
+        """Set `retention.ms=-1` on a topic that does not override it, so that no records are deleted."""
         if name not in _COMPACTED:
             self.configs.setdefault(ConfigResource.topic(name), {}).setdefault(RETENTION, "-1")
 
@@ -83,7 +89,7 @@ class Draft:
         )
 
     def restore(self, node: StoppedNode, stray: PartitionLog, name: str) -> None:
-        """Plan to make a stray log the node's log of the topic `name`."""
+        """Plan to restore a stray log as one of the node's partitions of the topic `name`."""
         path = f"{stray.log_dir}/{name}-{stray.partition}"
         restored = stray._replace(path=path, topic=name, topic_id=self.topic_ids[name])
         self.moves.append(Move(node, stray, restored, node.logs.get(restored.key)))
@@ -100,7 +106,10 @@ class Draft:
             partition_logs.move_back(node.env.disk, move.stray.path, move.restored)
 
     def clear_foreign_producers(self, logs: LogManager) -> None:
-        """Clear the producer state of foreign logs, so that batches with a reused ID are not deduplicated."""
+        """Clear the producer state of the logs that were written with a different metadata log.
+
+        Their producer IDs may be allocated again, and the new producers' batches must not be dropped as duplicates.
+        """
         for log in filter(None, (logs.get(*key) for key in sorted(self.foreign))):
             if log.log_end_offset and log.last_stable_offset == log.high_watermark == log.log_end_offset:
                 log.snapshots.remove_above(-1)
@@ -109,5 +118,8 @@ class Draft:
 
 
 def largest(logs: Sequence[PartitionLog]) -> Mapping[int, PartitionLog]:
-    """Return the largest log of each partition. Smaller strays are usually the cut-off ends of a log."""
+    """Return the largest of the given logs for each partition index.
+
+    The smaller stray logs of a partition are usually segments that were cut off from the end of its log.
+    """
     return {log.partition: log for log in sorted(logs, key=lambda log: (log.size_bytes, log.path))}

@@ -81,7 +81,10 @@ def _find_logs(
 def _without_unclean_replicas(
     draft: Draft, partition: PartitionRegistration, nodes: Mapping[int, StoppedNode], readable: Collection[int]
 ) -> PartitionRegistration:
-    """Remove killed brokers from the ISR and ELR, because their next registration will look like a clean restart."""
+    """Remove the brokers that did not shut down cleanly from a partition's ISR and ELR.
+
+    The controller cannot do this itself, because after the repair their restart will look clean.
+    """
     brokers = draft.base.cluster.brokers
     unclean = [
         replica

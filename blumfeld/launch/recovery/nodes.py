@@ -91,7 +91,7 @@ class StoppedNode:
 
     @cached_property
     def logs(self) -> dict[tuple[str, int], PartitionLog]:
-        """The live logs by topic and partition, as they will be after the steps planned so far."""
+        """The node's non-stray logs by (topic, partition), including those that the repair plans to restore."""
         return {log.key: log for path in self.log_dirs for log in live_logs(self.env.disk, path)}
 
     @cached_property
@@ -113,7 +113,10 @@ class StoppedNode:
         )
 
     def as_voter(self, known: VoterSet) -> Voter:
-        """Return this node as a voter. Its entry in `known` supplies the host of a listener on all interfaces."""
+        """Return this node's entry for the voter set of the metadata quorum.
+
+        If a controller listener binds to all interfaces, its host is taken from the node's entry in `known`.
+        """
         ends = [Endpoint(end.name, end.host, end.port) for end in parse_listeners(self.config).controller_advertised]
         former = known.get(self.id)
         addresses = {} if former is None else {(end.name, end.port): end for end in former.endpoints}

@@ -106,7 +106,7 @@ def remove_from_checkpoints(disk: Disk, log_dir: str, keys: Collection[tuple[str
 
 
 def free_log_name(env: Env, log: PartitionLog) -> None:
-    """Free a live log's directory name: delete the log if it is empty, and otherwise rename it to a stray."""
+    """Move a partition log out of the way: delete it if it is empty, and otherwise rename it to a stray log."""
     if log.is_empty:
         env.disk.remove_tree(log.path)
     else:
@@ -116,7 +116,7 @@ def free_log_name(env: Env, log: PartitionLog) -> None:
 
 
 def move_back(disk: Disk, source: str, restored: PartitionLog) -> None:
-    """Rename the stray at `source` to `restored.path`, and give it the topic id of `restored`."""
+    """Rename the stray log directory `source` to `restored.path`, and set its topic ID to that of `restored`."""
     assert restored.topic_id is not None
     if disk.exists(restored.path):
         raise FileExistsError(f"{restored.path} exists and is not replaced")

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Survey(NamedTuple):
-    """The metadata that a repair starts from."""
+    """The metadata, nodes and voters that were found on disk before a repair."""
 
     nodes: list[StoppedNode]
     """The nodes that have a formatted directory."""
@@ -110,7 +110,10 @@ def require_controller(node: StoppedNode) -> None:
 
 
 def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
-    """Restore the logs that became strays only because the node ran with other metadata."""
+    """Plan to restore the stray logs whose topic ID and replica assignment match the rebuilt metadata.
+
+    These logs became strays only because the node once ran with different metadata.
+    """
     for node in nodes:
         for name, topic_id in draft.topic_ids.items():
             for index, stray in largest([log for log in node.strays if log.topic_id == topic_id]).items():

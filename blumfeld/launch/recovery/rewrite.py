@@ -20,7 +20,10 @@ if TYPE_CHECKING:
     from blumfeld.launch.recovery.repair import Repair
 
 PRODUCER_ID_MARGIN = 1_000_000
-"""The increment of the next producer ID. It skips IDs that were allocated in the lost metadata."""
+"""The amount by which a repair increases the next producer ID.
+
+This skips any IDs whose allocation was recorded only in the lost metadata.
+"""
 _LISTED = 5
 
 

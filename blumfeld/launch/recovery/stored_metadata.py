@@ -55,7 +55,10 @@ class StoredMetadata(NamedTuple):
 
 
 def read_metadata(node: StoppedNode) -> StoredMetadata:
-    """Read a node's metadata. If it discarded a damaged log and has not fetched it again, read that log's backup."""
+    """Read a node's metadata log and snapshots.
+
+    If the node discarded a damaged metadata log and has not yet fetched it again, the log's backup is considered too.
+    """
     disk, directory = node.env.disk, node.metadata_directory
     copies = [StoredMetadata(directory, salvage(disk, directory))]
     floor = marks.read(disk, directory, marks.VOTE_FLOOR)
@@ -66,7 +69,10 @@ def read_metadata(node: StoppedNode) -> StoredMetadata:
 
 
 def replay(stored: StoredMetadata) -> MetadataImage:
-    """Build the image. Records that depend on unreadable ones are skipped. Raises StartError for a newer format."""
+    """Build a metadata image from stored records, skipping those that depend on unreadable records.
+
+    Raises StartError if the records were written in a newer format.
+    """
     delta = MetadataDelta()
     try:
         for record in _committed(_records(stored.found)):
@@ -111,7 +117,7 @@ def _committed(records: Iterable[Record]) -> Iterator[Record]:
 
 
 def next_position(copies: Sequence[StoredMetadata]) -> OffsetAndEpoch:
-    """Return the id of a snapshot that supersedes all these copies."""
+    """Return the offset and epoch for a new metadata snapshot that is ahead of all the given copies."""
     ends = [copy.found.end for copy in copies]
     return OffsetAndEpoch(
         max(end.offset for end in ends) + OFFSET_MARGIN, rebuild_epoch(max(end.epoch for end in ends))

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.recovery.partition_logs import PartitionLog
 
     _Holders = Mapping[int, Sequence[tuple[StoppedNode, PartitionLog]]]
-    """The strays of one topic: for each partition, the nodes that have one."""
+    """The stray logs of one topic by partition index, as (node, log) pairs."""
 
 
 def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (), new_name: str | None = None) -> Repair:
@@ -74,7 +74,7 @@ def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (),
 
 
 def _by_topic(nodes: Sequence[StoppedNode], topics: Collection[str]) -> dict[tuple[str, bytes | None], _Holders]:
-    """Group the strays by topic name and id, the largest topic first."""
+    """Group the stray logs by topic name and topic ID, with the largest topic first."""
     strays: dict[tuple[str, bytes | None], dict[int, list[tuple[StoppedNode, PartitionLog]]]] = {}
     sizes: dict[tuple[str, bytes | None], int] = {}
     for node in nodes:
@@ -95,7 +95,7 @@ def _by_topic(nodes: Sequence[StoppedNode], topics: Collection[str]) -> dict[tup
 def _restore_into(
     repair: Repair, draft: Draft, name: str, holders: _Holders, nodes: Mapping[int, StoppedNode], *, can_rewrite: bool
 ) -> None:
-    """Restore strays into the partitions of an existing topic that have no records."""
+    """Plan to restore stray logs into the empty partitions of an existing topic."""
     for index, strays in sorted(holders.items()):
         partition, stray = draft.partitions[name].get(index), strays[0][1]
         live = [log for node in nodes.values() if (log := node.logs.get((name, index))) is not None]
@@ -134,7 +134,7 @@ def _restore(
 
 
 def _swap_logs(draft: Draft, node: StoppedNode) -> None:
-    """Move a node's strays into place without changing the metadata."""
+    """Rename a node's stray logs to partition logs, without changing the metadata."""
     broker_epoch = node.clean_epoch
     restored = [move for move in draft.moves if move.node is node]
     for move in restored:

@@ -9,7 +9,10 @@ from typing import Any, Final
 
 MAX_ITEMS: Final = 1_000_000
 MAX_CHARS: Final = 64 << 20
-"""With MAX_ITEMS, the limit of one value. Nested YAML aliases can make a small file expand exponentially."""
+"""The maximum number of characters in one JSON value. `MAX_ITEMS` limits the number of its elements.
+
+Without these limits, nested YAML aliases could make a small file expand exponentially.
+"""
 
 
 class UnquotedScalar(str):

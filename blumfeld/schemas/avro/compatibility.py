@@ -45,7 +45,7 @@ def compare(reader: Type, writer: Type) -> Iterator[str]:
 
 
 def _candidates(reader: Type, budget: Budget) -> dict[tuple[str, str], Type]:
-    """Index a reader's type, or the branches of its union, by the keys that `_keys` returns."""
+    """Index the reader's Avro type, or each branch if it is a union, by the lookup keys that `_keys` returns."""
     found: dict[tuple[str, str], Type] = {}
     for branch in reader.children if reader.kind == "union" else [reader]:
         budget.spend(1 + len(branch.aliases))
@@ -57,7 +57,7 @@ def _candidates(reader: Type, budget: Budget) -> dict[tuple[str, str], Type]:
 
 
 def _keys(written: Type) -> list[tuple[str, str]]:
-    """Return the keys of the types that can read a written type, best match first."""
+    """Return the lookup keys of the reader types that can read the writer's type, best match first."""
     kind, name = written.kind, written.full_name
     if name:
         return [(kind, name), (f"{kind} alias", name), (f"{kind} unqualified", written.name)]

@@ -172,7 +172,10 @@ def _aliases(node: dict[str, Any], owner: str) -> list[str]:
 
 
 def _signature(named: Type) -> object:
-    """Return the parts of a named type that determine its encoding, with other named types by name only."""
+    """Return the attributes of a named Avro type that determine its binary encoding.
+
+    Other named types that it contains are represented only by their names.
+    """
 
     def outline(item: Type) -> object:
         return item.label, [outline(child) for child in item.children]

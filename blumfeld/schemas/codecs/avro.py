@@ -27,7 +27,10 @@ from blumfeld.schemas.errors import InvalidSchemaError
 from blumfeld.schemas.parsing import parse
 
 MAX_VALUES_PER_BYTE: Final = 10_000
-"""The limit on a record type's nested fields per encoded byte. Fields such as nulls take no bytes."""
+"""The maximum number of values that an Avro record type may decode to per encoded byte.
+
+The limit is needed because some values, such as nulls, are encoded in zero bytes.
+"""
 _UNKNOWN: Final = -1
 
 
@@ -53,7 +56,7 @@ class AvroCodec(Codec):
         # The compiled reader crashes on deeply nested records; the Python reader raises an exception.
         self._read = _read_py.schemaless_reader if None in sizes.values() else fastavro.schemaless_reader
         self._is_bytes = self._schema in ("bytes", {"type": "bytes"})
-        """Confluent's serializers write top-level bytes without a length."""
+        """Whether the schema is plain `bytes`, which Confluent's serializers write without a length prefix."""
 
     def encode(self, value: Any, message: str = "") -> bytes:
         writer = AvroWriter(self._named)

@@ -17,7 +17,10 @@ from uuid import UUID
 from blumfeld.protocol.primitives import encode_varint
 
 MAX_FAILED_BRANCHES: Final = 1_000_000
-"""The maximum number of union branches that one value may try in vain. Nested unions can need exponentially many."""
+"""The maximum number of failed attempts to match a union branch while serializing one value.
+
+Nested unions can otherwise require exponentially many attempts.
+"""
 _MAX_DECIMAL_EXPONENT: Final = 10_000
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _UNITS_PER_SECOND: Final = {"millis": 10**3, "micros": 10**6, "nanos": 10**9}

@@ -33,7 +33,7 @@ class ProtobufCodec(Codec):
             raise InvalidSchemaError(f"Invalid Protobuf file: {error}") from None
         self._pool = compiled.file.pool
         self._names = dict(_message_names(compiled.descriptor.package, compiled.descriptor.message_type, ()))
-        """The full names of the message types by their indexes."""
+        """The full name of each Protobuf message type, by its message indexes in Confluent's wire format."""
         if not self._names:
             raise InvalidSchemaError("The Protobuf file defines no message.")
         self._indexes = {name: indexes for indexes, name in self._names.items()}

@@ -1,4 +1,7 @@
-"""Comparison of the JSON Schema keywords that have no subschemas. Each function yields the ends of messages."""
+"""Comparison of the JSON Schema keywords that have no subschemas.
+
+Each function yields descriptions of incompatibilities, to which the caller prepends the path of the value.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,7 @@ def _compare_enum(reader: Node, written: Written) -> Iterator[str]:
 
 
 def _number_keywords(reader: Node, written: Written) -> Iterator[str]:
-    """Yield the numeric keywords of the reader that a written value can violate."""
+    """Yield the numeric keywords of the reader's schema that a value of the writer's schema can violate."""
     if written.types.isdisjoint(("integer", "number")):
         return
     listed, only_integers = written.listed("integer", "number"), "number" not in written.types
@@ -69,7 +72,7 @@ def _number_keywords(reader: Node, written: Written) -> Iterator[str]:
 
 
 def _other_keywords(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
-    """Yield the reader's keywords for strings, arrays and objects that a written value can violate."""
+    """Yield the reader's string, array and object keywords that a value of the writer's schema can violate."""
     values = reader.values
     for type_name, suffix in _SIZES.items():
         if type_name not in written.types:

@@ -51,7 +51,10 @@ class _Comparison:
         self._failures: dict[_Key, list[_Problem]] = {}
         self._successes: dict[_Key, None] = {}
         self._active: dict[_Key, bool] = {}
-        """The checks in progress, and whether a recursive check has assumed that each one succeeds."""
+        """The schema comparisons in progress.
+
+        The value is true if a recursive comparison has already assumed that this one succeeds.
+        """
 
     def check(self, reader: Node, writers: Sequence[Node]) -> list[_Problem]:
         """Return the reasons why `reader` rejects a value that satisfies all of `writers`."""
@@ -115,7 +118,11 @@ class _Comparison:
                 yield _Problem("", f"has changed, which cannot be checked where {keyword} depends on subschemas")
 
     def _alternatives(self, branches: list[Node], written: Written) -> list[_Problem]:
-        """Return no problems if a branch accepts the written values, and else those of the closest branch."""
+        """Compare the writer's schema with the alternative branches of the reader's schema.
+
+        Return an empty list if one branch accepts all written values. Otherwise return the problems of the closest
+        branch.
+        """
         if any(self._is_unchanged(branch, written) for branch in branches):
             return []
         if written.alternatives():  # the caller checks each of the writer's branches instead

@@ -29,7 +29,7 @@ class Node:
 
     @cached_property
     def size(self) -> int:
-        """The number of entries in the keywords, which measures the work of reading them."""
+        """The number of entries in this schema's keywords, used as an estimate of the cost of comparing it."""
         collections = [*self.values.values(), *self.lists.values(), *self.maps.values()]
         collections += self.values.get("dependentRequired", {}).values()
         return sum(len(item) for item in collections if isinstance(item, dict | list))

@@ -23,7 +23,7 @@ from blumfeld.schemas.limits import MAX_NAME_CHARS
 _REFERENCES: Final = ("$ref", "$recursiveRef", "$dynamicRef")
 _ANNOTATIONS: Final = ("id", "title", "description", "format")
 _IN_PLACE: Final = ("allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependentSchemas")
-"""The keywords that apply their subschemas to the same value."""
+"""The JSON Schema keywords, such as `allOf`, whose subschemas apply to the value itself, not to its parts."""
 
 
 class _Scope(NamedTuple):
@@ -156,7 +156,7 @@ def _join(base: str, uri: str) -> str:
 
 
 def _modernize(node: Node) -> None:
-    """Convert the keywords of a node to the form that `Node` describes."""
+    """Convert a subschema's keywords to their draft 2020-12 form, which `Node` uses."""
     values = node.values
     if "type" in values:
         types = frozenset([values["type"]] if isinstance(values["type"], str) else values["type"])
@@ -184,7 +184,10 @@ def _in_place_children(node: Node) -> list[Node]:
 
 
 def _replace_unevaluated(node: Node) -> None:
-    """Replace the `unevaluated` keywords of a node without in-place subschemas by their simpler equivalents."""
+    """Replace `unevaluatedProperties` with `additionalProperties`, and `unevaluatedItems` with `items`.
+
+    They are equivalent only in a schema without keywords such as `allOf`, which the caller must check.
+    """
     if "unevaluatedProperties" in node.single:
         node.single.setdefault("additionalProperties", node.single.pop("unevaluatedProperties"))
     if "unevaluatedItems" in node.single and "contains" not in node.single:

@@ -17,7 +17,10 @@ _SIMPLE: Final = rf"\^?(?:{_ATOM}(?:{_QUANTIFIER})?)*+\$?"
 
 
 def matches(pattern: str, text: str, budget: Budget) -> bool | None:
-    """Return whether a pattern occurs in a text, or None if evaluating it is not known to be quick."""
+    """Return whether a regular expression matches part of `text`.
+
+    Return None, without evaluating it, if the match could take a long time.
+    """
     budget.spend(5)
     if max(len(pattern), len(text)) > _MAX_CHARS or not text.isprintable():
         return None

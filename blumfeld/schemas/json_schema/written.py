@@ -15,12 +15,12 @@ from blumfeld.schemas.schema import Budget
 
 
 class Written:
-    """The values that satisfy all of the given nodes."""
+    """The set of JSON values that a writer can produce: those that satisfy all of the given subschemas."""
 
     def __init__(self, nodes: Iterable[Node], budget: Budget) -> None:
         self._budget = budget
         self.nodes = list(dict.fromkeys(nodes))
-        """The given nodes and the members of their `allOf`, transitively."""
+        """The given subschemas and, recursively, the subschemas of their `allOf` keywords."""
         self._members = set(self.nodes)
         self.size = 0
         for node in self.nodes:
@@ -33,7 +33,7 @@ class Written:
         self.types: frozenset[str] = ALL_TYPES.intersection(*self.values("type"))
         self.required = {name for names in self.values("required") for name in names}
         self.enum: dict[str, Any] | None = None
-        """The possible values by `value_key`, if the writer lists them."""
+        """The values that the writer's `enum` or `const` allows, by `value_key`, or None if it has neither."""
         if enums := self.values("enum"):
             shared = set(enums[0]).intersection(*enums)
             self.enum = {key: item for key, item in enums[0].items() if key in shared and type_of(item) in self.types}
@@ -50,16 +50,23 @@ class Written:
         return [node.maps[keyword][name] for node in self.nodes if name in node.maps.get(keyword, ())]
 
     def listed(self, *types: str) -> list[Any] | None:
-        """Return the possible values of some types, or None if the writer does not list its values."""
+        """Return the writer's `enum` values that have one of these JSON types, or None if it has no `enum`."""
         return None if self.enum is None else [item for item in self.enum.values() if type_of(item) in types]
 
     def alternatives(self) -> list[Node]:
-        """Return the branches of an `anyOf` or `oneOf` from which none is chosen yet, or an empty list."""
+        """Return the branches of the first `anyOf` or `oneOf` that is not yet narrowed to one branch.
+
+        Return an empty list if there is no such keyword.
+        """
         unions = (node.lists.get(keyword) for node in self.nodes for keyword in ("anyOf", "oneOf"))
         return next((branches for branches in unions if branches and self._members.isdisjoint(branches)), [])
 
     def cases(self) -> list[Node]:
-        """Return a node for each possible type or else each listed value, or an empty list if there is only one."""
+        """Split the writer's values into cases that can be checked separately, and return a subschema for each.
+
+        There is one case per JSON type or, if there is only one type, per `enum` value. The list is empty if the values
+        cannot be split.
+        """
         if len(self.types) > 1:
             return [Node({"type": frozenset([name])}) for name in sorted(self.types)]
         if self.enum is not None and len(self.enum) > 1:
@@ -79,7 +86,10 @@ class Written:
         return found
 
     def undeclared_properties(self, except_patterns: Iterable[str] = ()) -> list[list[Node]]:
-        """Return the alternative constraints on a property that is not in `properties` and matches no given pattern."""
+        """Return the constraints on an object property that the writer's schema does not name in `properties`.
+
+        Each inner list is one alternative. The `patternProperties` in `except_patterns` are left out.
+        """
         self._budget.spend(self.size)
         limiting = [node for node in self.nodes if "additionalProperties" in node.single]
         if not limiting:

@@ -17,7 +17,7 @@ _ENCODINGS: Final = {
     "sfixed64": "fixed64",
     "string": "bytes",
 }
-"""The types that can replace each other have the same encoding. Any other type is its own encoding."""
+"""The wire encoding of the Protobuf types that are interchangeable. Other types match only themselves."""
 
 
 def compare(reader: Compiled, writer: Compiled) -> Iterator[str]:

@@ -45,12 +45,15 @@ class Compiled:
     messages: dict[str, Proto]
     """The messages of the file and of all its imports, by full name."""
     spellings: dict[tuple[str, str], str]
-    """The type names as the file wrote them, by scope and fully qualified name."""
+    """Each type name as it is written in the `.proto` file, by (scope, fully qualified name)."""
     has_explicit_map_entries: bool
 
 
 def is_serialized(text: str) -> bool:
-    """Return whether a schema is base64. No valid .proto text is, because it has no punctuation."""
+    """Return whether a Protobuf schema is a base64 descriptor rather than `.proto` text.
+
+    The test is unambiguous, because `.proto` text contains punctuation that base64 does not.
+    """
     return _BASE64.fullmatch(text.strip()) is not None
 
 

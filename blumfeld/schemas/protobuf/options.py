@@ -58,7 +58,10 @@ def read_option(tokens: Tokens, owner: Proto, scope: str) -> Option:
 
 
 def set_option(option: Option, pool: Any, resolve: Callable[[str], str]) -> None:
-    """Store an option in its owner. `resolve` returns the full name of an extension, which `pool` must contain."""
+    """Set a Protobuf option on the descriptor that it belongs to.
+
+    `resolve` returns the full name of an extension, which `pool` must contain.
+    """
     names = [f"[{resolve(part[1:-1])}]" if part.startswith("(") else part for part in option.path]
     text = f"{' { '.join(names)}: {option.value}{' }' * (len(names) - 1)}"
     parsed = _empty_options(option.owner, pool)

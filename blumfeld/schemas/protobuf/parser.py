@@ -33,7 +33,7 @@ _EDITIONS: Final = ("2023", "2024")
 
 @dataclass(frozen=True)
 class ParsedFile:
-    """A file's descriptor, and the options that are still to be set in it."""
+    """A parsed `.proto` file: its descriptor, and the options that have not been applied to it yet."""
 
     descriptor: Proto
     options: list[Option]

@@ -155,7 +155,10 @@ class _Printer:
         return self._counted(qualified if self._normalize else self._compiled.spellings[scope, qualified])
 
     def _counted(self, text: str) -> str:
-        """Return text that contains qualified names, which can be far longer than the names that the file used."""
+        """Add the length of `text` to the printed size of the type names, and return `text` unchanged.
+
+        Fully qualified names can be far longer than the original names, so their total length is limited.
+        """
         self._name_chars += len(text)
         if self._name_chars > MAX_SCHEMA_CHARS:
             raise InvalidSchemaError(f"The printed schema exceeds the limit of {MAX_SCHEMA_CHARS:,} characters.")

@@ -16,14 +16,14 @@ class Symbols:
 
     def __init__(self) -> None:
         self._definitions: dict[str, tuple[str, str]] = {}
-        """The kind and the file of each full name."""
+        """For each fully qualified name, its kind of definition and the file that defines it."""
         self._packages: dict[str, set[str]] = {}
         """The files in each package and its subpackages."""
         self._exports: dict[str, set[str]] = {}
-        """The files that become visible by importing a file."""
+        """For each file, the files whose definitions become visible when it is imported."""
         self._visible: set[str] = set()
         self.spellings: dict[tuple[str, str], str] = {}
-        """The names as the last linked file wrote them, by scope and resolved name."""
+        """Each type name as it is written in the most recently linked file, by (scope, fully qualified name)."""
 
     def link(self, file: Proto) -> None:
         """Add the definitions of a file, and replace its type names with fully qualified ones."""
@@ -50,7 +50,7 @@ class Symbols:
                 method.output_type = self._qualify(method.output_type, file.package, ("message",), user)
 
     def resolve(self, name: str, scope: str, kinds: tuple[str, ...], user: str) -> str:
-        """Return the full name that `name` has within a scope of the last linked file."""
+        """Resolve `name`, as used in a scope of the most recently linked file, to its fully qualified name."""
         full_name = name[1:]
         if not name.startswith("."):
             # The innermost scope that defines the first component decides, even if it lacks the other components.

@@ -41,7 +41,10 @@ def validate(file: Proto) -> None:
 def _check_members(
     owner: str, members: Proto, ranges: list[tuple[int, int]], reserved_names: set[str], *, unique: bool
 ) -> None:
-    """Check the fields of a message or the values of an enum. `ranges` holds the first and last excluded numbers."""
+    """Check the names and numbers of a message's fields or an enum's values.
+
+    `ranges` holds the (first, last) number of each reserved range and extension range.
+    """
     ranges.sort()
     if any(earlier[1] >= later[0] for earlier, later in pairwise(ranges)):
         raise InvalidSchemaError(f"The reserved or extension ranges of {owner} overlap.")

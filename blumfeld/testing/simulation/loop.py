@@ -245,7 +245,10 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def run_in_executor(  # type: ignore[override]
         self, executor: Executor | None, func: Callable[..., T], *args: Any
     ) -> asyncio.Future[T]:
-        """Run a function as a simulated event. A real executor contributes only its thread count."""
+        """Run a function on a simulated thread pool.
+
+        If `executor` is a real executor, a simulated pool with the same number of threads is used in its place.
+        """
         pool = executor if isinstance(executor, SimulatedPool) else self._pools.get(executor)
         if pool is None:
             count = DEFAULT_THREADS if executor is None else getattr(executor, "_max_workers", DEFAULT_THREADS)

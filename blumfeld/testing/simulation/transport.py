@@ -31,12 +31,12 @@ HIGH_BYTES = 64 << 10
 RETRANSMIT_TIMEOUT_S = (20.0, 120.0)
 """The range of times after which a kernel gives up retransmitting unacknowledged data."""
 SPLIT_PROBABILITY = 0.03
-"""The probability that a segment is split in two."""
+"""The probability that a TCP segment is split in two."""
 
 _FIN = b""
-"""The in-flight marker for a FIN: the writer sends no more data."""
+"""The marker for a TCP FIN in transit, which means that the sender will send no more data."""
 _RESET = None
-"""The in-flight marker for an RST: the connection no longer exists."""
+"""The marker for a TCP RST in transit, which means that the connection no longer exists."""
 
 
 def _reset() -> ConnectionResetError:
@@ -95,7 +95,7 @@ class SimulatedTransport(asyncio.Transport):
         self.write(b"".join(list_of_data))
 
     def _send(self) -> None:
-        """Move as much of the write buffer into the kernel as the window allows."""
+        """Move as much of the write buffer into the simulated kernel as the TCP window allows."""
         available = self._window - self._unread
         if available <= 0 or not self._buffer:
             return
@@ -119,7 +119,7 @@ class SimulatedTransport(asyncio.Transport):
             universe.at(arrives, self._deliver_next)
 
     def _deliver_next(self) -> None:
-        """Deliver the first in-flight segment, or wait for the link if it is cut."""
+        """Deliver the oldest TCP segment in transit, or wait for the network link if it is cut."""
         if not self._flight:
             self._is_delivery_scheduled = False
             return
@@ -151,7 +151,7 @@ class SimulatedTransport(asyncio.Transport):
             self.loop.call_on_io(self._lose, TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT)))
 
     def _acknowledge(self, size: int) -> None:
-        """Reopen the window by the `size` bytes that the peer process has read."""
+        """Reopen the TCP window by the `size` bytes that the peer process has read."""
         blocked = bool(self._buffer) or self._is_writing_paused
         self._unread -= size
         if blocked:
@@ -200,7 +200,7 @@ class SimulatedTransport(asyncio.Transport):
     # --- Reading ---
 
     def _arrive(self, segment: bytes | None) -> None:
-        """Accept a segment, FIN or RST from the peer."""
+        """Receive a TCP data segment, FIN or RST from the peer."""
         if segment is _RESET:
             self._has_reset = True
             if self._is_closing:  # the close is waiting for a flush that can no longer finish

@@ -68,12 +68,12 @@ class Universe:
         self.random = Random(f"universe {seed}")  # noqa: S311  deterministic by design
         self.now = START_TIME_S
         self.spent = 0.0
-        """The simulated time that the current event has consumed, for example in slow disk operations."""
+        """The simulated time that the running simulation event has used, for example in slow disk operations."""
         self.hosts: dict[str, Host] = {}
         self.network = Network(self)
         self.library = StdlibPatches(self)
         self.clock = SimulatedClock(self)
-        """The true time, without any host's clock skew."""
+        """The simulation's wall-clock time, without any host's clock skew."""
         self.failures: list[str] = []
         """The unhandled exceptions of callbacks, and of tasks whose results were never retrieved."""
         self.events = 0
@@ -112,7 +112,10 @@ class Universe:
         return self._numbers
 
     def record_event(self, code: int, *what: object) -> None:
-        """Add the current time and `code` to the fingerprint, and the other arguments to the trace if it is enabled."""
+        """Add a simulation event's time and `code` to the hash that identifies this run.
+
+        If tracing is enabled, also add a line with all arguments to the trace.
+        """
         self._hash.update(_event(self.now, code & 0xFFFFFFFF))
         if self.trace is not None:
             self.trace.append(f"{self.now:.9f} {code} {' '.join(map(str, what))}")
