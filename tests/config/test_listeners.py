@@ -122,7 +122,7 @@ def test_first_controller_listener_is_used_to_reach_controllers(settings: list[s
         (
             ["advertised.listeners=PLAINTEXT://:9093"],
             "advertised.listeners",
-            "empty host is allowed only with the port",
+            "an empty host",
         ),
         (["advertised.listeners=SSL://a:1"], "advertised.listeners", "named in listeners: PLAINTEXT"),
         (
