@@ -116,7 +116,10 @@ class ClusterClient:
         self._access = access
         self._bootstrap = [self._new_connection(host, port) for host, port in parse_servers(bootstrap_servers, access)]
         self._last_responder: list[NodeClient] = []
-        """The connection that responded last, if any. A list, so that copies of this client share it."""
+        """The broker connection that responded most recently, if any.
+
+        It is kept in a list so that copies of this client share it.
+        """
         self._addresses: dict[int, tuple[str, int]] = {}
         self._pool = ConnectionPool(self._addresses.get, self._new_connection)
         self._controller_id = -1

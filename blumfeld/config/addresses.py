@@ -102,7 +102,10 @@ def _controllers(config: Config, names: set[str], advertised: list[_Address]) ->
 
 
 def _protocols(config: Config, controllers: set[str], extra_listeners: list[str]) -> str:
-    """Return the security protocol map with each extra listener given the protocol of the listener that it mirrors."""
+    """Return `listener.security.protocol.map` with entries for the derived listeners.
+
+    An extra listener `NAME_ADVERTISED` gets the security protocol of the listener `NAME`.
+    """
     text = config.str(_MAP)
     protocols = {name.strip().upper(): protocol for name, _, protocol in (i.partition(":") for i in text.split(","))}
     added = [f"{extra}:{protocols.get(extra.removesuffix('_ADVERTISED'), 'PLAINTEXT')}" for extra in extra_listeners]
@@ -112,7 +115,10 @@ def _protocols(config: Config, controllers: set[str], extra_listeners: list[str]
 
 
 def _with_port(config: Config, listeners: list[_Address], advertised: list[_Address], port: int) -> Layer:
-    """Move the first client listener to `port`, along with its advertised address if that had the same port."""
+    """Return a layer that sets the port of the first client listener to `port`.
+
+    The listener's advertised port changes too, if it was equal to the old port.
+    """
     controllers = {name.upper() for name in config.list("controller.listener.names")}
     position = next((i for i, address in enumerate(listeners) if address.name not in controllers), None)
     if position is None:
@@ -127,7 +133,9 @@ def _with_port(config: Config, listeners: list[_Address], advertised: list[_Addr
 
 
 def per_broker_listeners(config: Config, controller_ports: Sequence[int], host: str) -> list[dict[str, str]]:
-    """Return the listener properties of several brokers that share one configuration. Each uses the next higher ports.
+    """Return the listener properties of each of several brokers that share one configuration.
+
+    Each broker's ports are one higher than those of the previous broker.
 
     Args:
         config: the configuration of the first broker.

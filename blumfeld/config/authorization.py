@@ -54,7 +54,7 @@ def authorization(config: Config) -> Authorization | None:
 
 
 def _uses_only_acls(authorizer: str, config: Config) -> bool:
-    """Return whether the standard authorizer can replace this class. Any other class has rules that would be lost."""
+    """Return whether an authorizer class enforces only ACLs, so that StandardAuthorizer can replace it."""
     if authorizer == _CONFLUENT:
         return set(split_list(config.unknown.get(_RULE_PROVIDERS, ""))) <= {"ZK_ACL", "KRAFT_ACL"}
     return authorizer in _LEGACY_AUTHORIZERS

@@ -120,7 +120,10 @@ def describe_topic(config: Config, overrides: Mapping[str, str]) -> Iterator[Con
 
 
 def _settings(config: Config, names: Sequence[str]) -> list[Synonym]:
-    """Return the configured and default values of equivalent broker properties, ordered by source, then by `names`."""
+    """Return the configured values and the defaults of the broker properties `names` as synonyms.
+
+    The synonyms are sorted by config source. Those with the same source keep the order of `names`.
+    """
     found = []
     for name in names:
         option = BROKER_OPTIONS[name]

@@ -57,7 +57,7 @@ def ineffective_settings(config: Config) -> Iterator[str]:
 
 
 def _is_provided(config: Config, option: Option, text: str) -> bool:
-    """Return whether the value asks for the behavior that the broker has anyway."""
+    """Return whether a setting that has no effect only requests the broker's built-in behavior."""
     if text.endswith(".OAuthBearerLoginCallbackHandler"):
         return any(name.endswith("token.endpoint.url") for layer in config.layers for name in layer.properties)
     return text.strip().lower() in ("", (format_value(option, option.default) or "").lower())

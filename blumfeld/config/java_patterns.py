@@ -136,7 +136,10 @@ class _Translator:
         return self._predefined_class() or _escape(self._character())
 
     def _character_class(self) -> str:
-        """Translate a class after its `[`. Python has no nested classes or `&&`, so these become lookaheads."""
+        """Translate a regex character class, starting after its opening `[`.
+
+        Python supports neither nested classes nor `&&`, so these are translated to lookaheads.
+        """
         is_negated = self._take(r"\^") is not None
         operands: list[list[str]] = [[]]
         is_first = True

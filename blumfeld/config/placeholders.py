@@ -17,12 +17,12 @@ ENV: Final = f"{_PACKAGE}EnvVarConfigProvider"
 FILE: Final = f"{_PACKAGE}FileConfigProvider"
 DIRECTORY: Final = f"{_PACKAGE}DirectoryConfigProvider"
 USUAL_NAMES: Final = {"env": ENV, "file": FILE, "dir": DIRECTORY, "directory": DIRECTORY}
-"""The names under which Apache Kafka's documentation declares its providers."""
+"""The conventional names of Apache Kafka's config providers, mapped to their classes."""
 
 _BRACES: Final = r"\$\{([^}]*)(\}|\Z)"
-"""Also matches an unclosed brace, so that a text full of them is scanned once."""
+"""The pattern of a placeholder. It also matches an unclosed `${`, which keeps the search linear."""
 _WHOLE_VALUE: Final = (("", ""), ('"', '"'), ("'", "'"), ("=", "]"), ("=", ","))
-"""The characters around a whole password: in a property, a JAAS option or a SCRAM credential."""
+"""The pairs of characters that can enclose a password in a property, JAAS option or SCRAM credential."""
 
 
 class Placeholder(NamedTuple):
@@ -44,7 +44,11 @@ def find_placeholders(text: str) -> Iterator[Placeholder]:
 
 
 def is_intended(placeholder: Placeholder, text: str) -> bool:
-    """Return whether a placeholder is deliberate, as opposed to part of a generated password that contains `${a:b}`."""
+    """Return whether a `${a:b}` in `text` is meant as a config provider placeholder.
+
+    It is if it names a conventional provider or makes up an entire value. Otherwise it may be an accidental part of a
+    randomly generated password.
+    """
     before, after = text[placeholder.start - 1 : placeholder.start], text[placeholder.end : placeholder.end + 1]
     before, after = before.strip(), after.strip()
     return placeholder.provider in USUAL_NAMES or (before, after) in _WHOLE_VALUE

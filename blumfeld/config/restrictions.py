@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 POLICIES: Final = ("create.topic.policy.class.name", "alter.config.policy.class.name", "broker.interceptor.class")
-"""Classes that reject requests. The last one is Confluent's."""
+"""The properties that name Java classes which can reject requests. The last is specific to Confluent."""
 BUILDER: Final = "principal.builder.class"
 CLIENT_AUTH: Final = "ssl.client.auth"
 _JAVA: Final = "Java classes cannot be loaded"
 
 
 def check_restrictions(config: Config) -> None:
-    """Raise ConfigError for the first restriction that would not be enforced."""
+    """Raise ConfigError if a setting restricts client access in a way that this broker cannot enforce."""
     for name in POLICIES:
         if _text(config, name) and not _text(config, name).endswith(".DefaultBrokerInterceptor"):
             raise _error(config, name, f"removed: {_JAVA}, so its rules would not be enforced. Use ACLs instead")
@@ -63,7 +63,7 @@ def _check_listener(own: Config, endpoint: Endpoint) -> None:
 
 
 def _check_client_auth(config: Config, endpoints: tuple[Endpoint, ...]) -> None:
-    """Check that each listener-specific `ssl.client.auth` reaches a TLS listener."""
+    """Raise ConfigError if a listener-specific `ssl.client.auth` names an unknown or non-TLS listener."""
     protocols = {endpoint.name.lower(): endpoint.security_protocol for endpoint in endpoints}
     with_tls = [name.upper() for name, protocol in protocols.items() if protocol.endswith("SSL")]
     for name, text in config.unknown.items():

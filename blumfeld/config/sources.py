@@ -44,7 +44,10 @@ _PROFILE = "profile "
 
 
 def is_implicit_origin(origin: str) -> bool:
-    """Return whether a value with this origin is a default from the plan, image or profile, and not set by the user."""
+    """Return whether a config value with this origin is a generated default rather than a user's setting.
+
+    Generated defaults come from the cluster plan, the container image or the profile.
+    """
     return origin in (PLAN, IMAGE) or origin.startswith(_PROFILE)
 
 

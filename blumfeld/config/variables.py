@@ -20,7 +20,7 @@ MOUNTED_DATA = "BLUMFELD_MOUNTED_DATA"
 """The variable that lists candidate directories, one of which becomes log.dirs if that is not configured."""
 CLUSTER_ID = "CLUSTER_ID"
 CLUSTER_ID_SYNONYMS = ("KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID")
-"""Other variables for the cluster id. As in the original images, they apply only when a node is first formatted."""
+"""Alternative environment variables for the cluster ID. They apply only when a node is first formatted."""
 CREATE_TOPICS = "KAFKA_CREATE_TOPICS"
 CREATE_TOPICS_SEPARATOR = "KAFKA_CREATE_TOPICS_SEPARATOR"
 CREATE_TOPICS_PROPERTY = "blumfeld.create.topics"
@@ -44,9 +44,9 @@ OLD_USERS = ("KAFKA_BROKER_USER", "KAFKA_BROKER_PASSWORD")
 INITIAL_CONTROLLERS = "KAFKA_INITIAL_CONTROLLERS"
 INITIAL_CONTROLLERS_PROPERTY = "blumfeld.initial.controllers"
 MOUNTED_CONF_DIR = "KAFKA_MOUNTED_CONF_DIR"
-"""Bitnami's image: the directory with server.properties, kafka_jaas.conf and certs/."""
+"""The variable of Bitnami's image for the directory with server.properties, kafka_jaas.conf and certs/."""
 ALLOW_PLAINTEXT = "ALLOW_PLAINTEXT_LISTENER"
-"""Bitnami's image: `no` demands a listener with SASL or TLS."""
+"""The variable of Bitnami's image that, if set to `no`, requires a listener with SASL or TLS."""
 _BITNAMI_ONLY = ("KAFKA_TLS_", "KAFKA_CERTIFICATE_PASSWORD", MOUNTED_CONF_DIR, ALLOW_PLAINTEXT)
 FILE_VARIABLES = (
     *(name for name in USERS if name.endswith("_FILE")),
@@ -62,7 +62,10 @@ FILE_VARIABLES = (
     "KAFKA_TLS_TRUSTSTORE_FILE_FILE",
     "KAFKA_TLS_TYPE_FILE",
 )
-"""Bitnami's image: each names a file that holds the value of the variable without `_FILE`."""
+"""The variables of Bitnami's image that supply a value through a file.
+
+The variable `NAME_FILE` holds the path of a file that contains the value of the variable `NAME`.
+"""
 JAVA_OPTIONS = (
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -163,7 +166,11 @@ def environment_properties(environment: Mapping[str, str]) -> dict[str, str | li
 
 
 def _restore_listener_names(properties: dict[str, str | list[str]]) -> None:
-    """Undo the dots that single underscores put into listener names such as SASL_SSL, and into SCRAM mechanisms."""
+    """Repair the listener and SCRAM mechanism names in properties that came from environment variables.
+
+    The conversion turns every single underscore into a dot. This function changes `sasl.ssl` back to `sasl_ssl`, and
+    `scram.sha.256` to `scram-sha-256`.
+    """
     names = [name for name in properties if name.startswith(LISTENER_PREFIX)]
     if not names:
         return

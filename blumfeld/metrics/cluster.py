@@ -72,7 +72,10 @@ class ClusterMetrics:
         return ClusterSample(groups, *found)
 
     def texts(self, sample: ClusterSample) -> Iterator[str]:
-        """Yield the text of all metric families. An empty string marks a point at which the caller may yield."""
+        """Yield the cluster-wide metrics in Prometheus' text format.
+
+        An empty string marks a point at which the caller may let other tasks run.
+        """
         image = self._broker.image
         brokers = [broker for broker in image.cluster.brokers.values() if not broker.fenced]
         yield single("kafka_brokers", GAUGE, "Number of unfenced brokers in the cluster.", len(brokers))

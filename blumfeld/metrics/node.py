@@ -29,7 +29,7 @@ class Node:
     raft: RaftDriver
     controller: QuorumController | None
     listeners: Callable[[], Sequence[Listener]]
-    """Returns the listeners for clients, brokers and controllers."""
+    """A function that returns the node's client, inter-broker and controller listeners."""
     inter_broker: str | None
     """The name of the inter-broker listener, or None on a controller-only node."""
     unclean_elections: UncleanElections

@@ -31,7 +31,7 @@ BY_TOPIC: Final = (
     ("failedproducerequests", "failed_produces", "Number of unexpected produce failures, counted once per partition."),
     ("failedfetchrequests", "failed_fetches", "Number of unexpected fetch failures, counted once per partition."),
 )
-"""The name part, the `Counts` attribute and the help text of each per-topic metric."""
+"""The per-topic metrics, as (part of the metric name, `Counts` attribute, help text) tuples."""
 
 BY_PARTITION: Final = (
     (
@@ -70,7 +70,10 @@ class NodeMetrics:
         self._quorum = CounterWindow(RATE_WINDOW_S, self._monotonic(), self._quorum_counters())
 
     def texts(self) -> Iterator[str]:
-        """Yield the text of all metric families. An empty string marks a point at which the caller may yield."""
+        """Yield the node's metrics in Prometheus' text format.
+
+        An empty string marks a point at which the caller may let other tasks run.
+        """
         yield from self._topics()
         yield from self._partitions()
         yield from self._requests()

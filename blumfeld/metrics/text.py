@@ -16,7 +16,10 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 GAUGE: Final = "gauge"
 COUNTER: Final = "counter"
 UNTYPED: Final = "untyped"
-"""The type for counts whose names lack the `_total` suffix, which some parsers would append to a counter."""
+"""The Prometheus metric type for counters whose names do not end in `_total`.
+
+If they were declared as counters, some parsers would append that suffix.
+"""
 _ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
@@ -36,7 +39,10 @@ def format_labels(**labels: object) -> str:
 
 
 async def in_chunks(texts: Iterable[str], monotonic: Callable[[], float]) -> AsyncIterator[bytes]:
-    """Join and encode the strings in chunks of one time slice each, and yield to the event loop between chunks."""
+    """Join the strings into encoded chunks, and let other tasks run between the chunks.
+
+    A chunk ends when generating it has used up a `TimeSlice` of the event loop.
+    """
     pending: list[str] = []
     time_slice = TimeSlice(monotonic)
     for number, text in enumerate(texts):

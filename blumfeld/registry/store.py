@@ -52,7 +52,7 @@ _LOST_RACE: Final = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.DUPLICATE
 
 
 class _Leader(NamedTuple):
-    """The leader of the partition in one epoch of one incarnation of the topic."""
+    """The leader of the schemas topic's partition, with its leader epoch and the topic ID."""
 
     topic_id: bytes
     epoch: int
@@ -68,12 +68,15 @@ class _Write:
 
 
 def producer_id_for(topic_id: bytes, offset: int) -> int:
-    """Return the producer ID of the batch at an offset. Brokers allocate IDs from 0 and never reach this range."""
+    """Return the producer ID for a batch that is to be appended at `offset`.
+
+    It cannot collide with a real producer ID, because brokers allocate those from 0 and never reach this range.
+    """
     return (1 << 62) | ((zlib.crc32(topic_id) & 0x3FFFFF) << 40) | offset
 
 
 class Store:
-    """One instance's view of the topic.
+    """The reader and writer of the schemas topic for one registry instance.
 
     Args:
         replication_factor: The replication factor of a new topic. It is reduced to the number of brokers.

@@ -18,7 +18,10 @@ _METADATA_TOPIC: Final = "__cluster_metadata"
 
 @dataclass(frozen=True, slots=True)
 class Replica:
-    """A replica of the metadata log. `caught_up_ms` is the time when it was last caught up, or -1 if unknown."""
+    """A replica of the metadata log.
+
+    `caught_up_ms` is the last time at which it was caught up with the leader, or -1 if that is unknown.
+    """
 
     node_id: int
     is_voter: bool

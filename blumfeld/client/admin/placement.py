@@ -150,10 +150,10 @@ class _Planner:
             self._move(partition, source, target)
 
     def balance_replicas(self, *, move_existing: bool) -> None:
-        """Even out the replica counts.
+        """Move replicas until the brokers hold nearly equal numbers of them.
 
-        Changing the destination of a planned replica copies nothing extra, so those moves come first. Within each
-        kind, moves that also even out their own topic come first.
+        Replicas that the plan already moves are redirected first, because that copies no extra data. Among otherwise
+        equal moves, those that also balance the replica's own topic come first.
         """
         passes = list(product((False, True) if move_existing else (False,), (True, False)))
         quotas = self._quotas()
@@ -194,7 +194,10 @@ class _Planner:
             pass
 
     def _quotas(self) -> dict[int, int]:
-        """Return the even share of each destination. The fullest brokers keep the remainder, which saves moves."""
+        """Return the target replica count of each destination broker.
+
+        If the replicas do not divide evenly, the brokers with the most replicas get one more, which saves moves.
+        """
         if not self._destinations:
             return {}
         share, remainder = divmod(
@@ -204,7 +207,7 @@ class _Planner:
         return {broker: share + (rank < remainder) for rank, broker in enumerate(fullest_first)}
 
     def _sweep(self, quotas: Mapping[int, int] | None, *, existing: bool, within_topic: bool) -> bool:
-        """Visit each replica once and move it if that evens out the counts. Return whether any replica moved."""
+        """Move each replica whose move balances the brokers' replica counts. Return whether any moved."""
         load, racks, destinations = self._load, self._racks, set(self._destinations)
         has_moved = False
         lowest = min((load[broker_id] for broker_id in destinations), default=0)

@@ -30,7 +30,10 @@ if TYPE_CHECKING:
 FIRST_POLL_S: Final = 0.05
 MAX_POLL_S: Final = 1.0
 BLOCKED_S: Final = 60.0
-"""How long to wait while no remaining reassignment can progress. A broker restart takes less."""
+"""How long to keep waiting while all remaining reassignments are blocked.
+
+This is longer than a broker restart, so that a restart does not end the wait.
+"""
 
 
 class ReassignmentIncomplete(ClientError):
@@ -64,7 +67,7 @@ class Layout:
         ]
 
     def moves(self, targets: Mapping[TopicPartition, tuple[int, ...]]) -> dict[TopicPartition, Move]:
-        """Pair each target with the replicas that hold the partition now."""
+        """Return a `Move` from the current replicas to the target replicas for each partition in `targets`."""
         return {
             key: Move(
                 self.in_progress[key].source if key in self.in_progress else self.partitions[key].replicas, target
@@ -147,7 +150,7 @@ async def wait_for_reassignments(
 
 
 async def _why_blocked(cluster: ClusterClient, pending: Mapping[TopicPartition, Move]) -> str | None:
-    """Return why one of the moves cannot progress, if none of them can."""
+    """If all pending reassignments are blocked, return the reason for one of them. Otherwise return None."""
     metadata = await cluster.retry(lambda: cluster.metadata(by_topic(pending)))
     running, states = {broker.node_id for broker in metadata.brokers}, partition_states(metadata)
     reason = None

@@ -1,8 +1,8 @@
-"""The steps that reset a cluster, save a snapshot or restore one while client requests are briefly paused.
+"""Generators for the control port requests that reset a cluster, or save or restore a snapshot of it.
 
-A step consists of a node, an endpoint of its control port, and arguments. The generators do no I/O: the caller performs
-each step and sends the result back in. The caller must throw errors into the generator, so that paused clients are
-always released.
+Each generator yields steps, which are (node, endpoint, arguments) tuples. The generators do no I/O: the caller sends
+each request and passes the result back in. Client requests are paused during the operation. The caller must therefore
+throw errors into the generator, so that it always resumes them.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Generator, Sequence
 from typing import Any, TypeAlias, TypeVar
 
 N = TypeVar("N")
-"""The caller's representation of a node."""
+"""The type with which the caller identifies a node."""
 Step: TypeAlias = tuple[N, str, dict[str, Any]]
 Steps: TypeAlias = Generator[Step[N], Any, None]
 

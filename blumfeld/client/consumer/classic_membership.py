@@ -67,9 +67,10 @@ class ClassicMembership:
         heartbeat_interval_ms: int = 3_000,
     ) -> None:
         self.member = Member(instance_id=instance_id)
-        """The identity used for commits: that of the last generation joined, even if the member was removed since.
+        """The member ID and generation that offset commits carry, from the last time that the member joined.
 
-        The identity is never cleared, because brokers accept a transactional commit without a member ID unchecked.
+        They are kept even after the member is removed from the group, because brokers do not check a transactional
+        commit that has no member ID.
         """
         self._joining = self.member
         """The identity used for the next JoinGroup request."""

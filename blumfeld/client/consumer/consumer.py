@@ -287,9 +287,9 @@ def _decode_records(
 
 
 def _intact_batches(topic: str, partition: int, data: Buffer, position: int) -> Iterator[RecordBatch]:
-    """Yield the batches before the first damaged one, which the next fetch then starts with.
+    """Yield the record batches up to the first corrupt one. The next fetch then starts at that batch.
 
-    Raises CorruptRecords if no intact batch precedes the damaged one.
+    Raises CorruptRecords if no intact batch precedes the corrupt one.
     """
     batches = iterate_batches(data, torn_tail=True)
     has_progressed = False

@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 RETRY_S: Final = 0.05
 
 Locate = Callable[[Collection["Partition"], bool], Awaitable[Mapping["Partition", int]]]
-"""A callback that returns starting offsets for partitions. Its flag is true if the positions are out of range."""
+"""A callback that returns the starting offsets of partitions.
+
+Its boolean argument is true if the partitions' previous positions were out of range.
+"""
 
 
 @dataclass(slots=True, eq=False)
@@ -60,7 +63,10 @@ class Fetcher:
         self._states: dict[Partition, _FetchState] = {}
         self._leaders: dict[Partition, int] = {}
         self._epochs: dict[Partition, int] = {}
-        """The leader epochs. Without them, a former leader with an empty log would report OFFSET_OUT_OF_RANGE."""
+        """The leader epoch of each partition, which is sent in Fetch requests.
+
+        Without it, a former leader with an empty log would return OFFSET_OUT_OF_RANGE.
+        """
         self._connections: dict[int, NodeClient] = {}
         self._topic_ids: dict[str, bytes] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}  # An ordered set, for deterministic cancellation.

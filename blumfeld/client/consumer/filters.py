@@ -71,13 +71,13 @@ class Field(NamedTuple):
 
 
 class Term(NamedTuple):
-    """One condition on a field."""
+    """One condition of a record filter, such as `.amount > 10`."""
 
     field: Field
     operator: str
     text: str
     number: float | None
-    """The text as a number, or None if the text is not numeric."""
+    """The term's comparison value as a number, or None if it is not numeric."""
     needle: Needle
 
     def matches(self, content: Content) -> bool:
@@ -118,7 +118,7 @@ class Term(NamedTuple):
         return _as_text(value) == self.text
 
     def may_match(self, lowercase_payload: bytes) -> bool:
-        """Return False if no record in a batch's lowercased payload can satisfy this term."""
+        """Return False if no record of a batch can match this term, given the batch's lowercased bytes."""
         if self.operator not in (":", "=") or self.text == "null":
             return True
         is_json = self.field.path and self.field.part != "header"
@@ -136,12 +136,12 @@ class Group(NamedTuple):
     operands: tuple[Term | Group, ...]
 
     def matches(self, content: Content) -> bool:
-        """Return whether a record satisfies this group."""
+        """Return whether a record satisfies this combination of conditions."""
         results = (operand.matches(content) for operand in self.operands)
         return any(results) if self.operator == "OR" else all(results) != (self.operator == "NOT")
 
     def may_match(self, lowercase_payload: bytes) -> bool:
-        """Return False if no record in a batch's lowercased payload can satisfy this group."""
+        """Return False if no record of a batch can match these conditions, given the batch's lowercased bytes."""
         results = (operand.may_match(lowercase_payload) for operand in self.operands)
         return self.operator == "NOT" or (any(results) if self.operator == "OR" else all(results))
 
@@ -165,7 +165,10 @@ class Filter:
             return False
 
     def may_match(self, payload: bytes) -> bool:
-        """Return False if no record in a batch's payload can match. This does not hold for subclasses of `Content`."""
+        """Return False if the raw bytes of a batch show that none of its records can match the filter.
+
+        The result is not valid for records that a subclass of `Content` decodes.
+        """
         return self._root.may_match(payload.lower())
 
 

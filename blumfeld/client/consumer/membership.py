@@ -53,7 +53,10 @@ class Membership(Protocol):
 
     @property
     def member(self) -> Member:
-        """The current or last identity, so that a removed member's commits are rejected; NO_MEMBER before joining."""
+        """The member ID and generation for offset commits, or NO_MEMBER before the first join.
+
+        They are kept after the member is removed from the group, so that the coordinator rejects its commits.
+        """
         ...
 
     async def run(self, listener: RebalanceListener) -> None:

@@ -3,13 +3,16 @@
 The only state between pages is one offset per partition. The caller supplies the record predicate, an optional
 pre-filter on raw batch bytes, and a function that converts matching records.
 
+Each partition is read in offset ranges, called steps. Kafka can only fetch forwards, so a backward scan chooses a range
+below its position, reads that range forwards, and reverses the result.
+
 Invariants:
 - For each partition, a page has all matching records between its start and end positions, so no record is repeated or
   skipped. Records are in timestamp order, within and across pages, if each partition is. A page exceeds its time limit
   rather than return a record before every partition has been read.
 - Every page advances unless the scan is complete. A backward step shrinks until it succeeds, as one offset always does.
-- A round reads all partitions that can contribute to the page, with concurrent requests to their leaders. The number of
-  round trips therefore depends on the amount of data, not on the number of partitions or batches.
+- Each round of fetches reads all partitions that can contribute to the page, with concurrent requests to their leaders.
+  The number of round trips therefore depends on the amount of data, not on the number of partitions or batches.
 - Decoding yields to the event loop every few milliseconds. Memory is bounded by twice `limit` results per partition
   plus the responses of one round.
 """
@@ -56,13 +59,16 @@ EMPTY_BACKOFF_S: Final = 0.05
 MAX_THROTTLED_RESPONSES: Final = 20
 """The number of consecutive throttled (empty) responses after which the scan fails."""
 FIRST_STEP: Final = 256
-"""The number of offsets in a partition's first backward step, unless the topic has many partitions."""
+"""The maximum length of the first offset range that a backward scan reads from each partition."""
 TOTAL_FIRST_STEP: Final = 2048
-"""The number of offsets that the first backward steps of all partitions share."""
+"""The total length of the first offset ranges that a backward scan reads, over all partitions."""
 GROWTH: Final = 8
-"""The maximum factor by which a backward step grows."""
+"""The maximum factor by which an offset range of a backward scan is longer than the previous one."""
 OVERRUN: Final = 4
-"""The multiple of the fetch size that a backward step may read before it is retried with a smaller step."""
+"""The factor by which an offset range of a backward scan may exceed its target size in bytes.
+
+A larger range is abandoned and replaced with a shorter one.
+"""
 _BEGINNING: Final = float("-inf")
 
 
@@ -155,7 +161,7 @@ class Scanned(Consumed):
 
 
 class ScanPage(NamedTuple, Generic[T]):
-    """The results of one scan step and the positions at which the scan continues."""
+    """One page of a topic scan: the results, and the offsets at which the scan continues."""
 
     found: list[T]
     positions: dict[int, int]
@@ -170,20 +176,23 @@ class ScanPage(NamedTuple, Generic[T]):
 class _Match(NamedTuple, Generic[T]):
     order: float
     resume_position: int
-    """The position from which a scan would return this record again."""
+    """The scan position at which to resume if this record does not fit on the current page."""
     kept: T
 
 
 @dataclass(slots=True, eq=False)
 class _Step:
-    """A range of offsets that is being read. A forward step takes one fetch; a backward step may take several."""
+    """A range of offsets that a scan is reading from one partition.
+
+    In a forward scan, the range is the result of one fetch. In a backward scan, it may need several fetches.
+    """
 
     low: int
     end: int
     next_offset: int
     found: list[tuple[Record, Outcome]] = field(default_factory=list)
     times: list[int] = field(default_factory=list)
-    """The timestamps of the first and last batch."""
+    """The timestamps of the first and the last record batch that were read in this offset range."""
     size: int = 0
 
 
@@ -196,12 +205,15 @@ class _PartitionScan(Generic[T]):
     position: int
     """The next offset to read in a forward scan; the exclusive upper bound in a backward scan."""
     step_length: int
-    """The number of offsets in the next backward step."""
+    """The length of the next offset range that a backward scan reads from this partition."""
     order: float = _BEGINNING
-    """A lower bound on the sort key of later results. The key is the timestamp, negated in a backward scan."""
+    """A lower bound on the sort key of this partition's future results.
+
+    The sort key is the record timestamp, which is negated in a backward scan.
+    """
     found: list[_Match[T]] = field(default_factory=list)
     step: _Step | None = None
-    """The unfinished step, if any."""
+    """The offset range that is partly read, if there is one."""
     last_stable: float = float("inf")
     """The last stable offset, once a fetch has reported it."""
 
@@ -243,9 +255,9 @@ class Scan(Generic[T]):
         """The earliest time of the next fetch from each broker, which leaves the broker time for other clients."""
         self._damage: list[str] = []
         self._step_bytes = FETCH_BYTES
-        """The target size of one partition's step."""
+        """The target size in bytes of each offset range that is read from a partition."""
         self._fetch_bytes = FETCH_BYTES
-        """The fetch size per partition, which exceeds the step size if the batches are larger."""
+        """The fetch size per partition. It exceeds `_step_bytes` if the record batches are larger than that."""
         self._time_slice = TimeSlice(self._clock.monotonic, budgets.SCAN_SLICE_S)
 
     async def __aenter__(self) -> Scan[T]:
@@ -258,9 +270,10 @@ class Scan(Generic[T]):
             connection.close()
 
     async def next_page(self, positions: Mapping[int, int], limit: int, seconds: float) -> ScanPage[T]:
-        """Return up to `limit` results from `positions` on, searching for about `seconds` (0 means one step).
+        """Return up to `limit` results, starting at the offsets in `positions`.
 
-        Raise ClientError or LinkError if a fetch fails.
+        The search takes about `seconds`. With 0, it reads as little as possible. Raise ClientError or LinkError if a
+        fetch fails.
         """
         deadline = self._clock.monotonic() + seconds
         self._damage = []
@@ -337,7 +350,10 @@ class Scan(Generic[T]):
         return _Step(low, cursor.position, low)
 
     def _advance(self, cursor: _PartitionScan[T], step: _Step, limit: int) -> None:
-        """Move the position past a step that is complete, and choose the length of the next backward step."""
+        """Advance a partition's scan position if its current offset range has been read completely.
+
+        In a backward scan, also adapt the length of the next range to the size of the records.
+        """
         if not self._is_backward:
             cursor.position, cursor.step = step.next_offset, None
             self._collect(cursor, step.found, step.times[-1:], limit)
@@ -356,7 +372,10 @@ class Scan(Generic[T]):
     def _collect(
         self, cursor: _PartitionScan[T], records: Sequence[tuple[Record, Outcome]], reached: list[int], limit: int
     ) -> None:
-        """Store matching records in the given order. `reached` holds the timestamp scanned up to, if known."""
+        """Add matching records to a partition's results, in the given order, until it has `limit` results.
+
+        `reached` contains the timestamp up to which the partition was scanned, or is empty if that is unknown.
+        """
         sign, later = (-1, 1) if self._is_backward else (1, 0)
         for record, outcome in records:
             cursor.order = max(cursor.order, sign * record.timestamp)
@@ -370,7 +389,7 @@ class Scan(Generic[T]):
     async def _read(
         self, cursor: _PartitionScan[T], step: _Step, result: RawFetchResult, *, is_stable: bool, is_alone: bool
     ) -> bool:
-        """Add a fetch result to a step. Return False if the fetch must be repeated."""
+        """Add a fetch result to the offset range that is being read. Return False if the fetch must be repeated."""
         fetch_offset = step.next_offset
         if result.code == ErrorCode.OFFSET_OUT_OF_RANGE:  # Retention or truncation has removed the offset.
             step.next_offset = min(result.log_start, step.end) if result.log_start > fetch_offset else step.end
@@ -412,7 +431,7 @@ class Scan(Generic[T]):
         return True
 
     async def _search_batch(self, batch: RecordBatch, outcome: Outcome, wanted: range, step: _Step) -> None:
-        """Add the matching records of a batch to `step`. Raise ProtocolError if the batch cannot be decoded."""
+        """Add a batch's matching records to `step.found`. Raise ProtocolError if the batch cannot be decoded."""
         max_bytes = max(MAX_DECOMPRESSED_BYTES, batch.length)
         if self._time_slice.is_over:
             await self._time_slice.yield_to_loop()
@@ -427,7 +446,7 @@ class Scan(Generic[T]):
                 await self._time_slice.yield_to_loop()
 
     async def _fetch(self, leader: int, is_stable: bool, offsets: Mapping[int, int]) -> list[RawFetchResult]:
-        """Fetch from the offsets of a leader's partitions.
+        """Fetch from the given offsets of the partitions that one broker leads.
 
         If the first partition yields no batch, it is retried alone a few times before an empty result is accepted.
         """

@@ -59,7 +59,10 @@ class Content:
         return self._parsed[part]
 
     def folded(self, part: str, is_compact: bool = False) -> tuple[str, ...]:
-        """Return the lowercase text, with and without JSON escapes. `is_compact` normalizes the whitespace."""
+        """Return the lowercase forms of the key or value to search in: with and without JSON escapes.
+
+        If `is_compact` is true, their whitespace is normalized.
+        """
         forms = self._folded.get((part, is_compact))
         if forms is None:
             if is_compact:
@@ -87,18 +90,18 @@ class Needle:
         self._integer = int(text) if _INTEGER.fullmatch(text) else None
         self._bytes = _displayed_bytes(text)
         self._traces = [max(_ASCII_WORD.findall(self._text), key=len, default="").encode()]
-        """Byte strings of which a lowercased batch with a match contains at least one."""
+        """Byte strings for a quick test of a batch: if a record matches, the lowercased batch contains one."""
         if self._integer is not None:
             self._traces.append((self._integer & 0xFFFFFFFF).to_bytes(4).lower())
         if self._bytes is not None:
             self._traces.append(self._bytes.lower())
 
     def is_in_text(self, text: str) -> bool:
-        """Return whether a text contains the needle."""
+        """Return whether `text` contains the search text."""
         return self._text in fold(text)
 
     def is_in(self, content: Content, part: str) -> bool:
-        """Return whether a record's key or value contains the needle, as stored or as displayed."""
+        """Return whether a record's key or value contains the search text, either as stored or as displayed."""
         for form in content.folded(part):
             if self._text in form:
                 return True
@@ -111,14 +114,14 @@ class Needle:
         )
 
     def may_be_in(self, lowercase_payload: bytes) -> bool:
-        """Return False if no record in a batch's lowercased payload can contain the needle."""
+        """Return False if no record of a batch can contain the search text, given the batch's lowercased bytes."""
         return any(trace in lowercase_payload for trace in self._traces) or bool(
             _ESCAPED_ALPHANUMERIC.search(lowercase_payload)
         )
 
 
 def fold(text: str) -> str:
-    """Convert text to lowercase, independently of a letter's position in its word."""
+    """Convert text to lowercase for comparison. The Greek final sigma becomes an ordinary sigma."""
     return text.lower().replace("ς", "σ")
 
 
@@ -128,7 +131,7 @@ def to_text(data: bytes | None) -> str:
 
 
 def _displayed_bytes(text: str) -> bytes | None:
-    """Return the bytes that a hex dump or text with hex escapes stands for, or None for other text."""
+    """Parse a search text that consists of hex bytes or contains hex escapes. Return None for other text."""
     if _HEX_BYTES.fullmatch(text):
         return bytes.fromhex(text)
     data, escapes = _HEX_ESCAPE.subn(lambda escape: bytes([int(escape[1], 16)]), text.encode(errors="replace"))

@@ -96,7 +96,10 @@ class PartitionQueue(Generic[B]):
         self._has_acknowledgement = False
         """Whether the broker has acknowledged a batch with the current producer ID and epoch."""
         self._gap = -1
-        """The `order` of the latest batch that was dropped unacknowledged, or -1 once a later one is acknowledged."""
+        """The `order` of the latest batch that was dropped without an acknowledgement, or -1.
+
+        Such a batch may leave a gap in the sequence numbers. The value is reset when a later batch is acknowledged.
+        """
         self._has_sequence_error = False
 
     @property

@@ -13,9 +13,9 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.universe import Universe
 
 LATENCY_S = 0.0004
-"""The maximum latency of 99 % of the segments."""
+"""The maximum network latency of 99 % of the TCP segments."""
 TAIL_LATENCY_S = 0.02
-"""The maximum latency of the slowest 1 % of the segments."""
+"""The maximum network latency of the slowest 1 % of the TCP segments."""
 LOOPBACK_S = 0.00005
 RETRANSMISSION_S = 1.0
 """The maximum delay until a sender retransmits after a link is restored."""
@@ -33,17 +33,17 @@ class Link:
         self.target = target
         self.is_cut = False
         self.cut_ports: set[int] = set()
-        """Server ports whose connections are cut while the others work."""
+        """The server ports to which this link blocks connections. Connections to other ports are unaffected."""
         self.extra_s = 0.0
-        """The maximum extra latency of each segment."""
+        """The maximum random latency, in seconds, that this link adds to each TCP segment."""
 
     @property
     def is_open(self) -> bool:
-        """Whether a segment that is sent now arrives."""
+        """Whether the link can deliver data: it is not cut, and the target host is powered on."""
         return self.target.is_on and not self.is_cut
 
     def latency_s(self) -> float:
-        """Draw the latency of the next segment."""
+        """Return a random latency, in seconds, for the next TCP segment that is sent over this link."""
         random = self._universe.random.random
         if self._is_loopback:
             return LOOPBACK_S * random()
@@ -74,7 +74,7 @@ class PortLink:
 
     @property
     def is_open(self) -> bool:
-        """Whether a segment that is sent now arrives."""
+        """Whether the link can currently deliver data for connections to this server port."""
         return self._link.is_open and self._port not in self._link.cut_ports
 
 
@@ -114,7 +114,7 @@ class Network:
                 way.cut_ports.add(port)
 
     def slow(self, one: str, other: str, extra_s: float) -> None:
-        """Add a random latency to every segment between two hosts until `heal` is called.
+        """Add a random latency to every TCP segment between two hosts until `heal` is called.
 
         Args:
             one: The name of the first host.

@@ -130,7 +130,9 @@ class World:
         return name
 
     async def produce(self, topic: str, *values: Data, key: Data = None) -> list[tuple[int, int]]:
-        """Produce one record for each value, with acks=all and without duplicates.
+        """Produce one record for each value, with acks=all.
+
+        The producer is not idempotent, so a retry during a fault can write a record twice.
 
         Args:
             topic: The topic's name.
