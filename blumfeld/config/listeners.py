@@ -188,8 +188,9 @@ def _advertised(config: Config, protocols: dict[str, str], listeners: tuple[Endp
             raise _config_error(
                 config,
                 name,
-                "a list of addresses that clients can connect to, which excludes 0.0.0.0 and an empty host "
-                "with a different port",
+                "a list of addresses that clients can connect to. Use a host name or IP address instead of "
+                "0.0.0.0 or an empty host. An empty host is allowed only with the port that the listener "
+                "binds",
             )
         if endpoint.name in advertised:
             raise _config_error(config, name, "a list of listeners with distinct names")
