@@ -1,4 +1,5 @@
 # The Blumfeld broker image. It runs as a non-root user and reads the same KAFKA_* variables as Apache Kafka's images.
+# It also runs the schema registry, which reads the usual SCHEMA_REGISTRY_* variables.
 # See docs/guides/containers.md.
 FROM python:3.13-slim AS build
 WORKDIR /src
@@ -6,7 +7,7 @@ WORKDIR /src
 RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev && rm -rf /var/lib/apt/lists
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
-RUN BLUMFELD_KERNEL=compiled pip install --no-cache-dir --prefix=/install '.[oauth,patterns,tls]'
+RUN BLUMFELD_KERNEL=compiled pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'
 
 FROM python:3.13-slim
 COPY --from=build /install /usr/local
@@ -29,7 +30,7 @@ ENV BLUMFELD_DEFAULT_LISTENERS=PLAINTEXT://0.0.0.0:9092 \
     BLUMFELD_READY_FILE=/dev/shm/blumfeld.json \
     PYTHONUNBUFFERED=1
 VOLUME /var/lib/blumfeld
-EXPOSE 9092
+EXPOSE 9092 8081
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=5 \
     CMD ["blumfeld", "health"]
 ENTRYPOINT ["container-entrypoint"]

@@ -1,6 +1,7 @@
 # A three-broker cluster that stores its data in named volumes. broker-1 builds the image for all three services.
 # From the host, connect to localhost:19092, localhost:29092 or localhost:39092.
 # From a container on the same network, connect to broker-1:9092, broker-2:9092 or broker-3:9092.
+# `docker compose --profile registry up` adds a schema registry at http://localhost:8081 and http://registry:8081.
 x-broker: &broker
   image: blumfeld:latest
   pull_policy: never
@@ -47,6 +48,18 @@ services:
       <<: *environment
       KAFKA_NODE_ID: "3"
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://broker-3:9092,HOST://localhost:39092
+
+  registry:
+    <<: *broker
+    profiles: [registry]
+    command: [registry]
+    hostname: registry
+    depends_on: [broker-1, broker-2, broker-3]
+    ports: ["127.0.0.1:8081:8081"]
+    environment:
+      SCHEMA_REGISTRY_HOST_NAME: registry
+      SCHEMA_REGISTRY_LISTENERS: http://0.0.0.0:8081
+      SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS: broker-1:9092,broker-2:9092,broker-3:9092
 
 volumes:
   data-1:

@@ -40,7 +40,7 @@ Pytest loads the plugin automatically. In the names of fixtures, marks and optio
 LEADING_NAMES = ("Cluster", "Kafka", "BrokerHandle", "simulated", "World", "Service")
 """The names that open their sections. The others follow in alphabetical order."""
 
-CONSTRUCTED_BY_USERS = {"Cluster", "Kafka", "Message", "SimulatedCluster", "Universe"}
+CONSTRUCTED_BY_USERS = {"Cluster", "Kafka", "Message", "SchemaRegistry", "SimulatedCluster", "Universe"}
 """The classes whose constructor is public. Instances of the others are returned by methods."""
 
 INTERNAL_MEMBERS = {
@@ -225,7 +225,13 @@ def signature(name: str, function: Function) -> str:
 def public_members(definition: ast.ClassDef | Function) -> list[Function]:
     hidden = INTERNAL_MEMBERS.get(definition.name, ())
     members = definition.body if isinstance(definition, ast.ClassDef) else []
-    return [m for m in members if isinstance(m, Function) and not m.name.startswith("_") and m.name not in hidden]
+    return [
+        member
+        for member in members
+        if isinstance(member, Function)
+        and not (member.name.startswith("_") or member.name in hidden)
+        and not any(ast.unparse(decorator).endswith(("overload", ".setter")) for decorator in member.decorator_list)
+    ]
 
 
 def definition_blocks(definition: ast.ClassDef | Function) -> Iterator[str]:

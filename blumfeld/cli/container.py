@@ -9,15 +9,17 @@ import io
 import os
 import shlex
 import sys
-from collections.abc import MutableMapping, Sequence
+from collections.abc import Mapping, MutableMapping, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.launch.healthcheck import READY_FILE, READY_MESSAGE
+from blumfeld.launch.healthcheck import READY_FILE, READY_MESSAGE, REGISTRY_SUFFIX
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
 
 ENTRY_POINT = "usr/local/bin/container-entrypoint"
+REGISTRY_LISTENER = "http://0.0.0.0:8081"
+"""The default address of a schema registry in the image. A published port cannot reach the container's loopback."""
 TOOL_DIRECTORIES = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
 """The directories of Kafka's command-line tools in the Confluent, Apache and Bitnami images."""
 ENTRY_POINTS = (
@@ -68,7 +70,11 @@ def start() -> None:
     """Run the container's command: options go to `blumfeld up`, subcommands to `blumfeld`, and the rest to exec."""
     from blumfeld.cli.main import COMMANDS, main
 
-    arguments = sys.argv[1:]
+    os.environ.setdefault("SCHEMA_REGISTRY_LISTENERS", REGISTRY_LISTENER)
+    arguments = sys.argv[1:] or (["registry"] if is_registry_container(os.environ) else [])
+    if arguments[:1] == ["registry"]:
+        url_file = _writable_ready_file()
+        return main(["registry", *(("--url-file", url_file + REGISTRY_SUFFIX) if url_file else ()), *arguments[1:]])
     if arguments and not arguments[0].startswith("-"):
         if arguments[0] not in COMMANDS:
             _exec(arguments)
@@ -84,9 +90,21 @@ def start_broker(arguments: Sequence[str]) -> None:
 
     normalize_listeners(os.environ)
     os.environ.setdefault(READY_MESSAGE, STARTED_LINES)
-    ready_file = os.environ.get(READY_FILE, "")
-    is_writable = bool(ready_file) and os.access(os.path.dirname(ready_file), os.W_OK)
-    main(["up", *(("--ready-file", ready_file) if is_writable else ()), *arguments])
+    ready_file = _writable_ready_file()
+    main(["up", *(("--ready-file", ready_file) if ready_file else ()), *arguments])
+
+
+def is_registry_container(environment: Mapping[str, str]) -> bool:
+    """Return whether the variables are those of a schema registry image, and do not describe a broker too."""
+    broker_suffixes = ("_NODE_ID", "_BROKER_ID", "_PROCESS_ROLES", "_LISTENERS")
+    is_broker = any(name.startswith("KAFKA_") and name.endswith(broker_suffixes) for name in environment)
+    return bool(environment.get("SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS")) and not is_broker
+
+
+def _writable_ready_file() -> str:
+    """Return the path of the image's ready file, or an empty string if it cannot be written."""
+    path = os.environ.get(READY_FILE, "")
+    return path if path and os.access(os.path.dirname(path), os.W_OK) else ""
 
 
 def normalize_listeners(environment: MutableMapping[str, str]) -> None:

@@ -27,11 +27,11 @@ REPLY: Final = "reply"
 PartitionRef = tuple[str, int | None]
 """A topic and one of its partitions, or None for all of its partitions."""
 
-_INTERNAL_CLIENT_ID: Final = re.compile(r"blumfeld-(testing|console)|(broker|raft)-\d+(-[a-z-]+)?")
+_INTERNAL_CLIENT_ID: Final = re.compile(r"blumfeld-(testing|console|registry)|(broker|raft)-\d+(-[a-z-]+)?")
 
 
 def is_internal_client(client_id: str) -> bool:
-    """Return whether a client ID belongs to another node, `blumfeld.testing` or the console."""
+    """Return whether a client ID belongs to another node, `blumfeld.testing`, the console or the registry."""
     return _INTERNAL_CLIENT_ID.fullmatch(client_id) is not None
 
 

@@ -1,46 +1,23 @@
-"""The web console child process of `blumfeld up`, which is restarted if it exits and stops with its parent.
-
-The parent owns the listening socket, so the address stays the same and browser connections queue during a restart.
-"""
+"""The web console child process of `blumfeld up`, and the listening sockets of the console and the registry."""
 
 from __future__ import annotations
 
-import logging
 import os
-import shutil
 import socket
-import subprocess
-import sys
-import tempfile
-import threading
 from collections.abc import Mapping, Sequence
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.concurrency.backoff import Backoff
 from blumfeld.env.platform import system
-from blumfeld.launch.process import with_package_path
+from blumfeld.launch.server_process import ServerProcess, parse_address
 from blumfeld.node.errors import StartError, explain_bind_error
-from blumfeld.node.private_files import write_privately
 
 if TYPE_CHECKING:
     from blumfeld.node.ready_file import Ready
 
-_log = logging.getLogger("blumfeld")
-
 HOST: Final = "127.0.0.1"
 PORT: Final = 9080
 PASSWORD: Final = "BLUMFELD_CONSOLE_PASSWORD"  # noqa: S105  a variable name, not a secret
-_OTHER_CLUSTER_VARIABLES: Final = (
-    "KAFKA_BOOTSTRAP_SERVERS",
-    "BLUMFELD_BOOTSTRAP",
-    "BLUMFELD_COMMAND_CONFIG",
-    "BLUMFELD_TOKEN",
-)
-"""Environment variables that could point the console at another cluster. They are not passed on."""
-RESTART_BACKOFF_S, MAX_RESTART_BACKOFF_S = 1.0, 30.0
-"""The initial and maximum backoff before the console is restarted. The backoff doubles each time."""
-STOP_TIMEOUT_S: Final = 5.0
 
 
 def is_loopback(host: str) -> bool:
@@ -85,106 +62,35 @@ def url_of(server_socket: socket.socket) -> str:
     return f"http://{f'[{host}]' if ':' in host else host}:{port}"
 
 
-class ConsoleProcess:
+class ConsoleProcess(ServerProcess):
     """The console process of one `up` command. The constructor binds the port and raises StartError on failure.
 
     Args:
         address: `[HOST:]PORT`, or empty for the default address.
-        has_authentication: Whether the cluster requires authentication. If so, the console needs a password, because
-            its users act with its credentials.
+        properties: The client properties with which the console connects to the cluster.
+        secured: The name of a service that requires authentication, such as "cluster", or empty. The console then needs
+            a password, because its users act with its credentials.
     """
 
-    def __init__(self, address: str = "", *, has_authentication: bool = False) -> None:
-        host, _, port = address.rpartition(":")
-        host = host.strip("[]") or HOST
-        if address and not (port.isascii() and port.isdecimal() and int(port) < 65536):
-            raise StartError(f"--console {address}: expected a port, or HOST:PORT")
+    def __init__(self, address: str, properties: Mapping[str, str], *, secured: str = "") -> None:
+        host, port = parse_address("--console", address)
+        host = host or HOST
         self._password = os.environ.pop(PASSWORD, "")  # do not pass the password on to broker processes
-        if not self._password and (has_authentication or not is_loopback(host)):
-            reason = (
-                "the cluster requires authentication"
-                if has_authentication
-                else f"{host} is reachable from other machines"
-            )
+        if not self._password and (secured or not is_loopback(host)):
+            reason = f"the {secured} requires authentication" if secured else f"{host} is reachable from other machines"
             raise StartError(f"--console needs a password because {reason}. Set ${PASSWORD}.")
-        self._socket = open_socket(host, int(port) if port else None)
+        super().__init__("console", open_socket(host, port), properties)
         self.url = url_of(self._socket)
-        self.properties: Mapping[str, str] = {}
-        """The client properties with which the console connects to the cluster."""
-        self._temp_dir = tempfile.mkdtemp(prefix="blumfeld-")
-        self._stopping = threading.Event()
-        self._child: subprocess.Popen[bytes] | None = None
-        self._supervisor: threading.Thread | None = None
-
-    def __enter__(self) -> ConsoleProcess:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stop()
 
     def start(self, ready: Ready, ready_files: Sequence[str] = ()) -> None:
         """Start the console for a running cluster. `ready_files` are the nodes' own ready files, if they write any."""
+        from blumfeld.launch.registry import with_registry
+
         files = list(ready_files)
         if not files:
             files = [os.path.join(self._temp_dir, "ready.json")]
             ready.write(files[0])
-        options = [word for file in files for word in ("--ready-file", file)]
-        if self.properties:
-            path = os.path.join(self._temp_dir, "client.properties")
-            write_privately(
-                path, "".join(f"{name}={_escape_property(value)}\n" for name, value in self.properties.items())
-            )
-            options += ["--command-config", path]
-        command = [sys.executable, "-P", "-m", "blumfeld", "console", *options]
-        self._supervisor = threading.Thread(target=self._supervise, args=(command,), name="console", daemon=True)
-        self._supervisor.start()
-
-    def _supervise(self, command: Sequence[str]) -> None:
-        """Run the console process, and restart it with exponential backoff until `stop` is called."""
-        backoff = Backoff(RESTART_BACKOFF_S, MAX_RESTART_BACKOFF_S)
-        descriptor = self._socket.fileno()
-        environment = {
-            name: value for name, value in with_package_path(os.environ).items() if name not in _OTHER_CLUSTER_VARIABLES
-        }
-        environment[PASSWORD] = self._password
-        while not self._stopping.is_set():
-            delay_s = backoff.next_delay_s()
-            try:
-                self._child = subprocess.Popen(  # noqa: S603  runs Blumfeld itself
-                    [*command, "--socket", str(descriptor), "--stop-with-stdin"],
-                    stdin=subprocess.PIPE,
-                    stdout=subprocess.DEVNULL,
-                    **system.python_child(environment, self._socket),
-                )
-            except OSError as error:
-                _log.warning("Cannot start the console: %s", error)
-            else:
-                system.send_socket(self._child, self._socket)
-                if self._stopping.is_set():  # `stop` was called while the child was starting
-                    self._request_exit()
-                code = self._child.wait()
-                if not self._stopping.is_set():
-                    _log.warning("The console exited with code %s. Restarting it in %.0f s", code, delay_s)
-            self._stopping.wait(delay_s)
-
-    def _request_exit(self) -> None:
-        """Ask the console process to exit by closing its standard input."""
-        if self._child is not None and self._child.stdin is not None:
-            self._child.stdin.close()
-
-    def stop(self) -> None:
-        """Stop the console process and close its socket."""
-        self._stopping.set()
-        self._request_exit()
-        if self._supervisor is not None:
-            self._supervisor.join(STOP_TIMEOUT_S)
-            if self._supervisor.is_alive() and self._child is not None:
-                self._child.kill()
-                self._supervisor.join()
-        self._socket.close()
-        shutil.rmtree(self._temp_dir, ignore_errors=True)
-
-
-def _escape_property(value: str) -> str:
-    """Escape a value for a Java properties file."""
-    return value.replace("\\", "\\\\").replace("\n", "\\n")
+        environment = with_registry(os.environ, ready.registry, ready.read_registry_credentials())
+        self._launch(
+            [word for file in files for word in ("--ready-file", file)], {**environment, PASSWORD: self._password}
+        )

@@ -18,6 +18,8 @@ READY_FILE = "BLUMFELD_READY_FILE"
 """The environment variable with the path of the local node's ready file. The container image sets it."""
 READY_MESSAGE = "BLUMFELD_READY_MESSAGE"
 """The variable with extra lines that a node prints when it is ready. `{node_id}` in them is replaced."""
+REGISTRY_SUFFIX = ".registry"
+"""In a container that runs only a schema registry, its URL is in the ready file's path with this suffix."""
 TIMEOUT_S = 2.5
 WILDCARD_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104  compared, not bound
 _CLIENT = b"blumfeld-health"
@@ -37,10 +39,11 @@ class HealthCheckError(Exception):
 def health() -> int | None:
     """Check the nodes listed in `$BLUMFELD_READY_FILE` and return the exit code, or None if there is no ready file."""
     nodes = addresses(os.environ.get(READY_FILE))
-    if not nodes:
+    url_file = os.environ.get(READY_FILE, "") + REGISTRY_SUFFIX
+    if not nodes and not (os.environ.get(READY_FILE) and os.path.exists(url_file)):
         return None
     try:
-        print(f"{check_nodes(nodes)} is healthy")  # noqa: T201  command output
+        print(f"{check_nodes(nodes) if nodes else check_registry(url_file)} is healthy")  # noqa: T201  command output
     except HealthCheckError as error:
         print(f"Error: {error}", file=sys.stderr)  # noqa: T201
         return 1
@@ -76,6 +79,26 @@ def check_nodes(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEO
         except (OSError, ValueError) as error:
             raise HealthCheckError(f"{checked[-1]} does not respond: {error}") from error
     return ", ".join(checked)
+
+
+def check_registry(url_file: str) -> str:
+    """Check that the registry whose URL is in a file responds, and return the URL. Raises `HealthCheckError`."""
+    try:
+        with open(url_file, encoding="utf-8") as file:
+            url = file.read().strip()
+        host, _, port = url.partition("://")[2].rpartition(":")
+        address = host.strip("[]"), int(port)
+        if url.startswith("https:"):
+            _check_tls(address, time.monotonic() + TIMEOUT_S)
+            return url
+        with socket.create_connection(address, TIMEOUT_S) as connection:
+            connection.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+            status_line = connection.recv(4096)
+        if not status_line.startswith((b"HTTP/1.1 200", b"HTTP/1.1 401")):  # the check has no credentials
+            raise ValueError(f"unexpected response {status_line[:40]!r}")
+    except (OSError, ValueError) as error:
+        raise HealthCheckError(f"the schema registry does not respond: {error}") from error
+    return url
 
 
 def _check_tls(address: tuple[str, int], deadline: float) -> None:

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
     from blumfeld.launch.console import ConsoleProcess
     from blumfeld.launch.kept_settings import SavedSettings
+    from blumfeld.launch.registry import RegistryProcess
     from blumfeld.node.plan import Plan
     from blumfeld.node.server import Node
 
@@ -73,6 +74,7 @@ def serve(
     clients: Mapping[str, str] = NO_CLIENT_FILES,
     load_seed: Callable[[str], Awaitable[object]] | None = None,
     console: ConsoleProcess | None = None,
+    registry: RegistryProcess | None = None,
     kept: SavedSettings | None = None,
 ) -> int:
     """Run one node until it is asked to stop, and return the process exit code. Raises StartError.
@@ -81,6 +83,7 @@ def serve(
         clients: The client configuration files of a secured cluster, by client type.
         load_seed: Called with the broker's address before readiness is reported. It may raise StartError.
         console: The web console, which is started once the node is serving.
+        registry: The schema registry, which is ready before the seed is loaded.
         kept: The settings to save and print once the node is serving and holds its directory locks.
     """
     started = time.monotonic()
@@ -89,7 +92,9 @@ def serve(
     ineffective = unsupported.config_warnings(config, has_drives=system.HAS_DRIVES)
     for warning in (*config.warnings, *rules.config_warnings(config), *ineffective):
         _log.warning("%s", warning)
-    return _run(_serve(plan, node_id, config, ready_file, stop_with_stdin, started, clients, load_seed, console, kept))
+    return _run(
+        _serve(plan, node_id, config, ready_file, stop_with_stdin, started, clients, load_seed, console, registry, kept)
+    )
 
 
 async def _serve(
@@ -102,6 +107,7 @@ async def _serve(
     clients: Mapping[str, str],
     load_seed: Callable[[str], Awaitable[object]] | None,
     console: ConsoleProcess | None,
+    registry: RegistryProcess | None,
     kept: SavedSettings | None,
 ) -> int:
     from blumfeld.node.formatting import metadata_directory
@@ -134,12 +140,14 @@ async def _serve(
         await stop_node(node)
         raise StartError(f"Cannot save the settings for the next start: {explain_os_error(error)}") from error
     local_node = ReadyBroker(node_id, os.getpid(), node.host, node.port, node.has_tls)
-    if load_seed is not None:
-        try:
+    try:
+        if registry is not None:
+            await _start_registry(registry, local_node.address if node.is_broker else "", stopping)
+        if load_seed is not None and not stopping.is_set():
             await load_seed(local_node.address)
-        except StartError:
-            await stop_node(node)
-            raise
+    except StartError:
+        await stop_node(node)
+        raise
     brokers, controllers = ((local_node,), ()) if node.is_broker else ((), (local_node,))
     control = {} if node.control is None else {str(node_id): node.control}
     console_url = "" if console is None else console.url
@@ -152,11 +160,13 @@ async def _serve(
         control=control,
         console=console_url,
         metrics=metrics,
+        registry="" if registry is None else registry.url,
+        registry_credentials="" if registry is None else registry.credentials_file,
     )
     if console is not None:
         console.start(ready)
     _print_banner(
-        local_node, node, config, time.monotonic() - started, clients, console_url, kept
+        local_node, node, config, time.monotonic() - started, ready, kept
     )  # print before writing the ready file, so that the output is complete when the file appears
     data_ready_file = os.path.join(config.log_dirs[0], DATA_READY_FILE) if config.keeps_data else None
     ready_files = [ready_file] if ready_file else []
@@ -190,6 +200,15 @@ async def _serve(
     if faults:
         _log.critical("Stopped after a fatal error: %s", faults[0])
     return 0 if is_clean and not faults else EXIT_FAULT
+
+
+async def _start_registry(registry: RegistryProcess, address: str, stopping: asyncio.Event) -> None:
+    """Start the registry and wait until it is ready or a shutdown is requested. Raises StartError."""
+    from blumfeld.launch.registry import POLL_S
+
+    registry.start(address)
+    while not stopping.is_set() and not registry.is_ready():  # noqa: ASYNC110  the signal is a file
+        await asyncio.sleep(POLL_S)
 
 
 def _with_current_listener(ready: Ready, node: Node, paths: list[str]) -> Ready:
@@ -233,8 +252,7 @@ def _print_banner(
     node: Node,
     config: Config,
     elapsed_s: float,
-    clients: Mapping[str, str],
-    console_url: str,
+    ready: Ready,
     kept: SavedSettings | None,
 ) -> None:
     import blumfeld
@@ -250,12 +268,13 @@ def _print_banner(
         details += f"\n  advertised listeners  {', '.join(node.advertised)}"
     if node.control is not None and node.control.count("/") == len("//"):  # never print a URL that contains the secret
         details += f"\n  control port  {node.control}"
-    if console_url:
-        details += f"\n  console  {console_url}"
+    if ready.console:
+        details += f"\n  console  {ready.console}"
+    details += ready.describe_registry()
     if node.metrics is not None:
         details += f"\n  Prometheus metrics  {node.metrics}"
-    if clients:
-        details += f"\n  client config files  {os.path.dirname(next(iter(clients.values())))}"
+    if ready.clients:
+        details += f"\n  client config files  {os.path.dirname(next(iter(ready.clients.values())))}"
     for feature, effect in DISABLED_FEATURE_EFFECTS.items():
         if node.can_upgrade(feature):
             details += f"\n  {effect}, {FEATURE_UPGRADE_HINT} {feature}={SUPPORTED_FEATURES[feature].high}"

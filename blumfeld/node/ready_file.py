@@ -9,6 +9,8 @@ The file is written atomically and removed on shutdown. It has these keys:
 - `control` and `metrics`, if enabled: each node's URL, by node ID. With `control`, only the owner can read the file.
 - `cluster_control`, with `control` and `up --brokers N`: the URL of the control port for the whole cluster.
 - `console`, with `up --console`: the URL of the web console.
+- `registry`, with `up --registry`: the URL of the schema registry. If it requires basic authentication,
+  `registry_credentials` is the path of a private file that contains `USER:PASSWORD`.
 
 Only a killed process leaves the file behind. The file is stale if no process has that `pid`, or if that process started
 after `ready_ms`. The next start removes it first.
@@ -71,10 +73,26 @@ class Ready:
     """The URLs of the Prometheus endpoints, by node ID."""
     cluster_control: str = ""
     """The URL of the control port for the whole cluster, or an empty string."""
+    registry: str = ""
+    """The URL of the schema registry, or an empty string."""
+    registry_credentials: str = ""
+    """The path of the file with the registry's `USER:PASSWORD`, or an empty string."""
 
     @property
     def bootstrap_servers(self) -> str:
         return ",".join(broker.address for broker in self.brokers)
+
+    def read_registry_credentials(self) -> str:
+        """Return the registry's `USER:PASSWORD`, or an empty string if it requires no authentication."""
+        if not self.registry_credentials:
+            return ""
+        with open(self.registry_credentials, encoding="utf-8") as file:
+            return file.read().removesuffix("\n")
+
+    def describe_registry(self) -> str:
+        """Return the registry's line of the startup banner, with a leading newline, or an empty string."""
+        credentials = f"      USER:PASSWORD in  {self.registry_credentials}" if self.registry_credentials else ""
+        return f"\n  schema registry  {self.registry}{credentials}" if self.registry else ""
 
     def with_restarted(self, node: Ready) -> Ready:
         """Return a cluster's ready file with the process ID and the URLs from a restarted node's own ready file."""
@@ -99,6 +117,8 @@ class Ready:
             **({"control": dict(self.control)} if self.control else {}),
             **({"cluster_control": self.cluster_control} if self.cluster_control else {}),
             **({"console": self.console} if self.console else {}),
+            **({"registry": self.registry} if self.registry else {}),
+            **({"registry_credentials": self.registry_credentials} if self.registry_credentials else {}),
             **({"metrics": dict(self.metrics)} if self.metrics else {}),
         }
         text = json.dumps(content)
@@ -139,6 +159,5 @@ class Ready:
         controllers = tuple(ReadyBroker(**controller) for controller in found.get("controllers", ()))
         pid, ready_ms, clients = found.get("pid", 0), found.get("ready_ms", 0), found.get("clients", {})
         ports = found.get("control", {}), found.get("console", ""), found.get("metrics", {})
-        return cls(
-            found["cluster_id"], brokers, pid, ready_ms, controllers, clients, *ports, found.get("cluster_control", "")
-        )
+        optional = {name: found.get(name, "") for name in ("cluster_control", "registry", "registry_credentials")}
+        return cls(found["cluster_id"], brokers, pid, ready_ms, controllers, clients, *ports, **optional)

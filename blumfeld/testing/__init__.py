@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from blumfeld.client.errors import RequestFailed as RequestFailed
     from blumfeld.launch.process import StartFailed as StartFailed
     from blumfeld.protocol.errors import ErrorCode as ErrorCode
+    from blumfeld.schemas.registry_client import RegistryError as RegistryError
     from blumfeld.testing.arguments import Message as Message
     from blumfeld.testing.clients import Clients as Clients
     from blumfeld.testing.cluster import BrokerHandle as BrokerHandle
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
     from blumfeld.testing.control_client import ControlRefused as ControlRefused
     from blumfeld.testing.kafka import Kafka as Kafka
     from blumfeld.testing.names import unique_name as unique_name
+    from blumfeld.testing.registry import DecodedRecord as DecodedRecord
+    from blumfeld.testing.registry import SchemaRegistry as SchemaRegistry
     from blumfeld.testing.transactions import OpenTransaction as OpenTransaction
 
 _MODULES = {
@@ -40,12 +43,15 @@ _MODULES = {
     "Consumed": "blumfeld.client.consumer.consumer",
     "ControlError": "blumfeld.testing.control_client",
     "ControlRefused": "blumfeld.testing.control_client",
+    "DecodedRecord": "blumfeld.testing.registry",
     "ErrorCode": "blumfeld.protocol.errors",
     "Kafka": "blumfeld.testing.kafka",
     "Message": "blumfeld.testing.arguments",
     "NoBroker": "blumfeld.client.errors",
     "OpenTransaction": "blumfeld.testing.transactions",
+    "RegistryError": "blumfeld.schemas.registry_client",
     "RequestFailed": "blumfeld.client.errors",
+    "SchemaRegistry": "blumfeld.testing.registry",
     "StartFailed": "blumfeld.launch.process",
     "Transaction": "blumfeld.client.admin.transactions",
     "unique_name": "blumfeld.testing.names",
@@ -59,12 +65,15 @@ __all__ = [
     "Consumed",
     "ControlError",
     "ControlRefused",
+    "DecodedRecord",
     "ErrorCode",
     "Kafka",
     "Message",
     "NoBroker",
     "OpenTransaction",
+    "RegistryError",
     "RequestFailed",
+    "SchemaRegistry",
     "StartFailed",
     "Transaction",
     "unique_name",

@@ -22,6 +22,8 @@ Data: TypeAlias = bytes | bytearray | memoryview | str | None
 """A record key, value or header value. None is Kafka's null."""
 Value: TypeAlias = Data | Mapping[str, Any] | list[Any]
 """A record value. A dict or a list is encoded as JSON."""
+Key: TypeAlias = Value | int
+"""A record key. Types other than bytes and text require a key schema in the registry."""
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
 Timestamp: TypeAlias = int | datetime
 """Unix milliseconds or a datetime. A naive datetime is interpreted as local time."""
@@ -48,7 +50,7 @@ class Message:
     """
 
     value: Value
-    key: Data = None
+    key: Key = None
     headers: Headers = ()
     timestamp: Timestamp | None = None
     partition: int | None = None

@@ -13,7 +13,7 @@ from blumfeld.client import waiting
 from blumfeld.client.consumer.blocked import blocked_records
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.testing.matching import Matcher, format_record
+from blumfeld.testing.matching import Matcher
 from blumfeld.testing.polling import poll
 
 if TYPE_CHECKING:
@@ -67,18 +67,18 @@ class _Search:
         count = "no record" if not found else "one record" if found == 1 else f"{found} records"
         expected = "" if times is None else f" (expected {times})"
         if times is not None and found > times and len(records) > MAX_SHOWN_RECORDS:
-            contents = f"the matching records {_listing(self.found)}"
+            contents = f"the matching records {_listing(self.found, self._matcher)}"
         elif records:
-            contents = f"the topic contains {_listing(records)}"
+            contents = f"the topic contains {_listing(records, self._matcher)}"
         else:
             contents = "the topic has no committed records" if self._read_committed else "the topic is empty"
         return AssertionError(f"{self._topic} has {count} with {self._matcher}{expected}; {contents}")
 
 
-def _listing(records: Sequence[Consumed]) -> str:
+def _listing(records: Sequence[Consumed], matcher: Matcher) -> str:
     total = len(records)
     extent = f"the last {MAX_SHOWN_RECORDS} of {total}" if total > MAX_SHOWN_RECORDS else f"all {total}"
-    return "\n  ".join([f"({extent}):", *map(format_record, records[-MAX_SHOWN_RECORDS:])])
+    return "\n  ".join([f"({extent}):", *map(matcher.format_record, records[-MAX_SHOWN_RECORDS:])])
 
 
 def assert_produced(

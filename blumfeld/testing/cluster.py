@@ -22,7 +22,7 @@ from blumfeld.launch.kept_settings import (
     remaining_overrides,
     restored_on_failure,
 )
-from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.process import BrokerProcess, StartFailed
 from blumfeld.launch.proxy_bypass import loopback_bypass
 from blumfeld.node.plan import PLAN_FILE, Plan, has_security_files, is_cluster_directory
 from blumfeld.testing import arguments, broker_events
@@ -33,6 +33,7 @@ from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
 from blumfeld.testing.names import unique_name
 
 if TYPE_CHECKING:
+    from blumfeld.launch.registry import RegistryProcess
     from blumfeld.launch.security.certificates import Fault as TlsFault
     from blumfeld.launch.security.token_issuer import Issuer
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.control_client import Control
     from blumfeld.testing.disk import Disk
     from blumfeld.testing.faults import Fault
+    from blumfeld.testing.registry import SchemaRegistry
     from blumfeld.testing.requests import Request
     from blumfeld.testing.undoing import UndoHandle
 
@@ -227,6 +229,7 @@ class Cluster:
         requests: Whether to log client requests from the start, for `requests()`.
         seed: The initial content, as a seed file or a mapping such as `{"topics": {"orders": {"records": ["a"]}}}`.
         as_version: An Apache Kafka release such as `"3.9"`. Clients are offered only its API versions and features.
+        registry: Whether to start a schema registry, which `kafka` then uses. A seed with schemas implies it.
 
     Attributes:
         brokers: The `BrokerHandle` of each broker by node ID. It is empty until the cluster is started.
@@ -251,6 +254,7 @@ class Cluster:
         requests: bool = False,
         seed: SeedSource | None = None,
         as_version: str | None = None,
+        registry: bool = False,
     ) -> None:
         if arguments.number("brokers", brokers) < 1:
             raise ValueError(f"brokers: expected at least 1, got {brokers}")
@@ -259,6 +263,11 @@ class Cluster:
             settings = (*settings, as_version_setting(str(as_version)))
         self._timeout_s = arguments.seconds("timeout_s", timeout_s)
         self._seed = None if seed is None else _read_seed(seed)
+        if not isinstance(registry, bool):
+            raise TypeError("registry: expected True or False; for another registry, set cluster.kafka.registry = URL")
+        self._uses_registry = registry or bool(self._seed and self._seed.schemas)
+        self._registry: SchemaRegistry | None = None
+        self._registry_process: RegistryProcess | None = None
         directory = None if data is None else os.fspath(data)
         self._scratch = os.path.join(tempfile.gettempdir(), unique_name("blumfeld"))
         """A temporary directory that `start` creates and `stop` removes."""
@@ -343,6 +352,8 @@ class Cluster:
             for broker in self.brokers.values():
                 if broker._is_starting:
                     broker.wait_ready()
+            if self._uses_registry:
+                self.start_registry()
             if self._seed is not None and stopped:
                 self._apply_seed(self._seed)
             if self._logs_requests and stopped:
@@ -387,8 +398,62 @@ class Cluster:
 
     def _apply_seed(self, seed: Seed) -> None:
         """Create the seed's topics and records that do not exist yet."""
-        with Kafka(self.bootstrap_servers, timeout_s=self._timeout_s, security=self._security()) as kafka:
+        with self._connect() as kafka:
             kafka.seed(seed)
+
+    def _connect(self) -> Kafka:
+        return Kafka(
+            self.bootstrap_servers, timeout_s=self._timeout_s, security=self._security(), registry=self._own_registry()
+        )
+
+    def _own_registry(self) -> SchemaRegistry | None:
+        """Return the registry that the cluster was created with. One that was started later is not used implicitly."""
+        return self._registry if self._uses_registry else None
+
+    def start_registry(self) -> SchemaRegistry:
+        """Start the cluster's schema registry on a free port, unless it is running. It runs until `stop`.
+
+        The registry of a cluster with authentication requires a generated password.
+
+        Returns:
+            The registry's client. `kafka` uses it only with `registry=True`, or if it is assigned to `kafka.registry`.
+
+        Raises:
+            StartFailed: If the registry does not become ready.
+        """
+        if self._registry is None:
+            from blumfeld.launch.console import HOST
+            from blumfeld.launch.registry import RegistryProcess
+            from blumfeld.node.errors import StartError
+            from blumfeld.testing.registry import SchemaRegistry
+
+            servers = self.bootstrap_servers
+            prefixes = ("SCHEMA_REGISTRY_", "BLUMFELD_REGISTRY_")  # these are meant for the application's own registry
+            environment = {name: value for name, value in os.environ.items() if not name.startswith(prefixes)}
+            process = RegistryProcess(HOST, 0, self._security(), environment, is_quiet=True)
+            try:
+                process.start(servers)
+                process.wait_ready()
+            except BaseException as error:
+                process.stop()
+                if isinstance(error, StartError):
+                    raise StartFailed(str(error)) from None
+                raise
+            os.environ.update(loopback_bypass(os.environ))
+            self._registry_process, self._registry = process, SchemaRegistry(process.url, user_info=process.user_info)
+        return self._registry
+
+    @property
+    def registry(self) -> SchemaRegistry:
+        """The client for the cluster's schema registry. Raises RuntimeError if the registry is not started."""
+        if self._registry is None:
+            raise RuntimeError("the cluster has no running schema registry: use Cluster(registry=True) and start it")
+        return self._registry
+
+    def _refresh_registry(self) -> None:
+        """Make the registry read its topic now. It would otherwise serve removed schemas by ID for up to a second."""
+        if self._registry is not None:
+            self._registry.subjects()
 
     def _security(self) -> dict[str, str]:
         """Return the security settings for the test kit's own client, which seeded ACLs do not restrict."""
@@ -415,6 +480,9 @@ class Cluster:
 
         Brokers with a `data` directory shut down cleanly. Other brokers are killed, because their data is discarded.
         """
+        if self._registry_process is not None:
+            self._registry_process.stop()
+            self._registry_process = self._registry = None
         if self._kafka is not None:
             self._kafka.close()
             self._kafka = None
@@ -503,7 +571,7 @@ class Cluster:
     def kafka(self) -> Kafka:
         """A client for creating topics, producing and consuming records, and waiting for groups."""
         if self._kafka is None:
-            self._kafka = Kafka(self.bootstrap_servers, timeout_s=self._timeout_s, security=self._security())
+            self._kafka = self._connect()
             self._kafka._controlled = self
         return self._kafka
 
@@ -586,12 +654,15 @@ class Cluster:
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.
 
+        The schemas of the cluster's registry are deleted too, but their IDs are not used again.
+
         Raises:
             ControlError: If a broker is stopped or paused, or the cluster has no active controller.
         """
         from blumfeld.testing.cluster_state import reset
 
         reset(self._controls())
+        self._refresh_registry()
 
     def snapshot(self, name: str = "snapshot") -> str:
         """Save the topics, records, committed offsets, transactions, configs and ACLs in the brokers' memory.
@@ -613,6 +684,8 @@ class Cluster:
     def restore(self, name: str = "snapshot") -> None:
         """Restore a snapshot and discard all later changes. Clients stay connected, and group members rejoin.
 
+        The cluster's registry returns to its earlier schemas, but does not use the IDs of discarded schemas again.
+
         Args:
             name: The name that was passed to `snapshot`.
 
@@ -622,6 +695,7 @@ class Cluster:
         from blumfeld.testing.cluster_state import restore
 
         restore(self._controls(), name)
+        self._refresh_registry()
 
     def _controls(self) -> list[Control]:
         return [broker.control for broker in self._started().values()]

@@ -24,7 +24,7 @@ SNAPSHOT: Final = "pytest-baseline"
 _SHARING_FIXTURES: Final = frozenset(
     prefix + suffix
     for prefix in (kafka_names.SHORT, kafka_names.LONG)
-    for suffix in ("", "_broker", "_bootstrap_servers", "_clients", "_topic")
+    for suffix in ("", "_broker", "_bootstrap_servers", "_clients", "_topic", "_registry")
 )
 _LEFTOVERS: Final = pytest.StashKey[list[str]]()
 """The stash key for the leftovers at the start of a test. It is present once the test has been prepared."""
@@ -54,11 +54,12 @@ class _SharedCluster:
 
     def reset(self) -> None:
         """Restore the initial state. A broker that was restarted has lost its snapshot, so the cluster is replaced."""
+        from blumfeld.testing.cluster_state import restore
         from blumfeld.testing.control_client import ControlError
 
         cluster = self.cluster.start()
         try:
-            cluster.restore(SNAPSHOT)
+            restore(cluster._controls(), SNAPSHOT)  # `Cluster.restore` would make an idle registry create its topic
         except ControlError as error:
             if not cluster._plan.is_temporary:
                 pytest.fail(
@@ -67,8 +68,9 @@ class _SharedCluster:
                     pytrace=False,
                 )
             client, cluster._kafka = cluster._kafka, None  # fixtures may hold the client, so it stays open
+            process, cluster._registry_process = cluster._registry_process, None  # it remembers the highest schema ID
             cluster.stop()
-            cluster._kafka = client
+            cluster._kafka, cluster._registry_process = client, process
             cluster.start()
             self._save()
 

@@ -12,7 +12,7 @@ import os
 import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from difflib import get_close_matches
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from blumfeld.client import waiting
 from blumfeld.client.cluster import ClusterClient
@@ -27,7 +27,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.rpc.node_client import LinkError
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
 from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Configs, Data, Headers, Message, Seconds, Timestamp, Value
+from blumfeld.testing.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
 from blumfeld.testing.names import unique_name
 from blumfeld.testing.polling import POLL_S, poll
 
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.aio import Aio
     from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.matching import Expected, ExpectedHeaders
+    from blumfeld.testing.registry import DecodedRecord, SchemaRegistry
     from blumfeld.testing.transactions import OpenTransaction
 
 T = TypeVar("T")
@@ -46,6 +47,7 @@ DEFAULT_TIMEOUT_S = 15.0
 UNKNOWN_TOPIC_S = 1.0
 """How long to wait for an unknown topic to appear, because a new topic's metadata takes time to propagate."""
 ASSERTION_TIMEOUT_S = 5.0
+SCHEMAS_TOPIC = "_schemas"
 
 
 class Kafka:
@@ -58,10 +60,14 @@ class Kafka:
     `RequestFailed` for a missing topic and suggest similar names. Any request can raise `NoBroker` if the cluster is
     unreachable, or `RequestFailed` if it returns an error.
 
+    With a schema registry, `produce` encodes keys and values other than bytes and None if the subject `TOPIC-key` or
+    `TOPIC-value` exists. The assertions then compare decoded data, and `consume(decode=True)` returns it.
+
     Args:
         bootstrap_servers: A comma-separated list of `host:port` addresses.
         timeout_s: The default time for retries and waits, in seconds or as a timedelta.
         security: TLS and SASL settings as Java client properties, such as `security.protocol`.
+        registry: The URL of any schema registry, or a `SchemaRegistry`.
     """
 
     def __init__(
@@ -70,8 +76,10 @@ class Kafka:
         *,
         timeout_s: Seconds = DEFAULT_TIMEOUT_S,
         security: Mapping[str, str] | None = None,
+        registry: str | SchemaRegistry | None = None,
     ) -> None:
         self.bootstrap_servers = bootstrap_servers
+        self.registry = registry
         self._security = dict(security or {})
         self._timeout_s = arguments.seconds("timeout_s", timeout_s)
         self._env = Env.real()
@@ -117,7 +125,7 @@ class Kafka:
         Returns:
             The new client, which the caller must close.
         """
-        client = Kafka(self.bootstrap_servers, timeout_s=timeout_s, security=self._security)
+        client = Kafka(self.bootstrap_servers, timeout_s=timeout_s, security=self._security, registry=self._registry)
         client._controlled = self._controlled
         return client
 
@@ -134,6 +142,27 @@ class Kafka:
                 "controlled"
             )
         return self._controlled
+
+    @property
+    def registry(self) -> SchemaRegistry | None:
+        """The schema registry that encodes and decodes records, or None. Assign a URL or a client to change it."""
+        return self._registry
+
+    @registry.setter
+    def registry(self, registry: str | SchemaRegistry | None) -> None:
+        if registry is not None:
+            from blumfeld.testing.registry import SchemaRegistry
+
+            registry = registry if isinstance(registry, SchemaRegistry) else SchemaRegistry(registry)
+        self._registry: SchemaRegistry | None = registry
+
+    def _require_registry(self, purpose: str) -> SchemaRegistry:
+        if self._registry is None:
+            raise ValueError(
+                f"{purpose} requires a schema registry: use the kafka_registry fixture, Cluster(registry=True) or "
+                "Kafka(..., registry=URL)"
+            )
+        return self._registry
 
     @property
     def aio(self) -> Aio:
@@ -189,7 +218,7 @@ class Kafka:
         return name
 
     def seed(self, given: SeedSource | Seed) -> list[str]:
-        """Create a seed's topics with their records, skipping the topics that already exist.
+        """Create a seed's schemas and its topics with their records, skipping the subjects and topics that exist.
 
         Args:
             given: The path of a seed file, or a mapping with the same structure.
@@ -205,7 +234,13 @@ class Kafka:
         seed = given if isinstance(given, Seed) else read_seed(given)
         if seed is not given and (seed.users or seed.acls):
             raise ValueError("seed: users and ACLs can only be seeded when a cluster is created: use Cluster(seed=...)")
-        created = self._run(apply_seed(self._cluster, seed, self._now_ms()))
+        client = None
+        if seed.schemas:
+            from blumfeld.launch.seed.schemas import register_schemas
+
+            client = self._require_registry("a seed with schemas")._client
+            register_schemas(client, seed.schemas)
+        created = self._run(apply_seed(self._cluster, seed, self._now_ms(), client))
         self._created.update(created)
         return created
 
@@ -220,9 +255,10 @@ class Kafka:
         self._produced_to.discard(name)
 
     def topics(self) -> list[str]:
-        """Return the sorted names of all topics except internal ones."""
+        """Return the sorted names of all topics except internal ones and that of a `Cluster`'s own schema registry."""
         found = self._run(self._cluster.metadata())
-        return sorted(t.name for t in found.topics if not t.is_internal and t.name is not None)
+        hidden = SCHEMAS_TOPIC if self._controlled and self._controlled._registry else None
+        return sorted(t.name for t in found.topics if not t.is_internal and t.name is not None and t.name != hidden)
 
     def created_topics(self) -> list[str]:
         """Return the names of the existing topics that this client created, explicitly or by producing to them."""
@@ -288,7 +324,7 @@ class Kafka:
         self,
         topic: str,
         *values: Value,
-        key: Data = None,
+        key: Key = None,
         headers: Headers | None = None,
         partition: int | None = None,
         timestamp: Timestamp | None = None,
@@ -299,7 +335,7 @@ class Kafka:
         Args:
             topic: The topic's name.
             *values: The record values as bytes or text, dicts or lists to encode as JSON, or None for a tombstone.
-            key: The key as bytes or text.
+            key: The key as bytes or text, or any value that the topic's key schema accepts.
             headers: A mapping or a sequence of (name, value) pairs.
             partition: The partition. By default it is chosen from the key, as the Java producer does.
             timestamp: Unix milliseconds or a datetime. The default is the current time on the brokers' clock.
@@ -334,8 +370,12 @@ class Kafka:
             RequestFailed: If the broker rejects the records.
         """
         topic = arguments.text("topic", topic)
-        wire = [arguments.to_wire_message(message) for message in messages]
-        return self._run(self._produce(topic, wire, arguments.acks(acks), self._now_ms()))
+        return self._run(self._produce(topic, self._to_wire(topic, messages), arguments.acks(acks), self._now_ms()))
+
+    def _to_wire(self, topic: str, messages: Sequence[Message | WireMessage]) -> list[WireMessage]:
+        if self._registry is not None:
+            messages = self._registry._encode_messages(topic, messages)
+        return [arguments.to_wire_message(message) for message in messages]
 
     async def _produce(
         self, topic: str, messages: Sequence[WireMessage], acks: int, now_ms: int
@@ -374,7 +414,12 @@ class Kafka:
         timeout_ms = round(arguments.seconds("timeout", timeout) * 1000)
         producer = TransactionalProducer(self._cluster, name, timeout_ms=timeout_ms)
         return OpenTransaction(
-            producer, self._now_ms, self._run, self._track_creation, Transactions(self._cluster).wait_until_complete
+            producer,
+            self._now_ms,
+            self._run,
+            self._track_creation,
+            Transactions(self._cluster).wait_until_complete,
+            self._to_wire,
         )
 
     def transactions(self) -> list[Transaction]:
@@ -382,6 +427,32 @@ class Kafka:
         from blumfeld.client.admin.transactions import Transactions
 
         return self._run(Transactions(self._cluster).list_all())
+
+    @overload
+    def consume(
+        self,
+        topic: str,
+        *,
+        partition: int | None = None,
+        offset: int | None = None,
+        read_committed: bool = False,
+        count: int | None = None,
+        timeout: Seconds | None = None,
+        decode: Literal[True],
+    ) -> list[DecodedRecord]: ...
+
+    @overload
+    def consume(
+        self,
+        topic: str,
+        *,
+        partition: int | None = None,
+        offset: int | None = None,
+        read_committed: bool = False,
+        count: int | None = None,
+        timeout: Seconds | None = None,
+        decode: bool = False,
+    ) -> list[Consumed]: ...
 
     def consume(
         self,
@@ -392,7 +463,8 @@ class Kafka:
         read_committed: bool = False,
         count: int | None = None,
         timeout: Seconds | None = None,
-    ) -> list[Consumed]:
+        decode: bool = False,
+    ) -> list[Consumed] | list[DecodedRecord]:
         """Read a topic without joining a group, by default up to its current end.
 
         Args:
@@ -403,6 +475,7 @@ class Kafka:
             count: Wait until the topic exists and has this many records, and return the first `count` of them.
             timeout: How long to wait for `count` records. The default is the client's `timeout_s`. Without `count`,
                 wait for the whole time and then return all records.
+            decode: Whether to decode keys and values through the schema registry and return `DecodedRecord` objects.
 
         Returns:
             The records, in offset order within each partition.
@@ -410,8 +483,10 @@ class Kafka:
         Raises:
             RequestFailed: If the topic does not exist and `count` is not given.
             TimeoutError: If there are fewer than `count` records after the timeout.
+            ValueError: With `decode`, if there is no registry or a record does not match its schema.
         """
         __tracebackhide__ = True
+        registry = self._require_registry("decode=True") if decode else None
         partition = None if partition is None else arguments.number("partition", partition)
         offset = None if offset is None else arguments.number("offset", offset)
 
@@ -419,10 +494,12 @@ class Kafka:
             return self._run(self._with_topic(topic, self._consume(topic, partition, offset, read_committed)))
 
         if count is not None:
-            return self._wait_for_records(topic, read, arguments.count("count", count), timeout)
-        if timeout is not None:
-            poll(lambda: False, arguments.seconds("timeout", timeout))
-        return read()
+            records = self._wait_for_records(topic, read, arguments.count("count", count), timeout)
+        else:
+            if timeout is not None:
+                poll(lambda: False, arguments.seconds("timeout", timeout))
+            records = read()
+        return records if registry is None else [registry._decode_record(record) for record in records]
 
     def _wait_for_records(
         self, topic: str, read: Callable[[], list[Consumed]], count: int, timeout: Seconds | None
@@ -490,7 +567,8 @@ class Kafka:
         Args:
             topic: The topic's name.
             value: The expected bytes or text, a dict or list to compare as JSON, None for a tombstone, or a predicate
-                on the bytes. By default any value matches.
+                on the bytes. By default any value matches. If a record has a schema in the registry, a predicate
+                receives the decoded value, and values other than bytes are compared with it.
             key: The expected key, in the same forms as `value`.
             headers: The headers that a record must have, with values in the same forms. It may have others too.
             times: The exact number of matching records. The default is at least one.
@@ -517,7 +595,7 @@ class Kafka:
             raise ValueError("quiet: duplicates can only be detected with an exact count: add times=1")
         if times == 0 and timeout is not None:
             quiet_s = max(quiet_s, timeout_s)
-        matcher = Matcher(value, key, headers)
+        matcher = Matcher(value, key, headers, self._registry)
         return assert_produced(
             self, topic, matcher, times=times, timeout_s=timeout_s, quiet_s=quiet_s, read_committed=read_committed
         )
@@ -550,7 +628,7 @@ class Kafka:
         from blumfeld.testing.matching import Matcher
 
         timeout_s = arguments.seconds("timeout", timeout)
-        matcher = Matcher(value, key, headers)
+        matcher = Matcher(value, key, headers, self._registry)
         assert_not_produced(self, topic, matcher, timeout_s=timeout_s, read_committed=read_committed)
 
     # --- Groups ---

@@ -5,16 +5,18 @@ from __future__ import annotations
 import inspect
 import json
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from types import EllipsisType
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Value
+from blumfeld.testing.arguments import Key
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
+    from blumfeld.testing.registry import SchemaRegistry
 
-Expected: TypeAlias = Value | Callable[[bytes | None], object] | EllipsisType
+Expected: TypeAlias = Key | Callable[[Any], object] | EllipsisType
 """Exact bytes or text, a dict or list that is compared as JSON, a predicate on the bytes, or `...` for anything."""
 ExpectedHeaders: TypeAlias = Mapping[str, Expected] | Iterable[tuple[str, Expected]]
 MAX_SHOWN_CHARS: Final = 100
@@ -23,10 +25,13 @@ MAX_SHOWN_CHARS: Final = 100
 class Matcher:
     """A predicate on records. Its string form describes the expected record."""
 
-    def __init__(self, value: Expected, key: Expected, headers: ExpectedHeaders | None) -> None:
+    def __init__(
+        self, value: Expected, key: Expected, headers: ExpectedHeaders | None, registry: SchemaRegistry | None = None
+    ) -> None:
+        self._registry = registry
         self._descriptions: list[str] = []
-        self._value = self._predicate("value", value)
-        self._key = self._predicate("key", key)
+        self._value = self._record_predicate("value", value)
+        self._key = self._record_predicate("key", key)
         self._headers = [
             (name, self._predicate(f"header {name}", expected)) for name, expected in arguments.header_pairs(headers)
         ]
@@ -36,12 +41,42 @@ class Matcher:
         # The value comes last, so that its predicate sees only records of the expected kind.
         return bool(
             all(any(name == found and check(data) for found, data in record.headers) for name, check in self._headers)
-            and self._key(record.key)
-            and self._value(record.value)
+            and self._key(record)
+            and self._value(record)
         )
 
     def __str__(self) -> str:
         return " and ".join(self._descriptions) or "any value"
+
+    def format_record(self, record: Consumed) -> str:
+        """Format a record as this matcher sees it, which is decoded if it has a schema."""
+        decoded = (
+            {part: self._registry._try_decode(record, part) for part in ("key", "value")} if self._registry else {}
+        )
+        return format_record(replace(record, **{part: found.value for part, found in decoded.items() if found}))
+
+    def _record_predicate(self, part: str, expected: object) -> Callable[[Consumed], object]:
+        """Return the predicate for a record's key or value. Expected bytes are always compared without decoding."""
+        registry = self._registry
+        if registry is None or isinstance(expected, bytes | bytearray | memoryview | EllipsisType | None):
+            matches = self._predicate(part, expected)
+            return lambda record: matches(getattr(record, part))
+        try:
+            matches_bytes = self._predicate(part, expected)
+        except TypeError:  # only a schema can encode values such as numbers and datetimes
+            self._descriptions.append(f"{part} {_brief(expected)}")
+            matches_bytes = _nothing
+
+        def matches_decoded(record: Consumed) -> object:
+            decoded = registry._try_decode(record, part, as_json=not callable(expected))
+            if decoded is None:
+                return matches_bytes(getattr(record, part))
+            if callable(expected):
+                return expected(decoded.value)
+            stored = registry._as_stored(record, part, expected)
+            return stored is not None and _is_same_json(stored.value, decoded.value)
+
+        return matches_decoded
 
     def _predicate(self, label: str, expected: object) -> Callable[[bytes | None], object]:
         if expected is ...:
@@ -62,6 +97,10 @@ class Matcher:
 
 def _anything(data: bytes | None) -> bool:
     return True
+
+
+def _nothing(data: bytes | None) -> bool:
+    return False
 
 
 def _is_json_of(data: bytes | None, document: object) -> bool:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.clients import Clients
     from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.kafka import Kafka
+    from blumfeld.testing.registry import SchemaRegistry
 
 BUILTIN = "builtin"
 OPTIONS: dict[str, dict[str, Any]] = {
@@ -35,6 +36,11 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "-keep": {
         "action": "store_true",
         "help": "Pause after a failed test so that you can inspect its cluster. Press Ctrl-C to continue.",
+    },
+    "-registry": {
+        "metavar": "URL",
+        "help": "Give the kafka_registry fixture an existing schema registry. With --kafka HOST:PORT, the default is "
+        "$SCHEMA_REGISTRY_URL.",
     },
     "-chaos": chaos_plugin.OPTION,
 }
@@ -301,6 +307,8 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
     the test killed, stopped or paused is running again before the next test.
     """
     from blumfeld.client.errors import RequestFailed
+    from blumfeld.testing import registry_cleanup
+    from blumfeld.testing.kafka import SCHEMAS_TOPIC
 
     broker = _kafka_of_mark
     if broker is None and request.config.option.blumfeld == BUILTIN:
@@ -311,13 +319,50 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
     found._controlled = broker
     new_topics = found.topics if broker else found.created_topics
     before = set(new_topics())
+    found.registry = broker._own_registry() if broker else None
+    has_schemas = broker and (broker._registry or SCHEMAS_TOPIC in before)
+    schemas = registry_cleanup.save(found) if has_schemas else None
+    if broker and found.registry:
+        broker._refresh_registry()
     request.node.stash[USED] = found, broker or None
     yield found
     if broker:
         broker.start()
+        if broker._registry:
+            registry_cleanup.restore(found, schemas)
     for name in set(new_topics()) - before:
         with contextlib.suppress(RequestFailed):
             found.delete_topic(name)
+
+
+@pytest.fixture
+def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry]:
+    """A `SchemaRegistry` for the cluster of the `kafka` fixture, which then encodes and decodes through it.
+
+    The test's changes are undone afterwards, and schema IDs are not reused. In an existing registry given by
+    `--kafka-registry`, only the subjects that this fixture's `register` created are deleted.
+    """
+    from blumfeld.launch import registry as variables
+    from blumfeld.testing.registry import SchemaRegistry
+
+    kafka: Kafka = kafka_names.fixture_value(request, "blumfeld")
+    option = request.config.option
+    url = option.blumfeld_registry or (os.environ.get(variables.URL) if option.blumfeld != BUILTIN else None)
+    if not url:
+        if option.blumfeld != BUILTIN:
+            pytest.skip("the external cluster given by --kafka has no schema registry: add --kafka-registry URL")
+        kafka.registry = registry = kafka.cluster.start_registry()
+        kafka.cluster._refresh_registry()
+        yield registry
+        return
+    kafka.registry = registry = SchemaRegistry(
+        url,
+        user_info=os.environ.get(variables.USER_INFO),
+        ca_file=os.environ.get(variables.CA_FILE),
+        cert_file=os.environ.get(variables.CERT_FILE),
+    )
+    with registry._deleting_new_subjects():
+        yield registry
 
 
 @pytest.fixture

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.errors import ClientError
 from blumfeld.testing import arguments
-from blumfeld.testing.arguments import Data, Headers, Message, Timestamp, Value, to_wire_message
+from blumfeld.testing.arguments import Headers, Key, Message, Timestamp, Value, to_wire_message
 
 if TYPE_CHECKING:
     from types import TracebackType
 
     from blumfeld.client.producer.transactional import TransactionalProducer
+    from blumfeld.client.producing import Message as WireMessage
+
+
+def _without_schemas(topic: str, messages: Sequence[Message]) -> list[WireMessage]:
+    return [to_wire_message(message) for message in messages]
 
 
 class OpenTransaction:
@@ -33,6 +38,7 @@ class OpenTransaction:
         run: Callable[[Coroutine[Any, Any, Any]], Any],
         note: Callable[[str], Awaitable[None]],
         ended: Callable[[str], Awaitable[None]],
+        to_wire: Callable[[str, Sequence[Message]], list[WireMessage]] = _without_schemas,
     ) -> None:
         self.transactional_id = producer.transactional_id
         self._producer = producer
@@ -40,6 +46,7 @@ class OpenTransaction:
         self._run = run
         self._track_creation = note
         self._wait_for_end = ended
+        self._to_wire = to_wire
 
     def __enter__(self) -> OpenTransaction:
         self._run(self._producer.begin())
@@ -58,7 +65,7 @@ class OpenTransaction:
         self,
         topic: str,
         *values: Value,
-        key: Data = None,
+        key: Key = None,
         headers: Headers | None = None,
         partition: int | None = None,
         timestamp: Timestamp | None = None,
@@ -73,7 +80,7 @@ class OpenTransaction:
         """
         topic = arguments.text("topic", topic)
         pairs = arguments.headers(headers)
-        messages = [to_wire_message(Message(value, key, pairs, timestamp, partition)) for value in values]
+        messages = self._to_wire(topic, [Message(value, key, pairs, timestamp, partition) for value in values])
         now_ms = self._now_ms()
 
         async def send() -> list[tuple[int, int]]:

@@ -27,7 +27,8 @@ from blumfeld.config.sources import load
 from blumfeld.config.variables import environment_properties
 from blumfeld.node.ports import free_port
 from blumfeld.node.ready_file import Ready
-from blumfeld.testing import Kafka
+from blumfeld.testing import Kafka, SchemaRegistry
+from blumfeld.testing.polling import poll
 
 ROOT = Path(__file__).parents[2]
 NOT_KAFKA = {"CLUSTER_ID"}
@@ -50,7 +51,7 @@ def image_environment() -> dict[str, str]:
 @pytest.fixture(scope="module")
 def services() -> Mapping[str, Any]:
     compose = yaml.safe_load((ROOT / "docker-compose.yml").read_text())
-    found: Mapping[str, Any] = compose["services"]
+    found = {name: service for name, service in compose["services"].items() if "profiles" not in service}
     assert [name for name, service in found.items() if "build" in service] == ["broker-1"], (
         "only broker-1 should build the image"
     )
@@ -174,6 +175,32 @@ def test_compose_environments_form_a_three_broker_cluster(local: Local) -> None:
         for partition in range(3):
             kafka.produce(topic, b"x", partition=partition)
         assert len(kafka.consume(topic)) == 3
+
+
+@pytest.mark.parametrize("has_command", [True, pytest.param(False, marks=pytest.mark.full)])
+def test_compose_registry_serves_the_cluster_and_passes_the_health_check(
+    local: Local, tmp_path: Path, has_command: bool
+) -> None:
+    service = yaml.safe_load((ROOT / "docker-compose.yml").read_text())["services"]["registry"]
+    assert service["profiles"] == ["registry"]
+    assert all(mapping.startswith("127.0.0.1:") for mapping in service["ports"])
+    assert "schemas" in next(arguments for _, arguments in dockerfile() if "pip install" in arguments)
+    port = free_port("127.0.0.1", set(local.ports.values()))
+    ports = {**local.ports, ("registry", "8081"): port, ("registry", "9094"): 0}
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("KAFKA_")}
+    environment |= {name: _localized(value, "registry", ports) for name, value in service["environment"].items()}
+    environment["BLUMFELD_READY_FILE"] = str(tmp_path / "ready.json")
+    install(str(tmp_path))
+    with subprocess.Popen([tmp_path / ENTRY_POINT, *service["command"][:has_command]], env=environment) as registry:
+        try:
+            poll(lambda: registry.poll() is not None or (tmp_path / "ready.json.registry").exists(), READY_S)
+            health = [sys.executable, "-m", "blumfeld", "health"]
+            output = subprocess.run(health, env=environment, capture_output=True, text=True, check=True).stdout
+            assert output == f"http://127.0.0.1:{port} is healthy\n"
+            assert SchemaRegistry(f"http://127.0.0.1:{port}").register("names-value", '"string"') == 1
+        finally:
+            registry.terminate()
+    assert registry.returncode == 0
 
 
 def test_health_check_passes_only_for_a_running_node(local: Local) -> None:

@@ -66,6 +66,8 @@ class _RunCommand(click.Command):
             if ctx.params.get("port") is None:
                 for_up += ["--port", "0"]
                 has_free_port = True
+                if ctx.params.get("registry_at") == "":
+                    for_up += ["--registry", "0"]
             if ctx.params.get("profile") is None and ctx.params.get("data") is None:
                 for_up += ["--default-profile", "test"]
         ctx.params = {"words": words, "for_up": for_up, "has_free_port": has_free_port, "seed": ctx.params.get("chaos")}
@@ -93,12 +95,14 @@ def _run(words: Sequence[str], for_up: Sequence[str], has_free_port: bool, seed:
 
     Accepts the options of `blumfeld up`. The exit code is that of CMD. If the cluster is secured,
     $BLUMFELD_COMMAND_CONFIG is the path of a client properties file. $BLUMFELD_CLUSTER_CONTROL is the URL of the
-    control port, which injects faults and kills and restarts brokers.
+    control port, which injects faults and kills and restarts brokers. With --registry, $SCHEMA_REGISTRY_URL is the URL
+    of the schema registry.
 
     \b
     Examples:
       blumfeld run -- pytest
       blumfeld run --brokers 3 -- npm test
+      blumfeld run --registry -- pytest
       blumfeld run --chaos -- go test ./...
       blumfeld run --user alice:secret -- blumfeld topics
     """
@@ -188,10 +192,11 @@ def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> 
     from blumfeld.testing.cluster_port import ClusterPort
 
     restart_problem = (
-        "cannot stop or restart a single broker with TLS, authentication or a console, because its process also owns "
-        "the client files and the console: use --brokers 3"
+        "cannot stop or restart a single broker with TLS, authentication or a console, or with a registry, because "
+        "its process also owns the client files, the console and the registry: use --brokers 3"
     )
-    port = ClusterPort([broker], ready.control.values(), restart_problem if ready.clients or ready.console else None)
+    is_restartable = not (ready.clients or ready.console or ready.registry)
+    port = ClusterPort([broker], ready.control.values(), None if is_restartable else restart_problem)
     cleanup.callback(port.shut_down)
     return port.url
 
@@ -240,6 +245,11 @@ def _environment(ready: Ready, ready_file: str) -> dict[str, str]:
     if "java" in ready.clients:
         variables |= loopback_bypass(variables)
         variables["BLUMFELD_COMMAND_CONFIG"] = ready.clients["java"]
+    if ready.registry:
+        from blumfeld.launch.registry import with_registry
+
+        variables = with_registry(variables, ready.registry, ready.read_registry_credentials())
+        variables |= loopback_bypass(variables)
     if ready.control:
         variables["BLUMFELD_CONTROL"] = next(iter(ready.control.values()))
     return variables

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping
 
     from blumfeld.launch.console import ConsoleProcess
+    from blumfeld.launch.registry import RegistryProcess
     from blumfeld.launch.resolution import Resolved, StartOptions
     from blumfeld.launch.seed.seed_file import Seed
     from blumfeld.node.cluster_security import ClusterSecurity
@@ -90,7 +91,7 @@ class _UpCommand(click.Command):
     "--seed",
     "seed_file",
     type=click.Path(exists=True, dir_okay=False),
-    help="Initialize a new cluster with the topics, records, users and ACLs in this YAML, JSON or TOML file.",
+    help="Initialize a new cluster with the topics, records, schemas, users and ACLs in this YAML, JSON or TOML file.",
 )
 @click.option(
     "--console",
@@ -99,6 +100,14 @@ class _UpCommand(click.Command):
     flag_value="",
     metavar="[[HOST:]PORT]",
     help="Also serve the web console, by default on port 9080 or a free port.",
+)
+@click.option(
+    "--registry",
+    "registry_at",
+    is_flag=False,
+    flag_value="",
+    metavar="[[HOST:]PORT]",
+    help="Also serve a schema registry, by default on port 8081 or a free port.",
 )
 @click.option("--restart", is_flag=True, help="Restart a broker of a multi-broker cluster if it exits unexpectedly.")
 @click.option("--grow", is_flag=True, help="Add brokers to the stopped cluster in --data until it has --brokers.")
@@ -131,6 +140,7 @@ def command(
     acls: tuple[str, ...],
     seed_file: str | None,
     console_at: str | None,
+    registry_at: str | None,
     restart: bool,
     grow: bool,
     default_profile: str | None,
@@ -144,6 +154,7 @@ def command(
     Examples:
       blumfeld up
       blumfeld up --brokers 3 --data ./cluster --console
+      blumfeld up --registry
       blumfeld up --port 0 --user alice:secret
     """
     from blumfeld.launch import interpreter
@@ -168,6 +179,8 @@ def command(
         with report_startup_errors():
             seed = read_seed(seed_file)
         acls = (*acls, *seed.acls)
+        if seed.schemas and registry_at is None:
+            registry_at = ""
     if sasl is not None and not users and not (seed and seed.users):
         raise click.UsageError("--sasl requires at least one --user.")
     if plan_file is None and node is not None and (data is None or not is_cluster_directory(data)):
@@ -186,7 +199,12 @@ def command(
         )
         if needs_security or is_secured:
             os.umask(0o077)  # the brokers store credentials, so their files must be private
-        security = _set_up_security(request, users, sasl, seed, acls, oauth=oauth, tls=tls) if needs_security else None
+        security = None
+        if needs_security:
+            needs_superuser = registry_at is not None and bool(acls)
+            security = _set_up_security(
+                request, users, sasl, seed, acls, oauth=oauth, tls=tls, needs_superuser=needs_superuser
+            )
         if acls and not (security and security.mechanisms):
             raise click.UsageError("ACLs require authentication. Add --user alice:secret or --oauth.")
         request = request._replace(guard=security)
@@ -205,8 +223,9 @@ def command(
                 _save_security(security, resolved)
         for warning in resolved.kept.warnings if resolved.kept else ():
             click.echo(f"Warning: {warning}", err=True)
-        load_seed = None if seed is None else _seed_loader(seed, security)
-        console = None if console_at is None else _console(console_at, security)
+        registry = None if registry_at is None else _registry(registry_at, security)
+        load_seed = None if seed is None else _seed_loader(seed, security, registry)
+        console = None if console_at is None else _console(console_at, security, registry)
         if len(resolved.plan.nodes) == 1 or node is not None:
             sys.exit(
                 serve(
@@ -218,32 +237,58 @@ def command(
                     clients={} if security is None else security.client_files,
                     load_seed=load_seed,
                     console=console,
+                    registry=registry,
                     kept=resolved.kept,
                 )
             )
         if resolved.kept is not None:
             resolved.kept.save()
         clients = {} if security is None else security.client_files
-        _run_cluster(resolved, ready_file, restart, stop_with_stdin, clients, load_seed, console)
+        _run_cluster(resolved, ready_file, restart, stop_with_stdin, clients, load_seed, console, registry)
 
 
-def _seed_loader(seed: Seed, security: ClusterSecurity | None) -> Callable[[str], Coroutine[Any, Any, None]]:
+def _seed_loader(
+    seed: Seed, security: ClusterSecurity | None, registry: RegistryProcess | None
+) -> Callable[[str], Coroutine[Any, Any, None]]:
     """Return a coroutine function that loads the seed into the cluster at a given address."""
     from blumfeld.launch.seed.seed_file import apply_seed_at, superuser_properties
 
     properties = superuser_properties(security)
-    return lambda address: apply_seed_at(address, seed, properties)
+    return lambda address: apply_seed_at(address, seed, properties, registry)
 
 
-def _console(address: str, security: ClusterSecurity | None) -> ConsoleProcess:
+def _console(address: str, security: ClusterSecurity | None, registry: RegistryProcess | None) -> ConsoleProcess:
     """Create the web console, which has full access to the cluster and stops when this command ends."""
     from blumfeld.launch.console import ConsoleProcess
     from blumfeld.launch.seed.seed_file import superuser_properties
 
-    has_authentication = security is not None and bool(security.mechanisms)
-    console = click.get_current_context().with_resource(ConsoleProcess(address, has_authentication=has_authentication))
-    console.properties = superuser_properties(security, lifetime_s=ONE_YEAR_S)
-    return console
+    secured = "cluster" if security and security.mechanisms else "registry" if registry and registry.user_info else ""
+    console = ConsoleProcess(address, superuser_properties(security, lifetime_s=ONE_YEAR_S), secured=secured)
+    return click.get_current_context().with_resource(console)
+
+
+def _registry(address: str, security: ClusterSecurity | None) -> RegistryProcess:
+    """Create the schema registry, which stops when this command ends. `address` wins over its variables."""
+    from blumfeld.cli.registry_variables import Variables
+    from blumfeld.launch.console import HOST
+    from blumfeld.launch.registry import PASSWORD, PORT, RegistryProcess
+    from blumfeld.launch.seed.seed_file import superuser_properties
+    from blumfeld.launch.server_process import parse_address
+
+    variables = Variables(os.environ)
+    host, port = parse_address("--registry", address)
+    try:
+        listener = variables.listener()
+    except ValueError as error:
+        raise click.ClickException(str(error)) from error
+    if listener is not None:
+        host, port = host or listener.host, listener.port if port is None else port
+    properties = superuser_properties(security, lifetime_s=ONE_YEAR_S) or variables.client_properties()
+    registry = RegistryProcess(host or HOST, port, properties, os.environ, has_tls=bool(listener and listener.has_tls))
+    os.environ.pop(PASSWORD, None)  # do not pass the password on to broker processes
+    if port is None and not registry.url.endswith(f":{PORT}"):
+        click.echo(f"Warning: port {PORT} is in use, so the schema registry is at {registry.url}", err=True)
+    return click.get_current_context().with_resource(registry)
 
 
 def _set_up_security(
@@ -255,6 +300,7 @@ def _set_up_security(
     *,
     oauth: bool,
     tls: bool,
+    needs_superuser: bool,
 ) -> ClusterSecurity:
     """Set up authentication, TLS and ACLs for the cluster. Temporary files are removed when this command ends."""
     from blumfeld.launch.security.security_setup import set_up_security
@@ -281,6 +327,7 @@ def _set_up_security(
         advertised=advertised,
         acls=acls,
         seed=seed,
+        needs_superuser=needs_superuser,
     )
     os.environ.pop(PASSWORD, None)  # do not pass the password on to broker processes
     if issuer is not None:
@@ -323,6 +370,7 @@ def _run_cluster(
     clients: Mapping[str, str],
     load_seed: Callable[[str], Coroutine[Any, Any, None]] | None,
     console: ConsoleProcess | None,
+    registry: RegistryProcess | None,
 ) -> None:
     import contextlib
     import shlex
@@ -371,6 +419,10 @@ def _run_cluster(
                 control_port = ClusterPort(supervisor.brokers, ready.control.values())
                 ready = replace(ready, cluster_control=control_port.url)
                 control_line = "" if control_port.has_secret else f"\n  cluster control port  {control_port.url}"
+            if registry is not None:
+                registry.start(ready.bootstrap_servers)
+                registry.wait_ready()
+                ready = replace(ready, registry=registry.url, registry_credentials=registry.credentials_file)
             if load_seed is not None:
                 import asyncio
 
@@ -387,6 +439,7 @@ def _run_cluster(
                     + "".join(f"\n{line}" for line in (resolved.kept.describe() if resolved.kept else ()))
                     + control_line
                     + (f"\n  console  {ready.console}" if ready.console else "")
+                    + ready.describe_registry()
                     + (f"\n  Prometheus metrics  {', '.join(ready.metrics.values())}" if ready.metrics else "")
                     + (f"\n  client config files  {os.path.dirname(clients['java'])}" if clients else "")
                 )

@@ -30,6 +30,7 @@ def set_up_security(
     advertised: Callable[[], Iterable[str]] = tuple,
     acls: Sequence[str] = (),
     seed: Seed | None = None,
+    needs_superuser: bool = False,
 ) -> Issuer | None:
     """Add the requested and the previously saved security features to `guard`.
 
@@ -45,11 +46,13 @@ def set_up_security(
         advertised: Returns the advertised listeners, whose hosts are added to the certificate. Called only with TLS.
         acls: Rules in the syntax of `blumfeld acls add`. They apply only if authentication is enabled.
         seed: A seed whose users are added, together with the superuser that loads it.
+        needs_superuser: Whether a new cluster gets that superuser without a seed, for the schema registry.
 
     Returns the token issuer, if any, which the caller must keep running with the cluster. Raises StartError, OSError,
     and BadParameter for an invalid ACL.
     """
     from blumfeld.launch.security import initial_acls
+    from blumfeld.node.cluster_security import NODES, NODES_SECRET
     from blumfeld.node.plan import holds_data
 
     is_new = data is None or not holds_data(data)
@@ -58,6 +61,8 @@ def set_up_security(
         from blumfeld.launch.security.users import enable_users
 
         named = dict(users) if seed is None else seed.users_with(guard, dict(users), is_new=is_new)
+        if needs_superuser and is_new:
+            named[NODES] = guard.files[NODES_SECRET]
         enable_users(guard, named, mechanism, is_new=is_new)
     if oauth or guard.read_saved("issuer-key.pem"):
         from blumfeld.launch.security.token_issuer import Issuer

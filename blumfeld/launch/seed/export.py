@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
     from blumfeld.client.cluster import ClusterClient
 
+SCHEMAS_TOPIC: Final = "_schemas"
+"""The topic of a schema registry. It is copied only by name, because its latest records alone are not a valid state."""
 TOPICS_PER_REQUEST: Final = 200
 DYNAMIC_TOPIC_CONFIG: Final = 1
 """The DescribeConfigs source code DYNAMIC_TOPIC_CONFIG."""
@@ -45,7 +47,8 @@ async def export_seed(cluster: ClusterClient, topics: Collection[str], records: 
     for topic in metadata.topics:
         missing = topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         check(topic.error_code, f"topic {topic.name}", "no such topic" if missing else None)
-    counts = {topic.name or "": len(topic.partitions) for topic in metadata.topics if topics or not topic.is_internal}
+    selected = (topic for topic in metadata.topics if topics or not (topic.is_internal or topic.name == SCHEMAS_TOPIC))
+    counts = {topic.name or "": len(topic.partitions) for topic in selected}
     names = sorted(counts)
     seed = Seed(refresh_timestamps=True)
     for start in range(0, len(names), TOPICS_PER_REQUEST):

@@ -1,4 +1,4 @@
-"""Parsing and loading of seed files, which define the initial topics, records, users and ACLs of a cluster.
+"""Parsing and loading of seed files, which define the initial topics, records, schemas, users and ACLs.
 
 A seed file is YAML, JSON or TOML. Unquoted YAML scalars such as `no`, `1.10` and `12:30` stay strings, and are
 converted to numbers only where a number is expected or inside a JSON value. An error names its line or its key path.
@@ -8,6 +8,7 @@ Invariant: existing data is never changed. A topic that already exists receives 
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping
@@ -23,11 +24,15 @@ from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
+    from blumfeld.launch.registry import RegistryProcess
     from blumfeld.node.cluster_security import ClusterSecurity
+    from blumfeld.schemas.registry_client import RegistryClient
 
 TIMEOUT_S: Final = 30.0
 MAX_FILE_BYTES: Final = 256 << 20
+MAX_SCHEMA_FILE_BYTES: Final = 8 << 20
 MAX_NAME_PARTS: Final = 8
+_SCHEMA_KEYS: Final = ("schema", "file", "type", "references", "compatibility")
 _TOPIC_KEYS: Final = ("partitions", "replication_factor", "config", "records")
 SeedSource: TypeAlias = str | os.PathLike[str] | Mapping[str, Any]
 """The path of a seed file, or a mapping with the same structure."""
@@ -46,6 +51,21 @@ class SeedTopic:
     replication_factor: int = -1
     config: dict[str, str] = field(default_factory=dict)
     records: list[Message] = field(default_factory=list)
+    binary_parts: set[tuple[int, str]] = field(default_factory=set)
+    """The record index and "key" or "value" of the data that was given in base64, which no schema encodes."""
+
+
+@dataclass(slots=True)
+class SeedSchema:
+    """One version of a subject. A reference is its name, its subject, and a version or "latest"."""
+
+    subject: str
+    text: str
+    location: str
+    schema_type: str = ""
+    file_name: str = ""
+    compatibility: str = ""
+    references: list[tuple[str, str, int | str]] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -57,6 +77,7 @@ class Seed:
     acls: list[str] = field(default_factory=list)
     refresh_timestamps: bool = False
     """Whether a topic's records get the current time if their own timestamps would make them expire soon."""
+    schemas: list[SeedSchema] = field(default_factory=list)
 
     def users_with(self, security: ClusterSecurity, users: dict[str, str], *, is_new: bool) -> dict[str, str]:
         """Return `users` plus the seed's users and, for a new cluster, the superuser that loads the seed."""
@@ -75,7 +96,7 @@ def read_seed(given: SeedSource) -> Seed:
             f"{path}: the file is larger than {MAX_FILE_BYTES >> 20} MB. Use `blumfeld produce --json` to load "
             "more records"
         )
-    return _seed(_parsed(path), path)
+    return _seed(_parsed(path), path, os.path.dirname(path))
 
 
 # File parsing.
@@ -136,8 +157,8 @@ def _flattened(given: Any, location: str) -> dict[str, Any]:
 # Validation of the parsed values.
 
 
-def _seed(given: Any, location: str) -> Seed:
-    found = _mapping(given, location, ("topics", "users", "acls", "refresh_timestamps"))
+def _seed(given: Any, location: str, directory: str = "") -> Seed:
+    found = _mapping(given, location, ("topics", "schemas", "users", "acls", "refresh_timestamps"))
     refresh = _text(found.get("refresh_timestamps", False), f"{location}: refresh_timestamps")
     if refresh not in ("true", "false"):
         raise SeedError(f"{location}: refresh_timestamps: expected true or false, not {_describe(refresh)}")
@@ -157,6 +178,10 @@ def _seed(given: Any, location: str) -> Seed:
         if name in (topic.name for topic in seed.topics):
             raise SeedError(f"{location}: topics: duplicate topic {name}: remove one of the two")
         seed.topics.append(_topic(name, settings or {}, f"{location}: topics.{name}"))
+    for subject, versions in _mapping(found.get("schemas") or {}, f"{location}: schemas").items():
+        for index, version in enumerate(versions if isinstance(versions, list) and versions else [versions]):
+            position = f"[{index}]" if isinstance(versions, list) else ""
+            seed.schemas.append(_schema(subject, version, f"{location}: schemas.{subject}{position}", directory))
     users = found.get("users") or {}
     if isinstance(users, list):
         listed = (_text(user, f"{location}: users").partition(":")[::2] for user in users)
@@ -210,7 +235,53 @@ def _topic(name: str, given: Any, location: str) -> SeedTopic:
         _number(found.get("replication_factor", -1), f"{location}.replication_factor"),
         {key: _config(value, f"{location}.config.{key}") for key, value in config.items()},
         [_record(record, f"{location}.records[{number}]") for number, record in enumerate(records)],
+        {
+            (number, part)
+            for number, record in enumerate(records)
+            for part in ("key", "value")
+            if isinstance(record, Mapping) and record.get(f"{part}_base64") is not None
+        },
     )
+
+
+def _schema(subject: str, given: Any, location: str, directory: str) -> SeedSchema:
+    found = _mapping(given, location, _SCHEMA_KEYS)
+    if ("schema" in found) == ("file" in found):
+        raise SeedError(f"{location}: expected either `schema` with the schema itself, or `file` with its path")
+    file_name = _text(found.get("file", ""), f"{location}.file")
+    try:
+        if "file" in found:
+            text = _read_schema_file(os.path.join(directory, file_name))
+        else:
+            text = found["schema"] if isinstance(found["schema"], str) else to_json(found["schema"])
+    except (OSError, ValueError) as error:
+        raise SeedError(f"{location}: cannot read the schema: {error}") from None
+    schema_type = _text(found.get("type", ""), f"{location}.type").upper()
+    if schema_type not in ("", "AVRO", "JSON", "PROTOBUF"):
+        raise SeedError(f"{location}.type: expected AVRO, JSON or PROTOBUF, not {_describe(found['type'])}")
+    references = found.get("references") or []
+    if not isinstance(references, list):
+        raise SeedError(
+            f"{location}.references: expected a list, with items such as `- {{name: Money, subject: money}}`"
+        )
+    compatibility = _text(found.get("compatibility", ""), f"{location}.compatibility").upper()
+    resolved = [_reference(item, f"{location}.references[{index}]") for index, item in enumerate(references)]
+    return SeedSchema(subject, text, location, schema_type, file_name, compatibility, resolved)
+
+
+def _read_schema_file(path: str) -> str:
+    with open(path, "rb") as file:
+        content = file.read(MAX_SCHEMA_FILE_BYTES + 1)
+    if len(content) > MAX_SCHEMA_FILE_BYTES:
+        raise ValueError(f"{path} is larger than {MAX_SCHEMA_FILE_BYTES >> 20} MB")
+    return content.decode("utf-8-sig")
+
+
+def _reference(given: Any, location: str) -> tuple[str, str, int | str]:
+    found = _mapping(given, location, ("name", "subject", "version"))
+    name, version = _text(found.get("name"), f"{location}.name"), found.get("version", "latest")
+    subject = _text(found.get("subject", name), f"{location}.subject")
+    return name, subject, version if version == "latest" else _number(version, f"{location}.version")
 
 
 def _record(given: Any, location: str) -> Message:
@@ -221,11 +292,12 @@ def _record(given: Any, location: str) -> Message:
     if not isinstance(given, Mapping):
         return Message(None if given is None else _text(given, location).encode("utf-8", "surrogateescape"))
     fields = dict(given)
-    if not isinstance(fields.get("value"), str | None):
-        try:
-            fields["value"] = to_json(fields["value"])
-        except ValueError as error:
-            raise SeedError(f"{location}.value: cannot be encoded as JSON: {error}") from None
+    for part in ("value", "key") if isinstance(fields.get("key"), Mapping) else ("value",):
+        if not isinstance(fields.get(part), str | None):
+            try:
+                fields[part] = to_json(fields[part])
+            except ValueError as error:
+                raise SeedError(f"{location}.{part}: cannot be encoded as JSON: {error}") from None
     if ".toml: " in location.lower() and isinstance(fields.get("headers"), Mapping):
         fields["headers"] = _flattened(fields["headers"], f"{location}.headers")
     for name in ("partition", "timestamp"):
@@ -299,7 +371,9 @@ def superuser_properties(security: ClusterSecurity | None, lifetime_s: float = 6
     return properties
 
 
-async def apply_seed_at(bootstrap_servers: str, seed: Seed, properties: dict[str, str]) -> None:
+async def apply_seed_at(
+    bootstrap_servers: str, seed: Seed, properties: dict[str, str], registry: RegistryProcess | None = None
+) -> None:
     """Connect to a cluster and load a seed into it. Raises StartError."""
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.client.errors import ClientError
@@ -311,22 +385,36 @@ async def apply_seed_at(bootstrap_servers: str, seed: Seed, properties: dict[str
     access = client_security_from_properties(properties, "seed", env) if properties else PLAINTEXT_SECURITY
     cluster = ClusterClient(env, bootstrap_servers, client_id="blumfeld-seed", timeout_s=TIMEOUT_S, access=access)
     try:
-        await apply_seed(cluster, seed)
+        if registry is None or not seed.schemas:
+            await apply_seed(cluster, seed)
+        else:
+            from blumfeld.launch.seed.schemas import register_schemas
+
+            client = registry.client()
+            await asyncio.to_thread(register_schemas, client, seed.schemas)  # this loop may also run the broker
+            await apply_seed(cluster, seed, registry=client)
     except (ClientError, LinkError, ValueError) as error:
         raise StartError(f"Cannot load the seed: {error}") from error
     finally:
         await cluster.close()
 
 
-async def apply_seed(cluster: ClusterClient, seed: Seed, now_ms: int | None = None) -> list[str]:
+async def apply_seed(
+    cluster: ClusterClient, seed: Seed, now_ms: int | None = None, registry: RegistryClient | None = None
+) -> list[str]:
     """Create the seed's missing topics with their records, and return their names. Raises ClientError and LinkError.
 
-    `now_ms` is the brokers' time, if it differs from the local time.
+    `now_ms` is the brokers' time, if it differs from the local time. `registry` must already have the seed's schemas,
+    and a record that does not match its schema raises ValueError.
     """
     from blumfeld.client.producing import IdempotentProducer
 
     existing = {topic.name for topic in (await cluster.metadata()).topics}
     missing = [topic for topic in seed.topics if topic.name not in existing]
+    if registry is not None:
+        from blumfeld.launch.seed.schemas import encode_records
+
+        missing = [await asyncio.to_thread(encode_records, registry, topic, seed.schemas) for topic in missing]
     producer = IdempotentProducer(cluster)
     try:
         for topic in missing:

@@ -1,0 +1,262 @@
+"""The `SchemaRegistry` test client, and the encoding and decoding of a test's records."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from blumfeld.client.consumer.consumer import Consumed
+from blumfeld.schemas.registry_client import RegistryClient, RegistryError
+from blumfeld.schemas.serde import Decoded, Encoder, Serde, guess_schema_type
+from blumfeld.schemas.wire_format import PARTS, read_frame
+from blumfeld.testing import arguments
+from blumfeld.testing.arguments import Message, Seconds
+
+if TYPE_CHECKING:
+    from blumfeld.client.producing import Message as WireMessage
+
+_RAW_TYPES = (bytes, bytearray, memoryview, type(None))
+
+
+@dataclass(frozen=True, slots=True)
+class DecodedRecord(Consumed):
+    """A record from `Kafka.consume(topic, decode=True)`. A key or value without a known schema ID stays bytes.
+
+    Attributes:
+        key: The decoded key.
+        value: The decoded value. An Avro record or a Protobuf message is a dict.
+        raw: The record as it is stored.
+        key_schema_id: The ID of the key's schema, or None.
+        value_schema_id: The ID of the value's schema, or None.
+    """
+
+    key: Any
+    value: Any
+    raw: Consumed
+    key_schema_id: int | None
+    value_schema_id: int | None
+
+
+class SchemaRegistry:
+    """A synchronous client for any schema registry with Confluent's REST API.
+
+    Get one from the `kafka_registry` fixture or `Cluster.registry`, or create one and pass it to `Kafka`. Its methods
+    raise `RegistryError` if a request fails, and ValueError if data does not match its schema.
+
+    Args:
+        url: The registry's URL. It may contain `USER:PASSWORD@`.
+        user_info: `USER:PASSWORD` for basic authentication.
+        ca_file: A PEM file with the CA certificates of an HTTPS registry.
+        cert_file: A PEM file with a client certificate and its key.
+        timeout_s: The time limit of one request, in seconds or as a timedelta.
+
+    Attributes:
+        url: The registry's URL.
+        user_info: `USER:PASSWORD`, or None if it was not given. A secured `Cluster` generates it.
+    """
+
+    def __init__(
+        self,
+        url: str,
+        *,
+        user_info: str | None = None,
+        ca_file: str | None = None,
+        cert_file: str | None = None,
+        timeout_s: Seconds = 30,
+    ) -> None:
+        self.url = arguments.text("url", url)
+        self.user_info = user_info or None
+        self._tls_files = {"ssl.ca.location": ca_file, "ssl.certificate.location": cert_file}
+        timeout_s = arguments.seconds("timeout_s", timeout_s)
+        self._client = RegistryClient(
+            url, user_info=user_info, ca_file=ca_file, cert_file=cert_file, timeout_s=timeout_s
+        )
+        self._serde = Serde(self._client)
+        self._created: list[str] | None = None
+        """If it is a list, the subjects that `register` creates are appended to it."""
+
+    def __repr__(self) -> str:
+        return f"SchemaRegistry({self._client.url!r})"
+
+    @property
+    def confluent(self) -> dict[str, Any]:
+        """The configuration for confluent-kafka's `SchemaRegistryClient`."""
+        settings = {"url": self.url, "basic.auth.user.info": self.user_info, **self._tls_files}
+        return {name: value for name, value in settings.items() if value}
+
+    def register(
+        self,
+        subject: str,
+        schema: str | Mapping[str, Any] | list[Any] | os.PathLike[str],
+        schema_type: str | None = None,
+        *,
+        references: Sequence[Mapping[str, Any]] = (),
+    ) -> int:
+        """Register a schema under a subject.
+
+        Args:
+            subject: The subject. The schemas of a topic belong under `TOPIC-value` and `TOPIC-key`.
+            schema: The schema as text, as parsed JSON, or as the `Path` of a file.
+            schema_type: `AVRO`, `PROTOBUF` or `JSON`. By default it is detected from the schema.
+            references: A mapping with `name`, `subject` and `version` for each schema that this one refers to.
+
+        Returns:
+            The schema's ID.
+
+        Raises:
+            RegistryError: If the schema is invalid (code 42201) or incompatible (HTTP status 409).
+        """
+        file_name = os.fspath(schema) if isinstance(schema, os.PathLike) else ""
+        if file_name:
+            text = Path(file_name).read_text(encoding="utf-8-sig")
+        else:
+            text = json.dumps(schema) if isinstance(schema, dict | list) else arguments.text("schema", schema)
+        # Soft-deleted subjects count as existing, because the clean-up would delete their versions permanently.
+        is_new = self._created is not None and subject not in self._client.request("GET", "subjects", deleted=True)
+        schema_type = (schema_type or guess_schema_type(text, file_name)).upper()
+        schema_id = self._client.register(arguments.text("subject", subject), text, schema_type, references)
+        if is_new and self._created is not None:
+            self._created.append(subject)
+        return schema_id
+
+    def subjects(self) -> list[str]:
+        """Return the sorted names of all subjects."""
+        return sorted(self._client.subjects())
+
+    def versions(self, subject: str) -> list[int]:
+        """Return the version numbers of a subject."""
+        return self._client.versions(subject)
+
+    def schema(self, subject: str, version: int | str = "latest") -> str:
+        """Return the text of one version of a subject."""
+        return self._client.version(subject, version).text
+
+    def set_compatibility(self, level: str, subject: str | None = None) -> None:
+        """Set the compatibility level, such as `FULL` or `NONE`, of a subject or else of the whole registry."""
+        self._client.request("PUT", "config", *filter(None, [subject]), body={"compatibility": level})
+
+    def delete_subject(self, subject: str) -> None:
+        """Delete a subject and all of its versions permanently."""
+        try:
+            self._client.request("DELETE", "subjects", subject)
+        except RegistryError as error:
+            if not error.is_not_found:  # the subject may be soft-deleted already
+                raise
+        self._client.request("DELETE", "subjects", subject, permanent=True)
+
+    def encode(self, subject: str | int, value: Any, *, version: int | str = "latest", message: str = "") -> bytes:
+        """Serialize a value in Confluent's wire format, for a schema that `Kafka.produce` would not choose.
+
+        Args:
+            subject: A subject, or a schema ID.
+            value: The value as Python objects or as a generated Protobuf message.
+            version: The version of the subject.
+            message: The name of the Protobuf message type. The default is the type of `value`, or the first one.
+
+        Returns:
+            The schema ID prefix and the serialized value.
+        """
+        return self._serde.encoder(subject, version, message or _message_name(value)).encode(value)
+
+    def decode(self, data: bytes) -> Any:
+        """Deserialize a key or value in Confluent's wire format. Raises ValueError if it has no known schema ID."""
+        decoded = self._serde.decode(data)
+        if decoded is None:
+            raise ValueError(f"cannot decode {data!r:.60}: it does not start with a schema ID that {self!r} knows")
+        return decoded.value
+
+    @contextmanager
+    def _deleting_new_subjects(self) -> Iterator[None]:
+        """Delete the subjects that `register` creates during the block. Referrers are newer, so they go first."""
+        self._created = []
+        try:
+            yield
+        finally:
+            for subject in reversed(self._created):
+                with suppress(RegistryError):  # the test has deleted it, or another subject refers to it
+                    self.delete_subject(subject)
+            self._created = None
+
+    def _encode_messages(self, topic: str, messages: Sequence[Message | WireMessage]) -> list[Message | WireMessage]:
+        """Encode keys and values with the latest schemas of the topic, if it has any. Bytes and None are kept."""
+        encoders: dict[tuple[str, str], Encoder | None] = {}
+
+        def encode(part: str, value: Any) -> Any:
+            if isinstance(value, _RAW_TYPES):
+                return value
+            message = _message_name(value)
+            if (part, message) not in encoders:
+                encoders[part, message] = self._serde.latest(topic, part, message)
+            encoder = encoders[part, message]
+            if encoder is None:
+                return value
+            try:
+                return encoder.encode(_parsed(encoder, value))
+            except ValueError as error:
+                raise ValueError(f"{part} for {topic}: {error} (pass bytes to produce it unchanged)") from None
+
+        return [
+            replace(item, value=encode("value", item.value), key=encode("key", item.key))
+            if isinstance(item, Message)
+            else item
+            for item in messages
+        ]
+
+    def _decode_record(self, record: Consumed) -> DecodedRecord:
+        """Decode a record's key and value. Raises ValueError if one does not match its schema."""
+        found: dict[str, Any] = {}
+        for part in PARTS:
+            data = getattr(record, part)
+            try:
+                decoded = self._serde.decode(data, part, record.headers)
+            except RegistryError:
+                raise
+            except ValueError as error:
+                raise ValueError(
+                    f"{part} at offset {record.offset} of {record.topic}-{record.partition}: {error}"
+                ) from None
+            found[part] = data if decoded is None else decoded.value
+            found[f"{part}_schema_id"] = None if decoded is None else decoded.schema.id or None
+        return DecodedRecord(
+            record.topic, record.partition, record.offset, record.timestamp, headers=record.headers, raw=record, **found
+        )
+
+    def _try_decode(self, record: Consumed, part: str, *, as_json: bool = False) -> Decoded | None:
+        """Decode a record's key or value, or return None if it has no known schema or does not match it."""
+        try:
+            return self._serde.decode(getattr(record, part), part, record.headers, as_json=as_json)
+        except RegistryError:
+            raise
+        except ValueError:
+            return None
+
+    def _as_stored(self, record: Consumed, part: str, expected: object) -> Decoded | None:
+        """Return the JSON form that a value has after a round trip through a record's schema, or None on a mismatch.
+
+        The round trip applies defaults, the precision of floats and timestamps, and Protobuf's omission of zero values.
+        """
+        frame = read_frame(getattr(record, part), part, record.headers)
+        loaded = None if frame is None else self._serde.load(frame.schema_id)
+        if frame is None or loaded is None:
+            return None
+        try:
+            message, _ = loaded.codec.read_message_type(frame.body)
+            payload = loaded.codec.encode(_parsed(Encoder(loaded, message), expected), message)
+            return Decoded(loaded.codec.decode(payload, message, as_json=True), loaded.schema, message)
+        except ValueError:
+            return None
+
+
+def _parsed(encoder: Encoder, value: object) -> object:
+    """Parse text as JSON unless the schema accepts it as a string. Other values are returned unchanged."""
+    return encoder.parse(value) if isinstance(value, str) and not encoder.accepts(value) else value
+
+
+def _message_name(value: object) -> str:
+    """Return the full name of a generated Protobuf message's type, or an empty string for other values."""
+    return str(getattr(getattr(value, "DESCRIPTOR", None), "full_name", ""))

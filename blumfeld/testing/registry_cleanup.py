@@ -1,0 +1,47 @@
+"""Undo a test's changes to the schema registry of a shared cluster.
+
+The registry's whole state is in its topic, so replacing the topic also undoes deletes, configs and modes. The registry
+process keeps running and remembers the highest ID, so an ID that a client has cached never names another schema.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from blumfeld.client.errors import RequestFailed
+from blumfeld.client.producing import Message
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.testing.kafka import SCHEMAS_TOPIC
+
+if TYPE_CHECKING:
+    from blumfeld.client.consumer.consumer import Consumed
+    from blumfeld.testing.kafka import Kafka
+
+
+def save(kafka: Kafka) -> list[Consumed] | None:
+    """Return the records of the registry's topic, or None if the topic does not exist."""
+    return None if kafka._run(kafka._is_unknown(SCHEMAS_TOPIC)) else kafka.consume(SCHEMAS_TOPIC, read_committed=True)
+
+
+def restore(kafka: Kafka, saved: Sequence[Consumed] | None) -> None:
+    """Give the registry's topic the records that `save` returned, or delete it if there was none."""
+    current = save(kafka)
+    if current == saved:
+        return
+    if current is not None:
+        kafka._run(kafka._cluster.delete_topic(SCHEMAS_TOPIC))
+    if saved is None:
+        return
+    from blumfeld.registry.store import MAX_BATCH_BYTES, REPLICATION_FACTOR
+
+    configs = {"cleanup.policy": "compact", "max.message.bytes": str(MAX_BATCH_BYTES)}
+    replicas = min(REPLICATION_FACTOR, len(kafka.cluster.brokers))
+    try:
+        kafka._run(kafka._cluster.create_topic(SCHEMAS_TOPIC, 1, replicas, configs))
+    except RequestFailed as error:
+        if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:  # a request to the registry also creates the topic
+            raise
+    if saved:
+        messages = [Message(record.value, record.key) for record in saved]
+        kafka._run(kafka._producer.send(SCHEMAS_TOPIC, messages, now_ms=kafka._now_ms()))
