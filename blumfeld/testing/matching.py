@@ -64,6 +64,8 @@ class Matcher:
         try:
             matches_bytes = self._predicate(part, expected)
         except TypeError:  # only a schema can encode values such as numbers and datetimes
+            if callable(expected):
+                raise
             self._descriptions.append(f"{part} {_brief(expected)}")
             matches_bytes = _nothing
 
