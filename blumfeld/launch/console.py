@@ -9,6 +9,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.env.platform import system
+from blumfeld.launch.registry_environment import with_registry
 from blumfeld.launch.server_process import ServerProcess, parse_address
 from blumfeld.node.errors import StartError, explain_bind_error
 
@@ -84,8 +85,6 @@ class ConsoleProcess(ServerProcess):
 
     def start(self, ready: Ready, ready_files: Sequence[str] = ()) -> None:
         """Start the console for a running cluster. `ready_files` are the nodes' own ready files, if they write any."""
-        from blumfeld.launch.registry import with_registry
-
         files = list(ready_files)
         if not files:
             files = [os.path.join(self._temp_dir, "ready.json")]

@@ -38,11 +38,12 @@ class HealthCheckError(Exception):
 
 def health() -> int | None:
     """Check the nodes listed in `$BLUMFELD_READY_FILE` and return the exit code, or None if there is no ready file."""
-    nodes = addresses(os.environ.get(READY_FILE))
-    url_file = os.environ.get(READY_FILE, "") + REGISTRY_SUFFIX
-    if not nodes and not (os.environ.get(READY_FILE) and os.path.exists(url_file)):
-        return None
+    ready_file = os.environ.get(READY_FILE, "")
+    url_file = ready_file + REGISTRY_SUFFIX
     try:
+        nodes = addresses(ready_file)
+        if not nodes and not (ready_file and os.path.exists(url_file)):
+            return None
         print(f"{check_nodes(nodes) if nodes else check_registry(url_file)} is healthy")  # noqa: T201  command output
     except HealthCheckError as error:
         print(f"Error: {error}", file=sys.stderr)  # noqa: T201
@@ -57,12 +58,16 @@ def addresses(ready_file: str | None) -> list[tuple[str, int, bool]]:
     try:
         with open(ready_file, encoding="utf-8") as file:
             ready = json.load(file)
+        return [
+            (node["host"], node["port"], node.get("tls", False))
+            for node in ready["brokers"] or ready.get("controllers", ())
+        ]
     except FileNotFoundError:
         return []
-    return [
-        (node["host"], node["port"], node.get("tls", False))
-        for node in ready["brokers"] or ready.get("controllers", ())
-    ]
+    except (OSError, ValueError, LookupError, TypeError) as error:
+        raise HealthCheckError(
+            f"{ready_file} is not a valid ready file ({error!r}). Check that {READY_FILE} names the node's ready file."
+        ) from error
 
 
 def check_nodes(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEOUT_S) -> str:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.launch.console import open_socket, url_of
+from blumfeld.launch.registry_environment import CA_FILE, CERT_FILE, USER_INFO, with_registry
 from blumfeld.launch.server_process import ServerProcess
 from blumfeld.node.errors import StartError
 from blumfeld.node.private_files import write_privately
@@ -21,12 +22,6 @@ if TYPE_CHECKING:
 
 PORT: Final = 8081
 PASSWORD: Final = "BLUMFELD_REGISTRY_PASSWORD"  # noqa: S105  a variable name, not a secret
-URL: Final = "SCHEMA_REGISTRY_URL"
-OWN_URL: Final = "BLUMFELD_SCHEMA_REGISTRY"
-"""The variable that is equivalent to the `--registry` option of `produce`, `consume` and `console`."""
-USER_INFO: Final = "SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"
-CA_FILE: Final = "SCHEMA_REGISTRY_CA_FILE"
-CERT_FILE: Final = "SCHEMA_REGISTRY_CERT_FILE"
 START_TIMEOUT_S: Final = 60.0
 POLL_S: Final = 0.01
 _WITHHELD_VARIABLES: Final = (
@@ -34,13 +29,6 @@ _WITHHELD_VARIABLES: Final = (
     *(USER_INFO, CA_FILE, CERT_FILE, "BLUMFELD_CONSOLE_"),
 )
 """The prefixes of the variables that the parent has already applied, or that are meant for other programs."""
-
-
-def with_registry(environment: Mapping[str, str], url: str, user_info: str) -> dict[str, str]:
-    """Return an environment whose client variables select the given registry, or none if `url` is empty."""
-    replaced = (URL, OWN_URL, USER_INFO, *(() if url.startswith("https:") else (CA_FILE, CERT_FILE)))
-    kept = {name: value for name, value in environment.items() if name not in replaced}
-    return kept | {name: value for name, value in ((URL, url), (OWN_URL, url), (USER_INFO, user_info)) if value}
 
 
 class RegistryProcess(ServerProcess):

@@ -56,7 +56,7 @@ class _Search:
         if blocked:
             raise AssertionError(
                 f"{self._topic} has unexpected committed records with {self._matcher}, which read_committed consumers "
-                f"will receive when an earlier open transaction ends {_listing(blocked)}"
+                f"will receive when an earlier open transaction ends {_listing(blocked, self._matcher)}"
             )
 
     def failure(self, times: int | None) -> AssertionError:

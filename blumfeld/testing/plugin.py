@@ -342,7 +342,7 @@ def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry
     The test's changes are undone afterwards, and schema IDs are not reused. In an existing registry given by
     `--kafka-registry`, only the subjects that this fixture's `register` created are deleted.
     """
-    from blumfeld.launch import registry as variables
+    from blumfeld.launch import registry_environment as variables
     from blumfeld.testing.registry import SchemaRegistry
 
     kafka: Kafka = kafka_names.fixture_value(request, "blumfeld")

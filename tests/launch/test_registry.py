@@ -40,7 +40,7 @@ def test_seeded_schemas_are_served_shown_in_the_console_and_kept(tmp_path: Path,
         assert ready.registry.startswith("http://127.0.0.1:")
         with Kafka(ready.bootstrap_servers, registry=ready.registry) as kafka:
             assert [record.value for record in kafka.consume("names", decode=True)] == ["Ada"]
-        with urlopen(f"{ready.console}/schemas", timeout=60) as page:  # noqa: S310
+        with urlopen(f"{ready.console}/schemas", timeout=60) as page:
             assert "names-value" in page.read().decode()
         assert f"schema registry  {ready.registry}" in process.tail(50)
     with pytest.raises(RegistryError, match="Cannot reach"):

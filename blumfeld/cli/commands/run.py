@@ -24,6 +24,7 @@ from blumfeld.cli.commands import up
 from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.proxy_bypass import loopback_bypass
+from blumfeld.launch.registry_environment import OWN_URL, with_registry
 from blumfeld.testing import chaos
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ _INTERNAL_OPTIONS: Final = frozenset(
 _OTHER_CLUSTER_VARIABLES: Final = (
     *("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL", "BLUMFELD_CLUSTER_CONTROL"),
     chaos.SEED_VARIABLE,
+    OWN_URL,
 )
 _CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
 _DEFAULTS: Final = {
@@ -246,8 +248,6 @@ def _environment(ready: Ready, ready_file: str) -> dict[str, str]:
         variables |= loopback_bypass(variables)
         variables["BLUMFELD_COMMAND_CONFIG"] = ready.clients["java"]
     if ready.registry:
-        from blumfeld.launch.registry import with_registry
-
         variables = with_registry(variables, ready.registry, ready.read_registry_credentials())
         variables |= loopback_bypass(variables)
     if ready.control:

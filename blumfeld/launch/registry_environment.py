@@ -1,0 +1,20 @@
+"""The environment variables with which clients find a schema registry."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+URL: Final = "SCHEMA_REGISTRY_URL"
+OWN_URL: Final = "BLUMFELD_SCHEMA_REGISTRY"
+"""The variable that is equivalent to the `--registry` option of `produce`, `consume` and `console`."""
+USER_INFO: Final = "SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"
+CA_FILE: Final = "SCHEMA_REGISTRY_CA_FILE"
+CERT_FILE: Final = "SCHEMA_REGISTRY_CERT_FILE"
+
+
+def with_registry(environment: Mapping[str, str], url: str, user_info: str) -> dict[str, str]:
+    """Return an environment whose client variables select the given registry, or none if `url` is empty."""
+    replaced = (URL, OWN_URL, USER_INFO, *(() if url.startswith("https:") else (CA_FILE, CERT_FILE)))
+    kept = {name: value for name, value in environment.items() if name not in replaced}
+    return kept | {name: value for name, value in ((URL, url), (OWN_URL, url), (USER_INFO, user_info)) if value}
