@@ -52,13 +52,18 @@ def test_each_partition_gets_its_own_result(cluster: Cluster) -> None:
     assert errors(cluster, *batches, *[keyed(b"d", 100_000)] * 40) == expected + [0] * 40
 
 
-def test_a_producer_without_acks_may_disconnect_immediately(cluster: Cluster) -> None:
+@pytest.mark.parametrize("resets", [False, True], ids=["close", "reset"])
+def test_a_producer_without_acks_may_disconnect_immediately(cluster: Cluster, resets: bool) -> None:
     topic = cluster.kafka.topic(partitions=2)
     slow = keyed(b"slow", 60 << 20)
     keys = [b"%d" % number for number in range(6)]
     requests = [request(topic, keyed(key, 1), *[slow] * (n % 2 == 0), acks=0) for n, key in enumerate(keys)]
     with socket.create_connection((cluster.broker.host, cluster.broker.port)) as connection:
-        connection.sendall(b"".join(framed(each, 9, 1) for each in requests))
+        # Closing a socket with an unread response resets the connection.
+        first = [request(topic)] if resets else []
+        connection.sendall(b"".join(framed(each, 9, 1) for each in [*first, *requests]))
+        if resets:
+            connection.recv(1)
     cluster.kafka.wait_until(lambda: len(cluster.kafka.consume(topic, partition=0)) == len(keys), timeout=60)
     assert [record.key for record in cluster.kafka.consume(topic, partition=0)] == keys
 

@@ -15,7 +15,7 @@ Invariants:
 - A request starts on arrival unless the event loop is busy, in which case it waits for the scheduler
   (`concurrency/scheduler.py`).
 - After a disconnect, no responses are sent and read-only requests are dropped. Writes that were waiting only for the
-  scheduler still run.
+  scheduler, or for an acks=0 Produce request that is being validated, still run in order.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ MIN_FRAME_BYTES = 8  # api key, api version, correlation id
 FIRST_ALLOCATION_BYTES = 1 << 20
 CLOSE_GRACE_S = 0.1
 APPEND_GRACE_S = 30.0
-"""How long a half-closed TCP connection stays open for acks=0 Produce requests that are being validated."""
+"""How long acks=0 Produce requests that are being validated may continue after their client has disconnected."""
 MAX_QUEUED_REQUESTS = 100
 MANY_REQUESTS = 5
 """The default number of in-flight requests per connection in Apache Kafka's clients."""
@@ -65,6 +65,7 @@ class Connection(asyncio.BufferedProtocol):
         "_expected",
         "_filled",
         "_frame",
+        "_grace_timer",
         "_has_ended",
         "_has_memory",
         "_is_queued",
@@ -101,6 +102,7 @@ class Connection(asyncio.BufferedProtocol):
         self._has_memory = True  # whether the request budget admits the frame being received
         self._charged = 0  # this connection's bytes in the request budget
         self._has_ended = False  # the client has half-closed the connection
+        self._grace_timer: asyncio.TimerHandle | None = None  # limits the work that remains after a disconnect
         self._is_queued = False  # waiting in the scheduler's queue
         self._queued_at = self._waited_s = 0.0
         self._request_costs = RequestCostPredictor()
@@ -190,20 +192,25 @@ class Connection(asyncio.BufferedProtocol):
             and not self.closing
             and self._may_start()
         )
-        remaining = self._arrived if was_due else ()
+        # A reset and the end of a TLS connection arrive here without the grace period of `eof_received`.
+        appending = [reply for reply in self._replies if reply.survives_half_close and not self.closing]
+        remaining = self._arrived if was_due or appending else ()
         self.closing = True
         self._leave_poller()
         self._listener.remove_connection(self)
         self._release_all()
         self._arrived = deque(frame for frame in remaining if not self._listener.dispatcher.is_droppable(frame))
-        replies, self._replies = self._replies, deque()
+        replies, self._replies = self._replies, deque(appending)
         for pending in replies:
-            pending.cancel()
+            if pending not in appending:
+                pending.cancel()
         self._frame = None
         if self._transport is not None:
             self._send_buffer.clear()
             self._transport = None
-        if not self._arrived:
+        if appending:
+            self._grace_timer = asyncio.get_running_loop().call_later(APPEND_GRACE_S, self._drop_remaining_requests)
+        elif not self._arrived:
             self._release_peer()
 
     def _release_peer(self) -> None:
@@ -443,15 +450,27 @@ class Connection(asyncio.BufferedProtocol):
 
     def _run_remaining_requests(self) -> None:
         """Run the write requests that were queued when the client disconnected, and discard their responses."""
-        while self._arrived:
+        while self._arrived and not self._is_appending():
             self._start(self._arrived.popleft())
-            last = self._replies[-1] if self._replies else None
-            if last is not None and last.survives_half_close and not last.is_done and self._arrived:
-                last.when_done(self._run_remaining_requests)  # later batches must not overtake this one
-                return
+        if self._is_appending():
+            return  # later batches must not overtake this one, so `_completed` continues
         while self._replies:
             self._replies.popleft().detach()
+        if self._grace_timer is not None:
+            self._grace_timer.cancel()
+            self._grace_timer = None
         self._release_peer()
+
+    def _is_appending(self) -> bool:
+        """Return whether the last request is a Produce request that may not have appended its batches yet."""
+        if not self._replies or self._pending_key != ApiKey.PRODUCE:
+            return False
+        return not self._replies[-1].is_done and not self._replies[-1].allows_pipelining
+
+    def _drop_remaining_requests(self) -> None:
+        self._arrived.clear()
+        for pending in self._replies:
+            pending.cancel()
 
     def _may_start(self) -> bool:
         waiting = self._replies
@@ -489,6 +508,8 @@ class Connection(asyncio.BufferedProtocol):
     def _completed(self) -> None:
         if not self.closing:
             self._advance(self._listener.monotonic())
+        elif self._transport is None and self._replies and not self._is_queued:
+            self._run_remaining_requests()
 
     def _send_completed(self) -> None:
         replies = self._replies

@@ -11,6 +11,8 @@ from typing import Any
 
 import pytest
 
+from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.network import heartbeat_poller, listener
 from blumfeld.broker.network.connection import MANY_REQUESTS, Connection
 from blumfeld.broker.network.request_budget import RequestBudget
@@ -171,6 +173,25 @@ async def test_queued_writes_run_after_a_disconnect_but_reads_are_dropped(scene:
     busy.line[0].take_turn()
     assert scene.started == [1, 4]
     scene.respond(0)
+    scene.respond(1)
+
+
+async def test_queued_writes_keep_their_order_after_a_disconnect(scene: ListenerHarness) -> None:
+    class Validating(Middleware):
+        def wrap_handler(self, key: ApiKey, handler: Any) -> Any:
+            return lambda *arguments: OrderedResponse(handler(*arguments))
+
+    scene.listener.dispatcher.set_middleware(next(iter(Layer)), Validating())
+    scene.listener.scheduler = busy = BusyLoop()  # type: ignore[assignment]
+    _, writer = await scene.connect()
+    writer.write(produce(1) + produce(2))
+    await scene.until(lambda: len(busy.line) == 1)
+    break_off(writer)
+    await scene.until(lambda: scene.listener.connections == 0)
+    busy.line[0].take_turn()
+    assert scene.started == [1]
+    scene.respond(0)
+    await scene.until(lambda: scene.started == [1, 2])
     scene.respond(1)
 
 
