@@ -95,9 +95,9 @@ class Consumer:
                 led = [index for index in chosen if by_index[index].leader_id == leader]
                 request = list_offsets_request([(topic, led)], timestamp, read_committed=bool(self._isolation))
                 response = await self._cluster.broker(leader, request)
-                for answer in response.topics[0].partitions:
-                    check(answer.error_code, f"offsets of {topic}-{answer.partition_index}")
-                    result[answer.partition_index] = answer.offset
+                for entry in response.topics[0].partitions:
+                    check(entry.error_code, f"offsets of {topic}-{entry.partition_index}")
+                    result[entry.partition_index] = entry.offset
             return result
 
         return await self._cluster.retry(attempt)

@@ -66,11 +66,11 @@ class PortLink:
 
     __slots__ = ("_link", "_port", "latency_s", "when_open")
 
-    def __init__(self, way: Link, port: int) -> None:
-        self._link = way
+    def __init__(self, link: Link, port: int) -> None:
+        self._link = link
         self._port = port
-        self.latency_s = way.latency_s
-        self.when_open = way.when_open
+        self.latency_s = link.latency_s
+        self.when_open = link.when_open
 
     @property
     def is_open(self) -> bool:
@@ -87,10 +87,10 @@ class Network:
 
     def link(self, source: Host, target: Host) -> Link:
         """Return the link from one host to another, creating it on first use."""
-        way = self._links.get((source, target))
-        if way is None:
-            way = self._links[source, target] = Link(self._universe, source, target)
-        return way
+        link = self._links.get((source, target))
+        if link is None:
+            link = self._links[source, target] = Link(self._universe, source, target)
+        return link
 
     def host_at(self, source: Host, address: str) -> Host | None:
         """Return the host that has an address, or None. Loopback addresses resolve to `source`."""
@@ -107,11 +107,11 @@ class Network:
             one_way: Whether to block only the direction from the first host to the second.
             port: If given, block only the connections to this server port, as a firewall rule would.
         """
-        for way in self._between(one, other, one_way=one_way):
+        for link in self._between(one, other, one_way=one_way):
             if port is None:
-                way.is_cut = True
+                link.is_cut = True
             else:
-                way.cut_ports.add(port)
+                link.cut_ports.add(port)
 
     def slow(self, one: str, other: str, extra_s: float) -> None:
         """Add a random latency to every TCP segment between two hosts until `heal` is called.
@@ -121,22 +121,22 @@ class Network:
             other: The name of the second host.
             extra_s: The maximum added latency, in seconds.
         """
-        for way in self._between(one, other, one_way=False):
-            way.extra_s = extra_s
+        for link in self._between(one, other, one_way=False):
+            link.extra_s = extra_s
 
     def heal(self) -> None:
         """Remove all cuts and added latency."""
-        for way in self._links.values():
-            way.is_cut = False
-            way.cut_ports.clear()
-            way.extra_s = 0.0
-            way.wake_waiters()
+        for link in self._links.values():
+            link.is_cut = False
+            link.cut_ports.clear()
+            link.extra_s = 0.0
+            link.wake_waiters()
 
     def host_is_on(self, host: Host) -> None:
         """Resume delivery on the links to a host that was powered on again."""
-        for way in self._links.values():
-            if way.target is host:
-                way.wake_waiters()
+        for link in self._links.values():
+            if link.target is host:
+                link.wake_waiters()
 
     def _between(self, one: str, other: str, *, one_way: bool) -> list[Link]:
         hosts = self._universe.host(one), self._universe.host(other)

@@ -212,8 +212,8 @@ class World:
 
     def stop_faults(self) -> None:
         """Stop injecting faults, and restart or resume every broker and service that is down."""
-        for trouble in self._fault_tasks:
-            trouble.cancel()
+        for task in self._fault_tasks:
+            task.cancel()
         self._fault_tasks.clear()
         for broker in self.brokers.values():
             broker.host.resume()
