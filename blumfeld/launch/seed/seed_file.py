@@ -158,7 +158,7 @@ def _flattened(given: Any, location: str) -> dict[str, Any]:
 
 
 def _seed(given: Any, location: str, directory: str = "") -> Seed:
-    found = _mapping(given, location, ("topics", "schemas", "users", "acls", "refresh_timestamps"))
+    found = _mapping(given, location, ("topics", "users", "acls", "schemas", "refresh_timestamps"))
     refresh = _text(found.get("refresh_timestamps", False), f"{location}: refresh_timestamps")
     if refresh not in ("true", "false"):
         raise SeedError(f"{location}: refresh_timestamps: expected true or false, not {_describe(refresh)}")
