@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Mapping
+import sys
+from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 from bench.bytecode import keep_bytecode
@@ -13,8 +15,25 @@ from blumfeld.node.plan import PLAN_FILE, Plan
 STOP_TIMEOUT_S = 30.0
 
 
+class CheckoutProcess(BrokerProcess):
+    """A broker process that imports Blumfeld from another checkout, with this interpreter and its dependencies."""
+
+    def __init__(self, checkout: Path, arguments: Sequence[str], *, ready_file: str, log_file: str) -> None:
+        super().__init__(arguments, ready_file=ready_file, log_file=log_file)
+        self._checkout = str(checkout.resolve())
+
+    def command(self) -> list[str]:
+        """Return the child's command line."""
+        code = f"import runpy, sys; sys.path.insert(0, {self._checkout!r}); "
+        code += "runpy.run_module('blumfeld', run_name='__main__')"
+        return [sys.executable, "-P", "-c", code, *self._own_arguments()]
+
+
 class BlumfeldPeer:
-    """A cluster of Blumfeld processes, with data directories unless `in_memory`. `properties` apply to each node."""
+    """A cluster of Blumfeld processes, with data directories unless `in_memory`. `properties` apply to each node.
+
+    With `checkout`, the brokers run the code in that directory instead of the installed package.
+    """
 
     name = "Blumfeld"
 
@@ -26,6 +45,7 @@ class BlumfeldPeer:
         *,
         in_memory: bool = False,
         profile: str = "dev",
+        checkout: Path | None = None,
     ) -> None:
         keep_bytecode()
         directory.mkdir(parents=True, exist_ok=True)
@@ -33,8 +53,9 @@ class BlumfeldPeer:
         plan_file = directory / "data" / PLAN_FILE
         self._plan.save(str(plan_file))
         settings = [word for name, value in (properties or {}).items() for word in ("--set", f"{name}={value}")]
+        make_process = BrokerProcess if checkout is None else partial(CheckoutProcess, checkout)
         self._processes = {
-            node.id: BrokerProcess(
+            node.id: make_process(
                 ["up", "--plan", str(plan_file), "--node", str(node.id), *settings],
                 ready_file=str(directory / f"{node.id}.ready"),
                 log_file=str(directory / f"{node.id}.log"),

@@ -6,12 +6,26 @@ The three-node benchmark is by far the slowest and runs only with `--full`.
 from __future__ import annotations
 
 import re
+import shutil
 import sys
+from pathlib import Path
 
 import pytest
 
 from bench import __main__ as everything
-from bench import broker, cluster, failover, metrics, neighbours, protocol, rebalance, scale, topics, transactions
+from bench import (
+    broker,
+    cluster,
+    failover,
+    metrics,
+    neighbours,
+    protocol,
+    rebalance,
+    scale,
+    topics,
+    transactions,
+    workloads,
+)
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="benchmarks read /proc")
 
@@ -58,6 +72,17 @@ def test_cluster_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], m
     found = rows(capsys.readouterr().out)
     assert len(found) == 5 + 2 * len(failover.SCENARIOS)
     assert all(found.values())
+
+
+@pytest.mark.full
+@pytest.mark.skipif(shutil.which("go") is None, reason="the load generator requires Go")
+def test_workloads_benchmark_fills_every_row_for_both_checkouts(capsys: pytest.CaptureFixture[str]) -> None:
+    size = ["--rounds", "1", "--nodes", "1", "--only", "small", "--seconds", "2", "--warm-up", "0"]
+    assert workloads.main(["--alone", "--checkout", str(Path(__file__).parents[2]), *size]) == 0
+    output = capsys.readouterr().out
+    for column in (3, 4):
+        assert len(rows(output, column)) == 3
+        assert all(rows(output, column).values())
 
 
 def test_scale_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
