@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import errno
 import os
+import time
 from collections.abc import Sequence
 from typing import Any, ClassVar, Protocol, TypeAlias
 
@@ -204,7 +205,14 @@ _sendfile: Any = getattr(os, "sendfile", None)
 _NOWAIT: int | None = getattr(os, "RWF_NOWAIT", None) if _preadv else None
 _native = system.native_path
 _MAX_PARTS = 1024  # IOV_MAX on all supported platforms
-_WOULD_BLOCK = frozenset({errno.EAGAIN, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
+_NOWAIT_UNSUPPORTED = frozenset({errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
+_monotonic = time.monotonic
+RECENT_S = 5.0
+"""Without `RWF_NOWAIT`, written bytes count as cached for at least this long, and for at most four times as long."""
+RECENT_BYTES = 16 << 20
+"""Without `RWF_NOWAIT`, only this many of the most recently written bytes of a file count as cached."""
+LOOK_BEHIND_BYTES = 16 << 10
+"""The bytes before a recent write that also count as cached, because a read starts at the preceding index entry."""
 
 
 def _with_path(error: OSError, path: str) -> OSError:
@@ -213,14 +221,23 @@ def _with_path(error: OSError, path: str) -> OSError:
 
 
 class RealFile:
-    """An operating system file that is read and written by position (`pread`, `pwritev`)."""
+    """An operating system file that is read and written by position (`pread`, `pwritev`).
 
-    __slots__ = ("_fd", "path", "size")
+    `RWF_NOWAIT` reveals whether data is in the page cache. Where Python or the file system lacks it, recent writes are
+    assumed to be cached, so that a consumer at the end of a log is served without a worker thread.
+    """
+
+    __slots__ = ("_fd", "_has_nowait", "_period_from", "_period_s", "_recent_from", "_written_to", "path", "size")
 
     def __init__(self, path: str, fd: int) -> None:
         self.path = path
         self._fd = fd
         self.size = os.lseek(fd, 0, os.SEEK_END)  # three times faster than fstat
+        self._has_nowait = True
+        # The recent writes cover `_recent_from` to `_written_to`. They belong to the current period, which began at
+        # time `_period_s` and position `_period_from`, and to the period before it.
+        self._recent_from = self._period_from = self._written_to = -1
+        self._period_s = 0.0
 
     def append(self, parts: Buffer | Sequence[Buffer]) -> int:
         position = self.size
@@ -235,6 +252,7 @@ class RealFile:
         finally:
             if end == position and os.fstat(self._fd).st_size != position:
                 system.resize(self._fd, position)  # discard a partial write
+        self._note_write(position, end)
         self.size = end
         return position
 
@@ -243,7 +261,23 @@ class RealFile:
             end = self._write_all(position, data)
         except OSError as error:
             raise _with_path(error, self.path) from None
+        self._note_write(position, end)
         self.size = max(self.size, end)
+
+    def _note_write(self, position: int, end: int) -> None:
+        now = _monotonic()
+        age_s = now - self._period_s
+        if position != self._written_to or age_s >= 2 * RECENT_S:  # not contiguous, or the earlier writes expired
+            self._recent_from = self._period_from = position
+            self._period_s = now
+        elif age_s >= RECENT_S:
+            self._recent_from, self._period_from, self._period_s = self._period_from, position, now
+        self._written_to = end
+
+    def _is_recent(self, position: int, size: int) -> bool:
+        """Return whether a byte range was written so recently that it is almost certainly in the page cache."""
+        first = max(self._recent_from - LOOK_BEHIND_BYTES, self._written_to - RECENT_BYTES)
+        return first <= position <= self._written_to - size and _monotonic() - self._period_s < 2 * RECENT_S
 
     def _write_all(self, position: int, data: Buffer) -> int:
         written, size = _pwrite(self._fd, data, position), len(data)
@@ -282,33 +316,38 @@ class RealFile:
         return b"".join(parts)
 
     def read_cached(self, position: int, size: int) -> Buffer | None:
-        if _NOWAIT is None:
-            return None
         size = min(size, self.size - position)
         if size <= 0:
             return b""
-        data = _buffers.take(size)
-        try:
-            count = _preadv(self._fd, [data], position, _NOWAIT)
-        except OSError as error:
-            if error.errno in _WOULD_BLOCK:
+        if _NOWAIT is not None and self._has_nowait:
+            data = _buffers.take(size)
+            try:
+                return data if _preadv(self._fd, [data], position, _NOWAIT) == size else None
+            except BlockingIOError:
                 return None
-            raise _with_path(error, self.path) from None
-        return data if count == size else None
+            except OSError as error:
+                self._disable_nowait_or_raise(error)
+        return self.read_at(position, size) if self._is_recent(position, size) else None
 
     def is_cached(self, position: int, size: int) -> bool:
-        if _NOWAIT is None:
-            return False
-        end = position + size
-        try:
-            for probe_position in (*range(position, end - 1, PROBE_BYTES), end - 1):
-                if _preadv(self._fd, (_probe,), probe_position, _NOWAIT) != 1:
-                    return False
-        except OSError as error:
-            if error.errno in _WOULD_BLOCK:
+        if _NOWAIT is not None and self._has_nowait:
+            end = position + size
+            try:
+                for probe_position in (*range(position, end - 1, PROBE_BYTES), end - 1):
+                    if _preadv(self._fd, (_probe,), probe_position, _NOWAIT) != 1:
+                        return False
+            except BlockingIOError:
                 return False
+            except OSError as error:
+                self._disable_nowait_or_raise(error)
+            else:
+                return True
+        return self._is_recent(position, size)
+
+    def _disable_nowait_or_raise(self, error: OSError) -> None:
+        if error.errno not in _NOWAIT_UNSUPPORTED:
             raise _with_path(error, self.path) from None
-        return True
+        self._has_nowait = False
 
     def send_to(self, socket: int, position: int, size: int) -> int:
         sent: int = _sendfile(socket, self._fd, position, size)

@@ -15,7 +15,7 @@ import pytest
 
 from blumfeld.env import paths
 from blumfeld.env.clock import ManualClock
-from blumfeld.env.disk import Disk, DiskBusy, File, RealDisk, make_durable_directories
+from blumfeld.env.disk import LOOK_BEHIND_BYTES, RECENT_S, Disk, DiskBusy, File, RealDisk, make_durable_directories
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.env.no_sync_disk import NoSyncDisk
@@ -343,10 +343,45 @@ def test_recently_written_bytes_are_read_from_the_page_cache(tmp_path: Path) -> 
     file.close()
 
 
-def test_cached_read_returns_none_without_rwf_nowait(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture(params=["Python", "file system"])
+def without_nowait(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Remove the support for RWF_NOWAIT from Python or from the file system."""
+
+    def unsupported(*arguments: object) -> int:
+        raise OSError(errno.EOPNOTSUPP, "Operation not supported")
+
+    monkeypatch.setattr("blumfeld.env.disk._NOWAIT", None if request.param == "Python" else 8)
+    monkeypatch.setattr("blumfeld.env.disk._preadv", unsupported)
+
+
+@pytest.mark.usefixtures("without_nowait")
+def test_only_recent_writes_count_as_cached_without_rwf_nowait(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    now = 100.0
+    monkeypatch.setattr("blumfeld.env.disk._monotonic", lambda: now)
+    size = 2 * LOOK_BEHIND_BYTES
+    (tmp_path / "f").write_bytes(bytes(size))
+    file = RealDisk().open(str(tmp_path / "f"))
+    assert not file.is_cached(size - 1, 1)
+    for number in range(1, 11):
+        now += RECENT_S
+        position = file.append(bytes([number]) * size)
+        assert file.read_cached(position, size + 1) == bytes([number]) * size
+        assert file.is_cached(position - size, 2 * size) == (number > 1)
+        assert file.read_cached(max(position - 2 * size, 0), 1) is None
+    now += 2 * RECENT_S
+    assert file.read_cached(position, 1) is None
+    assert not file.is_cached(position, 1)
+    file.close()
+
+
+@pytest.mark.usefixtures("without_nowait")
+def test_the_bytes_that_count_as_cached_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("blumfeld.env.disk._monotonic", lambda: 100.0)
+    monkeypatch.setattr("blumfeld.env.disk.RECENT_BYTES", 10)
     file = RealDisk().open(str(tmp_path / "f"), create=True)
-    file.append(b"x")
-    monkeypatch.setattr("blumfeld.env.disk._NOWAIT", None)
-    assert file.read_cached(0, 1) is None
-    assert not file.is_cached(0, 1)
+    file.preallocate(100)
+    file.write_at(0, bytes(11))
+    assert file.is_cached(1, 10)
+    assert not file.is_cached(0, 11)
+    assert not file.is_cached(1, 11)
     file.close()
