@@ -183,3 +183,10 @@ class Context:
     @property
     def local_port(self) -> int:
         return self.peer.local_port
+
+
+def current_config(node: NodeContext) -> Config:
+    """Return this node's static configuration with the dynamic configs applied."""
+    configs = node.image.configs
+    cluster, per_broker = configs.cluster_defaults, configs.of_broker(node.node_id)
+    return node.config.with_dynamic(cluster, per_broker) if cluster or per_broker else node.config

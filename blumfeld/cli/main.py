@@ -9,7 +9,6 @@ from __future__ import annotations
 import importlib
 import sys
 from collections.abc import Sequence
-from difflib import get_close_matches
 from io import TextIOWrapper
 from typing import cast
 
@@ -101,6 +100,8 @@ class LazyGroup(ForwardingGroup):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in COMMANDS and not ctx.resilient_parsing:
+            from difflib import get_close_matches
+
             suggestion = COMMAND_SUGGESTIONS.get(args[0]) or next(iter(get_close_matches(args[0], COMMANDS, n=1)), None)
             hint = f"Did you mean {suggestion}?" if suggestion else "Use `blumfeld --help` to list the commands."
             ctx.fail(f"No such command {args[0]!r}. {hint}")

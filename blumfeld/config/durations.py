@@ -5,19 +5,20 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_DURATION: Final = re.compile(
+# The patterns are compiled on first use, because a broker imports this module at startup and rarely needs it.
+_DURATION: Final = (
     r"(?P<sign>[+-]?)P(?=.)(?:(?P<days>[+-]?\d+)D)?"
-    r"(?:T(?=.)(?:(?P<hours>[+-]?\d+)H)?(?:(?P<minutes>[+-]?\d+)M)?(?:(?P<seconds>[+-]?\d+(?:[.,]\d{0,9})?)S)?)?",
-    re.IGNORECASE | re.ASCII,
+    r"(?:T(?=.)(?:(?P<hours>[+-]?\d+)H)?(?:(?P<minutes>[+-]?\d+)M)?(?:(?P<seconds>[+-]?\d+(?:[.,]\d{0,9})?)S)?)?"
 )
-_SHORT: Final = re.compile(r"P?(\d+D)?T?(\d+H)?(\d+M)?(\d+(?:\.\d+)?S)?", re.IGNORECASE | re.ASCII)
-_MONTHS_OR_YEARS: Final = re.compile(r"[+-]?P[+-]?\d+[YM]|\d+(?:Y|MO)", re.IGNORECASE | re.ASCII)
+_SHORT: Final = r"P?(\d+D)?T?(\d+H)?(\d+M)?(\d+(?:\.\d+)?S)?"
+_MONTHS_OR_YEARS: Final = r"[+-]?P[+-]?\d+[YM]|\d+(?:Y|MO)"
+_FLAGS: Final = re.IGNORECASE | re.ASCII
 _LONGEST_DIGITS: Final = 18
 
 
 def milliseconds(text: str) -> int:
     """Parse an ISO 8601 duration into milliseconds. Raises ValueError if it is malformed or negative."""
-    found = _DURATION.fullmatch(text)
+    found = re.fullmatch(_DURATION, text, _FLAGS)
     if found is None or any(len(part or "") > _LONGEST_DIGITS for part in found.groups()):
         raise ValueError(f"{text!r} is not an ISO 8601 duration such as P1DT2H3M4.5S")
     days, hours, minutes = (int(found[name] or 0) for name in ("days", "hours", "minutes"))
@@ -36,13 +37,13 @@ def duration(text: str) -> int:
 
     Raises ValueError if the text is not a duration, or if it uses months or years.
     """
-    if _MONTHS_OR_YEARS.match(text):
+    if re.match(_MONTHS_OR_YEARS, text, _FLAGS):
         raise ValueError(
             f"{text!r} uses months or years, which have no fixed length: use days (P30D or 30d);"
             " one minute is PT1M or 1m"
         )
     iso = text
-    if (short := _SHORT.fullmatch(text)) is not None:
+    if (short := re.fullmatch(_SHORT, text, _FLAGS)) is not None:
         days, *time = short.groups("")
         iso = f"P{days}T{''.join(time)}".removesuffix("T")
     try:

@@ -11,9 +11,8 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.api.describe_configs import current_config
 from blumfeld.broker.api_table import SERVED
-from blumfeld.broker.context import Broker, NodeContext
+from blumfeld.broker.context import Broker, NodeContext, current_config
 from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.fetch.fetch_session_cache import FetchSessionCache
 from blumfeld.broker.metadata.published_image import publish

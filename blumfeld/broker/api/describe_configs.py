@@ -11,6 +11,7 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.broker.context import current_config
 from blumfeld.broker.dynamic_config.config_descriptions import describe_client_metrics, describe_group
 from blumfeld.broker.dynamic_config.loggers import levels
 from blumfeld.broker.metadata.response_cache import lazy_list
@@ -48,13 +49,6 @@ def describe_configs(
     return DescribeConfigsResponse(
         results=[_result(node, config, request, requested) for requested in request.resources]
     )
-
-
-def current_config(node: NodeContext) -> Config:
-    """Return this node's static configuration with the dynamic configs applied."""
-    configs = node.image.configs
-    cluster, per_broker = configs.cluster_defaults, configs.of_broker(node.node_id)
-    return node.config.with_dynamic(cluster, per_broker) if cluster or per_broker else node.config
 
 
 def _result(

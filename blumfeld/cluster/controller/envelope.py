@@ -9,7 +9,6 @@ also returned on the envelope, so that the broker finds the active controller an
 
 from __future__ import annotations
 
-import ipaddress
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.context import ControllerContext
@@ -34,13 +33,15 @@ class ForwardedRequest(NamedTuple):
 
 def unwrap_envelope(envelope: EnvelopeRequest) -> ForwardedRequest | ErrorCode:
     """Decode the request and the client identity in an envelope, or return an error code."""
+    from ipaddress import ip_address  # imported here to keep startup fast
+
     principal = _principal(envelope.request_principal)
     if principal is None:
         return ErrorCode.PRINCIPAL_DESERIALIZATION_FAILURE
     try:
         header, body = decode_request_header(envelope.request_data)
         request = request_class(ApiKey(header.request_api_key)).decode(body, header.request_api_version)
-        client_host = str(ipaddress.ip_address(envelope.client_host_address))
+        client_host = str(ip_address(envelope.client_host_address))
     except (ProtocolError, LookupError, ValueError):
         return ErrorCode.INVALID_REQUEST
     context = ControllerContext(
