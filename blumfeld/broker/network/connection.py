@@ -192,7 +192,7 @@ class Connection(asyncio.BufferedProtocol):
             and not self.closing
             and self._may_start()
         )
-        # A reset and the end of a TLS connection arrive here without the grace period of `eof_received`.
+        # A client that closes with unread data, such as TLS session tickets, sends a reset instead of a half-close.
         appending = [reply for reply in self._replies if reply.survives_half_close and not self.closing]
         remaining = self._arrived if was_due or appending else ()
         self.closing = True
