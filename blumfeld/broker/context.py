@@ -93,7 +93,7 @@ class Broker(NodeContext):
     recently_fenced: RecentlyFenced
     response_cache: ResponseCache = field(init=False)
     pace: TimeSlicer = field(init=False)
-    """The helper that runs requests with many partitions in time slices."""
+    """The helper that splits the work of large requests into time slices, so that other requests can run."""
     validation: ThreadPool = field(init=False)
     """The thread that validates large record batches."""
     open_transactions: Callable[[], TransactionCoordinator] = _without_transactions
@@ -143,7 +143,7 @@ class Context:
 
     @classmethod
     def without_header(cls, peer: Peer, key: int, version: int) -> Context:
-        """Create a context for an ApiVersions request of an unknown version, whose header cannot be decoded."""
+        """Create the context of an ApiVersions request whose version is unknown, so its header cannot be decoded."""
         from blumfeld.protocol.messages.header import RequestHeader
 
         return cls(

@@ -38,7 +38,7 @@ _RESPONSE_TYPES = (EncodedResponse, Response)
 Handler: TypeAlias = Callable[[Any, Context, Any], AnyResponse | Awaitable[AnyResponse | None] | None]
 
 Start: TypeAlias = "Callable[[Peer, bytearray, int, float], list[Buffer] | PendingResponse | None]"
-"""`Dispatcher.start` for one API: `start(peer, frame, api_version, waited_s)`."""
+"""The type of a function that starts the requests of one API: `start(peer, frame, api_version, waited_s)`."""
 
 _KEY_AND_VERSION = struct.Struct(">hh")
 _PRODUCE = int(ApiKey.PRODUCE)
@@ -108,7 +108,7 @@ class PendingResponse:
 
     __slots__ = ("_correlation_id", "_future", "_parts", "_version", "allows_pipelining", "survives_half_close")
     is_timed: ClassVar[bool] = False
-    """Whether `sent` must be called once the response has been sent."""
+    """Whether the connection must call the `sent` method after it has written this response."""
 
     def __init__(self, version: int, correlation_id: int, *, allows_pipelining: bool) -> None:
         self._version = version
@@ -293,7 +293,10 @@ class Dispatcher:
 
 
 def _unsupported_version(api: Api, version: int, frame: bytearray) -> ProtocolError:
-    """Return the error that closes the connection. For a client that is too old, it names the client and the fix."""
+    """Return the exception that closes a connection whose request has an unsupported version.
+
+    If the client is too old, the message names the client and the fix.
+    """
     problem = (
         f"{api.key.name} version {version} is not supported; the supported versions are {api.first_version} to "
         f"{api.last_version}"

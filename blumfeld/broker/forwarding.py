@@ -24,7 +24,7 @@ MAX_FORWARD_TIMEOUT_MS: Final = 60_000
 
 
 def forward_timeout_ms(broker: Broker, timeout_ms: int | None) -> float:
-    """Return the time allowed for forwarding: the client's timeout, capped by `request.timeout.ms` and at least 1."""
+    """Return the timeout of a forwarded request: the client's timeout, from 1 ms up to `request.timeout.ms`."""
     limit = broker.config.int("request.timeout.ms")
     return float(min(limit, MAX_FORWARD_TIMEOUT_MS) if timeout_ms is None else max(min(timeout_ms, limit), 1))
 

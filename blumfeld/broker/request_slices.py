@@ -12,7 +12,10 @@ T = TypeVar("T")
 
 
 def has_many_partitions(topics: Sequence[object], field: str) -> bool:
-    """Return whether the topics have more partitions than fit in one part. `field` names their partition list."""
+    """Return whether a request has so many partitions that it must be processed in several parts.
+
+    `field` is the name of the attribute that lists each topic's partitions.
+    """
     return sum(len(getattr(topic, field)) for topic in topics) > budgets.REQUEST_PARTITIONS
 
 

@@ -37,7 +37,7 @@ def _changed(
     request: AlterClientQuotasRequest,
     accepted: Collection[QuotaEntity],
 ) -> list[tuple[QuotaEntity, str]]:
-    """Return the (entity, quota key) pairs whose values the request changes.
+    """Return the (entity, quota key) pairs whose values the AlterClientQuotas request changes.
 
     Only entities in `accepted` are considered.
     """

@@ -72,7 +72,10 @@ def _describe(
 
 
 def _lag(broker: Broker, log: Log, *, is_future: bool) -> int:
-    """Return a log's lag behind the high watermark or, for a future log, behind the current log's end offset."""
+    """Return the lag of a log in offsets.
+
+    A current log is compared with the high watermark. A future log is compared with the current log's end offset.
+    """
     partition = broker.replicas.find_by_name(log.topic, log.partition)
     if partition is not None and is_future:
         return partition.log_end_offset - log.log_end_offset

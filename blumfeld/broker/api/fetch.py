@@ -52,9 +52,9 @@ HINTS_VERSION: Final = 16
 READ_COMMITTED: Final = 1
 LARGE_BYTES: Final = 1 << 20
 NEARLY_FULL_SHIFT: Final = 6
-"""The right shift that computes 1/64 of the size of a Fetch response.
+"""The number of bits by which the size of a Fetch response is shifted right to get 1/64 of that size.
 
-A large response counts as full once less than this much space is left. Otherwise every remaining partition would be
+A large response counts as full once its free space is below that fraction. Otherwise every remaining partition would be
 read in search of a batch that fits.
 """
 INLINE_ENCODE_PARTITIONS: Final = 2000
@@ -238,7 +238,7 @@ class FetchOperation:
         self.has_error = False
         """True if a partition has an error, a diverging epoch or a preferred read replica to report."""
         self.available_bytes = 0
-        """The space left in the response, in bytes, for records that must be read from disk."""
+        """The number of bytes in the response that are still available to records read from disk."""
         self._min_bytes = self._missing_bytes = self._remaining_bytes = 0
 
     # Reading.
@@ -316,7 +316,7 @@ class FetchOperation:
 
     @property
     def _has_more_committed(self) -> bool:
-        """True if the fetch must complete now to send the follower a new high watermark or log start offset.
+        """True if the fetch must complete now, because the follower needs a new high watermark or log start offset.
 
         This applies only to a fetch session that has `wants_high_watermarks` set.
         """
@@ -446,9 +446,9 @@ class FetchOperation:
         return self.respond()
 
     def wake(self, key: Hashable) -> Hashable | None:
-        """Return `key` if the fetch should read its partitions again, or None if it should keep waiting.
+        """Return `key` if the fetch should read its partitions again, or None if the fetch should keep waiting.
 
-        The purgatory calls this method for a fetch that is processed in time slices.
+        The purgatory calls this method when a fetch is processed in time slices.
         """
         return key if self.is_worth_reading(key) else None
 

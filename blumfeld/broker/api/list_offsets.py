@@ -71,7 +71,10 @@ class _DeferredLookup:
 
 
 class _ListOffsets:
-    """The state of one in-progress ListOffsets request. `cold` holds the lookups deferred to a worker thread."""
+    """The state of one in-progress ListOffsets request.
+
+    `cold` holds the timestamp lookups that must run in a worker thread.
+    """
 
     __slots__ = ("_broker", "_request", "_version", "cold")
 
@@ -82,7 +85,7 @@ class _ListOffsets:
         self.cold: list[_DeferredLookup] = []
 
     def look_up(self) -> Generator[None, None, ListOffsetsResponse]:
-        """Do the lookups that need no worker thread and add the others to `cold`."""
+        """Perform the offset lookups that can run on the event loop, and defer the others to a worker thread."""
         request = self._request
         counts = Counter((topic.name, data.partition_index) for topic in request.topics for data in topic.partitions)
         response = ListOffsetsResponse(topics=[])

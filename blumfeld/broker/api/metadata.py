@@ -43,7 +43,7 @@ _Response: TypeAlias = MetadataResponse | EncodedResponse
 
 DISCONNECT_GRACE_S: Final = 0.001
 ELECTION_WAIT_MS: Final = 500
-"""How long a Metadata request waits for a new leader while the cluster metadata does not change."""
+"""How long a Metadata request waits for a new partition leader if no metadata update arrives."""
 MAX_ELECTION_WAITS: Final = 4
 FIRST_VERSION_WITH_NULL_FOR_ALL: Final = 1
 FIRST_VERSION_WITH_LISTENER_ERRORS: Final = 6
@@ -171,7 +171,7 @@ class _CacheKey(NamedTuple):
     access: Permissions | None
     """The client's permissions, or None if they do not affect the response."""
     auto_create: bool
-    """True if missing topics would be created for an authorized client."""
+    """True if the request would create missing topics, provided that the client is authorized."""
 
 
 def _build_response(broker: Broker, context: Context, request: MetadataRequest) -> Reply[_Response]:
@@ -209,7 +209,7 @@ def _cluster_operations(context: Context) -> int:
 
 
 def _access(context: Context, request: MetadataRequest, *, is_by_name: bool) -> Permissions | None:
-    """Return the client's permissions, or None if it can share the cached response of unrestricted clients."""
+    """Return the client's permissions, or None if the client gets the same response as an unrestricted client."""
     access = context.access
     if access is None or is_by_name or request.include_topic_authorized_operations:
         return access
@@ -249,7 +249,7 @@ def _describe(image: MetadataImage, cache_key: _CacheKey) -> MetadataResponse:
 
 
 def controller_id(node: NodeContext, addresses: Iterable[Address]) -> int:
-    """Return the controller ID to report to clients: this broker, else any live broker, else -1."""
+    """Return the controller ID that clients see: this broker if it is alive, otherwise any live broker or -1."""
     ids = [address.node_id for address in addresses]
     return node.node_id if node.node_id in ids else next(iter(ids), -1)
 

@@ -43,7 +43,10 @@ def offset_commit(broker: Broker, context: Context, request: OffsetCommitRequest
 def _commit_in_parts(
     broker: Broker, request: OffsetCommitRequest, version: int
 ) -> Generator[None, None, list[Reply[OffsetCommitResponse]]]:
-    """Commit a large request in parts. If the group rebalances in between, the remaining parts are rejected."""
+    """Commit the offsets of a large request in several parts.
+
+    If the group rebalances between two parts, the remaining parts are rejected.
+    """
     replies = []
     for topics in split_by_partitions(request.topics, "partitions"):
         part = copy(request)

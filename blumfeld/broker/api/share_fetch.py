@@ -52,7 +52,7 @@ RECORD_LIMIT_MODE: Final = 1
 MAX_INLINE_PARTITIONS: Final = 50
 """The largest number of partitions that are processed without time slicing."""
 MAX_READ_ATTEMPTS: Final = 10
-"""The maximum number of reads of one partition while each read returns only aborted records."""
+"""How often a share fetch reads one partition at most if every read returns only aborted records."""
 LEADER_HINT_ERRORS: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
 CLIENT_HANDLED_ERRORS: Final = frozenset(
     {
@@ -67,7 +67,7 @@ CLIENT_HANDLED_ERRORS: Final = frozenset(
         ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     }
 )
-"""The partition errors that the Java share consumer handles. Any other error is fatal to it."""
+"""The partition errors that the Java share consumer can handle. It treats every other error as fatal."""
 
 
 def share_fetch(

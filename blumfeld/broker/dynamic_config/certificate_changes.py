@@ -56,7 +56,10 @@ async def validate_certificates(broker: Broker, configs: Mapping[str, str]) -> A
 
 
 def _check_replacement(before: Config, after: Config) -> str | None:
-    """Return why a new certificate may not replace the old one, or None. Raise ConfigError if it cannot load."""
+    """Return the reason why a new certificate may not replace the old one, or None if it may.
+
+    Raise ConfigError if the certificate cannot be loaded.
+    """
     from blumfeld.security.tls.credentials import Credentials
 
     for endpoint in parse_listeners(after).broker:

@@ -108,14 +108,14 @@ class FetchEntry:
         self.partition = None
 
     def on_append(self, partition: Partition) -> None:
-        """Mark the partition for reading and wake the waiting fetch, if the session belongs to a follower."""
+        """Handle an append: in a follower's session, mark the partition as changed and wake the waiting fetch."""
         session = self.session
         if session is not None and session.is_follower:
             session.ready[self] = None
             session.notify_changed()
 
     def on_commit(self, partition: Partition) -> None:
-        """Mark the partition for reading after its high watermark has changed.
+        """Mark the partition as changed after its high watermark has moved.
 
         A consumer's waiting fetch is woken. A follower's waiting fetch is woken only if its session has
         `wants_high_watermarks` set.
@@ -135,7 +135,7 @@ class FetchEntry:
             session.wake(session.signal)
 
     def on_leadership(self, partition: Partition) -> None:
-        """Mark the partition for reading and wake the waiting fetch after a leader change or a deletion."""
+        """Mark the partition as changed and wake the waiting fetch after a leader change or a deletion."""
         session = self.session
         if session is not None:
             session.ready[self] = None
@@ -180,7 +180,7 @@ class FetchSession:
         self.rules: object = None
         """The ACL index that the session's partitions were last authorized with."""
         self.has_new_partitions = False
-        """True if a follower has added partitions for which it has not had a response yet."""
+        """True if a follower has added partitions to the session and has not yet received a response for them."""
         self.has_changed = False
         """True if a partition has changed since the session was last read or began to wait."""
         self.wants_high_watermarks = False
@@ -193,7 +193,7 @@ class FetchSession:
             self.wake(self.signal)
 
     def set_acl_index(self, rules: object) -> None:
-        """Switch to new ACLs and mark every partition for reading, so that the next fetch authorizes it again."""
+        """Switch the session to new ACLs, and make the next fetch read and authorize every partition again."""
         self.rules = rules
         self.ready.update(dict.fromkeys(self.entries.values()))
 
@@ -221,7 +221,7 @@ class FetchSession:
                     entry.unwatch(replicas)
 
     def resend_all(self) -> None:
-        """Mark every partition for resending, because the client did not receive the last response."""
+        """Make the next response include every partition, because the client did not receive the last one."""
         for entry in self.entries.values():
             entry.reported_high_watermark = entry.reported_log_start = -1
             self.ready[entry] = None
@@ -366,7 +366,7 @@ class FetchSessionCache:
         return () if session is None else session.entries.values()
 
     def resend_all(self, session_id: int) -> None:
-        """Mark all partitions of a session for resending, because its last response was discarded."""
+        """Make a session's next response include all partitions, because its last response was discarded."""
         session = self._sessions.get(session_id)
         if session is not None:
             session.resend_all()

@@ -62,7 +62,10 @@ def have_leaders(image: MetadataImage, names: Sequence[str]) -> bool:
 
 
 def _topic(broker: Broker, name: str) -> CreateTopicsRequest.Topic:
-    """Build a topic specification with this broker's explicit defaults, leaving the rest to the controller."""
+    """Build the CreateTopics entry of an automatically created topic.
+
+    The entry contains only the defaults that are set explicitly on this broker. The controller supplies the others.
+    """
     config = broker.config
     given = config.is_given("num.partitions"), not is_defaulted(config, "default.replication.factor")
     return CreateTopicsRequest.Topic(

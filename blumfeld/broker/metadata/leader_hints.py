@@ -13,7 +13,10 @@ if TYPE_CHECKING:
 
 
 def leader_of(broker: Broker, topic: str, topic_id: bytes, index: int) -> tuple[int, int]:
-    """Return a partition's (leader, leader epoch), or (-1, -1) if unknown. A non-zero `topic_id` overrides `topic`."""
+    """Return a partition's (leader, leader epoch), or (-1, -1) if the partition is unknown.
+
+    The topic is looked up by `topic_id` if that is not zero, and otherwise by name.
+    """
     topics = broker.replicas.image.topics
     known = topics.partition_by_name(topic, index) if topic_id == ZERO_UUID else topics.partition(topic_id, index)
     return (-1, -1) if known is None else (known.leader, known.leader_epoch)

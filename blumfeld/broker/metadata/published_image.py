@@ -41,7 +41,10 @@ async def wait_for_metadata(broker: Broker, condition: Callable[[MetadataImage],
 
 
 async def wait_for_acls(broker: Broker, condition: Callable[[Mapping[bytes, AccessControlEntryRecord]], bool]) -> None:
-    """Wait until the ACLs satisfy `condition`, which is evaluated only when they change because there may be many."""
+    """Wait until the ACLs satisfy `condition`.
+
+    There may be many ACLs, so the condition is evaluated again only when they change.
+    """
     seen: Mapping[bytes, AccessControlEntryRecord] | None = None
 
     def is_met(image: MetadataImage) -> bool:

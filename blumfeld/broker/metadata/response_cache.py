@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 MAX_CACHED_BYTES: Final = 16 << 20
 MAX_INLINE_PARTITIONS: Final = 100
-"""The largest number of partitions described on the event loop, where it is faster than using a thread."""
+"""The largest number of partitions whose metadata is built on the event loop instead of in a worker thread."""
 
 R = TypeVar("R", bound="Response")
 S = TypeVar("S")
@@ -74,7 +74,10 @@ class ResponseCache:
     def encode_if_deferred(
         self, response: Response | asyncio.Future[R], version: int
     ) -> Reply[Response | EncodedResponse]:
-        """Return a ready response as is. Encode a time-sliced response in a worker thread, because it is large."""
+        """Return a finished response unchanged, or encode a response that is still pending in a worker thread.
+
+        A pending response is being built in time slices, which means that it is large.
+        """
         return self._encode_later(response, version) if isinstance(response, asyncio.Future) else response
 
     async def _encode_later(self, response: asyncio.Future[R], version: int) -> EncodedResponse:

@@ -40,7 +40,7 @@ _REQUIRED_FEATURES: Final = {
 
 
 def _feature_levels(release: str) -> dict[str, int]:
-    """Return the feature levels of a new cluster of that release; none before 3.3."""
+    """Return the feature levels that a new cluster of the given Kafka release has. Releases before 3.3 have none."""
     metadata_version = level_of(release)
     if metadata_version is None:
         return {}
@@ -50,7 +50,7 @@ def _feature_levels(release: str) -> dict[str, int]:
 
 
 class AsVersion(Middleware):
-    """Treats clients as the given Kafka release (such as `3.9`) does."""
+    """Middleware that offers clients only the API versions and features of a given Kafka release, such as `3.9`."""
 
     def __init__(self, release: str) -> None:
         self._release = release

@@ -51,7 +51,10 @@ _MAX_INT: Final = 2**31 - 1
 _SESSION_ID: Final = slice(6, 10)  # in an encoded Fetch response, after the throttle time and error code
 
 ChargeQuota = Callable[["AnyResponse | None", float], "tuple[AnyResponse | None, int]"]
-"""A function from (response, processing seconds) to the response to send and the throttle time in ms."""
+"""The type of a function that charges a finished request to the client's quotas.
+
+It takes the response and the processing time in seconds. It returns the response to send and the throttle time in ms.
+"""
 
 
 class Allowance(NamedTuple):

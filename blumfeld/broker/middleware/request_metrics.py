@@ -104,7 +104,7 @@ class RequestStats:
 
 
 class RequestMetrics(Middleware):
-    """Counts every request and times a sample of them. The results go to `requests`."""
+    """Middleware that counts every request and measures the latency of a sample of them."""
 
     def __init__(self, requests: RequestStats) -> None:
         self._requests = requests

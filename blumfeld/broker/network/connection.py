@@ -111,7 +111,7 @@ class Connection(asyncio.BufferedProtocol):
         self.last_activity = 0.0
         self.closing = False
         self.heartbeats_required = 0
-        """The number of consecutive heartbeats still needed before this connection moves to the heartbeat poller."""
+        """The number of further consecutive heartbeats after which this connection moves to the heartbeat poller."""
         self.poller_descriptor = -1
         """The descriptor through which the heartbeat poller reads this connection, or -1 if its transport reads it."""
 

@@ -130,7 +130,10 @@ class ConnectionLimits:
                     del counter[name]
 
     def _make_room(self, listener: str) -> bool:
-        """Close the least recently used client connection to admit an inter-broker one. Return whether that worked."""
+        """Close the least recently used client connection, so that an inter-broker connection can be admitted.
+
+        Return whether a connection was closed.
+        """
         if listener != self._protected:
             return False
         others = [connection for connection, key in self._admitted.items() if key[0] != listener]

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 POLL_DELAY_S: Final = 0.05
 """The delay between polls. Heartbeats are cheaper in batches because the CPU caches stay warm."""
 REQUIRED_HEARTBEATS: Final = 3
-"""The number of consecutive heartbeats after which a connection returns to the heartbeat poller.
+"""The number of consecutive heartbeats after which a connection is handed back to the heartbeat poller.
 
 By default, Kafka consumers send a heartbeat every 3 s and commit offsets every 5 s.
 """

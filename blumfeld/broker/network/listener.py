@@ -201,7 +201,7 @@ class Listener:
                 self.heartbeat_poller = HeartbeatPoller(descriptors)
 
     def _disable_poller(self) -> bool:
-        """Disable the heartbeat poller permanently to free its file descriptors. Return whether any were freed."""
+        """Disable the heartbeat poller permanently, which frees its file descriptors. Return whether any were freed."""
         heartbeat_poller = self.heartbeat_poller
         if heartbeat_poller is None or not len(heartbeat_poller):
             return False

@@ -62,7 +62,7 @@ class SaslListener:
         self._timer: asyncio.TimerHandle | None = None
 
     def lifetime_ms(self, mechanism: str, expires_at_ms: int | None) -> int | None:
-        """Return the session lifetime for a credential that expires at `expires_at_ms`, or None if it is unlimited."""
+        """Return the lifetime of a SASL session whose credential expires at `expires_at_ms`, or None if unlimited."""
         max_lifetime_ms = self._lifetimes_ms[mechanism]
         if expires_at_ms is None:
             return max_lifetime_ms if max_lifetime_ms > 0 else None

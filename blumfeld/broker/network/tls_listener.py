@@ -116,7 +116,7 @@ class TlsListener:
     # Handshakes.
 
     def begin(self, connection: TlsTransport, transport: asyncio.Transport) -> bool:
-        """Admit a new connection for a handshake. Return False if a connection limit rejects it."""
+        """Admit a new connection before its TLS handshake starts. Return False if a connection limit rejects it."""
         if not self._listener.acquire_slot(connection, transport):
             return False
         if len(self._pending) >= MAX_HANDSHAKES:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
 
 CHUNK_BYTES: Final = 64 << 10
-"""The most received data passed to OpenSSL at once, because its buffers never shrink."""
+"""The maximum number of received bytes that are passed to OpenSSL at once. OpenSSL's buffers never shrink."""
 MAX_UNSENT_BYTES: Final = 256 << 10
 """The write buffer limit. Unlike on plain TCP, unsent TLS data is held in this process's memory."""
 RECORD_BYTES: Final = 16 << 10

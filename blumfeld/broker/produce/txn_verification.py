@@ -46,7 +46,10 @@ COORDINATOR_UNAVAILABLE_ERRORS: Final = frozenset(
         ErrorCode.NOT_COORDINATOR,
     }
 )
-"""The errors of an unavailable coordinator. Old producers do not retry them but do retry NOT_ENOUGH_REPLICAS."""
+"""The errors which mean that the transaction coordinator is unavailable.
+
+Old producers do not retry after these errors, so they receive NOT_ENOUGH_REPLICAS instead.
+"""
 
 Append = Callable[
     ["Broker", "Context", "ProduceRequest", "VerificationResult"], "ProduceResponse | Awaitable[ProduceResponse] | None"

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.share.limits import ShareGroupLimits
 
 MIN_LIMIT_FOR_ISOLATION: Final = 3
-"""The lowest delivery count limit at which a record's last delivery attempt contains only that record."""
+"""The lowest delivery count limit at which a record is delivered alone on its last attempt."""
 
 
 class AcquireRequest(NamedTuple):

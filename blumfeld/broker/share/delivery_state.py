@@ -173,7 +173,7 @@ class DeliveryState:
         return ErrorCode.NONE
 
     def release(self, member: str, limits: ShareGroupLimits) -> None:
-        """Release all records that a departed member holds."""
+        """Release all records that a member has acquired, because the member has left."""
         for run in self.runs:
             if run.member == member and run.state is RecordState.ACQUIRED and run.change is None:
                 self._begin_change(run, RecordState.AVAILABLE, limits)

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 MIN_HALVING_DELIVERIES: Final = 2
-"""The lowest delivery count at which records are redelivered in smaller groups to isolate a poison record."""
+"""The lowest delivery count at which records are redelivered in smaller groups, which isolates a poison record."""
 
 
 class ShareGroupLimits(NamedTuple):

@@ -89,7 +89,7 @@ class SharePartition:
         self.error = ErrorCode.NONE
         """The reason why the share-partition closed, or NONE while it is open."""
         self.is_reading = False
-        """True while a worker thread loads records from disk. `signal` fires when it finishes."""
+        """True while a worker thread loads records from disk. Waiting fetches are woken when the thread finishes."""
         self._leader_epoch = partition.leader_epoch
         self._state_epoch = 0
         self._states = states
@@ -109,7 +109,7 @@ class SharePartition:
     # Loading.
 
     def load(self) -> None:
-        """Start loading the state from the share coordinator. `signal` fires when it is ready."""
+        """Start loading the state from the share coordinator. Waiting fetches are woken once the state is loaded."""
         self._when(self._states.read(self.key, self._leader_epoch), self._loaded)
 
     def _loaded(self, state: ReadResult) -> None:
@@ -192,7 +192,7 @@ class SharePartition:
             self.schedule_lock_expiry()
 
     def schedule_lock_expiry(self) -> None:
-        """Schedule a call to `expire` for the earliest acquisition lock."""
+        """Set the timer that calls `expire` when the earliest acquisition lock expires."""
         due = None if self.deliveries is None else self.deliveries.next_lock_ms
         if due is not None and (self._scheduled_expiry_ms is None or due < self._scheduled_expiry_ms):
             self._scheduled_expiry_ms = due

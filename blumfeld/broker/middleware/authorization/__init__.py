@@ -123,7 +123,7 @@ _FAMILIES: Mapping[str, tuple[ApiKey, ...]] = {
         ApiKey.DESCRIBE_DELEGATION_TOKEN,
     ),
 }
-"""The APIs whose ACL checks each module defines."""
+"""The table that lists, for each authorization module, the APIs whose ACL checks it contains."""
 
 _MODULES = {key: module for module, keys in _FAMILIES.items() for key in keys}
 

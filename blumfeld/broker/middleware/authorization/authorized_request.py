@@ -1,4 +1,4 @@
-"""The request wrapper that guards use, and helpers for splitting requests and merging responses.
+"""The request wrapper that the ACL checks use, and helpers that split requests and merge responses.
 
 Authorization errors are placed at the positions that the denied parts had in the request.
 """

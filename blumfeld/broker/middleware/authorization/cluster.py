@@ -1,4 +1,4 @@
-"""Authorization guards for cluster-wide APIs: metadata, configs, log directories and credentials."""
+"""ACL checks of the cluster-wide APIs: metadata, configs, log directories and credentials."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Authorization guards for joining, describing and deleting groups.
+"""ACL checks of the APIs that join, describe and delete groups.
 
 A member may see the group's offsets and topic names. READ on a topic is checked when its records are fetched.
 """

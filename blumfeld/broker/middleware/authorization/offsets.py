@@ -1,4 +1,4 @@
-"""Authorization guards for the APIs that read and change group offsets."""
+"""ACL checks of the APIs that read and change group offsets."""
 
 from __future__ import annotations
 

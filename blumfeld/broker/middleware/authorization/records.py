@@ -1,4 +1,4 @@
-"""Authorization guards for the APIs that write, read and inspect partition logs."""
+"""ACL checks of the APIs that write, read and inspect partition logs."""
 
 from __future__ import annotations
 
@@ -65,7 +65,10 @@ def _has_transactional(request: ProduceRequest) -> bool:
 
 
 def _close_after(reply: Any, error: ErrorCode) -> Any:
-    """Close the connection after the authorized appends, which is the only way to report an error with acks=0."""
+    """Append the authorized batches and then close the connection.
+
+    With acks=0, closing the connection is the only way to report an authorization error.
+    """
     failure = ProtocolError(f"produce with acks=0 failed: {error.name}")
     if not isinstance(reply, Awaitable):
         raise failure

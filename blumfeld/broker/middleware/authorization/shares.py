@@ -1,4 +1,4 @@
-"""Authorization guards for ShareFetch, ShareAcknowledge and the inter-broker share state APIs."""
+"""ACL checks of ShareFetch, ShareAcknowledge and the inter-broker share state APIs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Authorization guards for the producer ID and transaction APIs."""
+"""ACL checks of the producer ID and transaction APIs."""
 
 from __future__ import annotations
 
