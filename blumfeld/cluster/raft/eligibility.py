@@ -5,7 +5,7 @@ that lacks committed ones. Two rules prevent that:
 
 - A replica with a *vote floor* grants votes only to logs that reach the floor, and is no candidate before its own log
   does. The floor of a damaged log is its former end.
-- A replica with an empty log cannot know whether it is new or was wiped. It grants no vote to another replica until it
+- A replica with an empty log cannot know whether it is new or was wiped. It does not vote, even for itself, until it
   has received a request from every other voter, and the longest of their logs becomes its floor. If it has seen only
   empty logs after `RaftOptions.blank_voter_wait_ms`, it assumes a new cluster, which needs only a majority to start.
   Voters that keep their logs in memory always stop waiting at that time.

@@ -7,11 +7,12 @@ import math
 
 import pytest
 
+from blumfeld.cluster.raft.core.roles import Leader
 from blumfeld.cluster.raft.history import is_rebuilt_since, rebuild_epoch
 from blumfeld.cluster.raft.io import backups
 from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
 from tests.cluster.raft.drivers import DIRECTORY, QUICK, Machine, Machines, wait_for
-from tests.cluster.raft.quorum import voters_of
+from tests.cluster.raft.quorum import Quorum, voters_of
 
 OPTIONS = QUICK._replace(blank_voter_wait_ms=math.inf, checks_history=True)
 SEGMENT = f"{0:020}.log"
@@ -76,6 +77,34 @@ async def test_a_blank_voter_does_not_elect_a_voter_that_lacks_committed_records
     await leader.start()
     await wait_for(lambda: all(node.recorder.records == [b"committed"] for node in machines.nodes.values()))
     await machines.stop()
+
+
+def test_a_blank_voter_does_not_elect_itself_while_it_waits_for_a_voter() -> None:
+    quorum = Quorum().of(3).with_leader(1)
+    leader, behind, wiped = quorum
+    leader.append("committed")
+    quorum.settle(1_000)
+    for node in quorum:
+        quorum.kill(node)
+    behind.entries = []  # as if it had voted for the leader but never fetched
+    wiped.entries, wiped.persisted = [], None
+    quorum.options = quorum.options._replace(blank_voter_wait_ms=math.inf)
+    quorum.revive(behind)
+    quorum.revive(wiped)
+    quorum.settle(10_000)
+    assert not any(node.is_a(Leader) for node in quorum.alive)
+    quorum.revive(leader)
+    quorum.settle(10_000)
+    assert [node.committed for node in quorum] == [["committed"]] * 3
+
+
+@pytest.mark.parametrize(("running", "within_ms"), [(3, 2_500), (2, 10_000)])
+def test_a_majority_of_blank_voters_starts_a_new_cluster(running: int, within_ms: int) -> None:
+    quorum = Quorum().of(3, blank_voter_wait_ms=5_000)
+    for node in list(quorum)[running:]:
+        quorum.kill(node)
+    quorum.settle(within_ms)
+    assert quorum.leader.core.high_watermark > 0
 
 
 async def test_a_voter_in_memory_does_not_wait_for_a_stopped_one() -> None:

@@ -125,7 +125,8 @@ def poll_unattached(core: RaftCore, role: Unattached) -> None:
 
 
 def poll_prospective(core: RaftCore, role: Prospective) -> None:
-    if role.tally.is_won:
+    # A candidate votes for itself, so a replica that must not vote yet gets no further than the pre-vote.
+    if role.tally.is_won and not core.awaited_voters:
         core.become_candidate()
     elif role.tally.is_lost or core.now >= role.election_deadline:
         if role.leader_id is not None and role.endpoints:
@@ -184,7 +185,7 @@ def on_vote_failed(core: RaftCore, failure: Failure, in_flight: InFlight) -> Non
     it is marked as unreachable.
     """
     role = core.role
-    if failure is Failure.UNSUPPORTED and isinstance(role, Prospective):
+    if failure is Failure.UNSUPPORTED and isinstance(role, Prospective) and not core.awaited_voters:
         core.become_candidate()
     elif failure is Failure.REFUSED and isinstance(role, Prospective | Candidate):
         assert isinstance(in_flight.peer, int)
