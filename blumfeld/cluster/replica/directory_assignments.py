@@ -81,10 +81,10 @@ class DirectoryAssignments:
                     response = await self._channel.send(self._request(sent), timeout_ms=REQUEST_TIMEOUT_MS)
                 except ControllerUnavailable as error:
                     _log.info("Directory assignments are delayed because the controller is unavailable: %s", error)
-                    continue
-                if response.error_code == ErrorCode.NONE:
-                    self._handle_response(sent, response)
-                    self._acknowledged.set()
+                else:
+                    if response.error_code == ErrorCode.NONE:
+                        self._handle_response(sent, response)
+                        self._acknowledged.set()
                 if self._pending:
                     await asyncio.sleep(RETRY_BACKOFF_S)
         finally:

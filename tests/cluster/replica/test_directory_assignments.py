@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import Any, cast
 
+import pytest
+
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.cluster.metadata.cluster import ClusterImage
+from blumfeld.cluster.replica import directory_assignments
 from blumfeld.cluster.replica.directory_assignments import DirectoryAssignments
 from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.protocol.errors import ErrorCode
@@ -84,6 +87,17 @@ async def test_assignment_is_retried_until_it_succeeds() -> None:
     await settled(manager)
     assert controller.known == {(TOPIC, 0): A}
     assert len(controller.requests) == 3
+
+
+async def test_unavailable_controller_is_retried_after_a_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(directory_assignments, "RETRY_BACKOFF_S", 3_600)
+    controller, manager = assignments()
+    controller.failures = [ControllerUnavailable("unsupported request")] * 10
+    manager.submit(TOPIC, 0, A)
+    for _ in range(50):
+        await asyncio.sleep(0)
+    await manager.stop()
+    assert len(controller.requests) == 1
 
 
 async def test_stop_leaves_no_task() -> None:
