@@ -5,6 +5,7 @@ retries each batch until it is acknowledged.
 
 Invariants:
 - No value appears in a log twice.
+- Every batch acknowledged with acks=all is committed at its acknowledged offset.
 - All values acknowledged to an idempotent producer are committed, in order.
 """
 
@@ -26,12 +27,17 @@ REQUEST_TIMEOUT_S = 0.3
 DUPLICATE = ErrorCode.DUPLICATE_SEQUENCE_NUMBER
 
 
+def _values(data: bytes) -> list[str]:
+    return [(record.value or b"").decode() for batch in iterate_batches(data) for record in read_records(batch)]
+
+
 class Clients:
     """The producers of one simulation."""
 
     def __init__(self, world: World) -> None:
         self.world = world
-        self.acknowledged: list[tuple[Key, int, str]] = []
+        self.acknowledged: dict[Key, list[tuple[int, list[str]]]] = {}
+        """The base offset and values of each batch acknowledged with acks=all, by partition."""
         self._next = 0
         self._idempotent: dict[Key, Idempotent] = {}
 
@@ -48,7 +54,7 @@ class Clients:
             self._next += 1
             values.append(f"v{self._next}")
         acks = random.choice([1, ACKS_ALL])
-        self.append(broker, partition, values, acks, lambda error, base: self._acknowledge(partition, base, values))
+        self.append(broker, partition, values, acks, lambda error, base: self._count_response(error))
 
     def append(
         self,
@@ -76,6 +82,8 @@ class Clients:
                 state = partition.commit_state(end)
                 if state is None:
                     return False
+                if state is ErrorCode.NONE:
+                    self.acknowledged.setdefault((partition.topic_id, partition.index), []).append((base, values))
                 done(state, base)
                 return True
 
@@ -83,8 +91,8 @@ class Clients:
                 broker.waiting.setdefault(partition.committed, []).append(attempt)
         return result.error
 
-    def _acknowledge(self, partition: Partition, base: int, values: list[str]) -> None:
-        if partition.commit_state(base) is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
+    def _count_response(self, error: ErrorCode) -> None:
+        if error is ErrorCode.NONE:
             self.world.counts["ack"] += 1
 
     def start_idempotent(self, key: Key) -> None:
@@ -102,15 +110,16 @@ class Clients:
         return all(p.sent is None or p.is_topic_deleted or p.key in exempt for p in self._idempotent.values())
 
     def check(self) -> None:
-        """Check that the committed logs have no duplicates and contain all idempotent writes in order."""
-        for key, truth in self.world.checks.committed_logs.items():
+        """Check that the committed logs have no duplicates and contain all acknowledged writes in place."""
+        for key in dict.fromkeys([*self.world.checks.committed_logs, *self.acknowledged]):
+            truth = self.world.checks.truth(key)
             if self.world.controller.image.topics.partition(*key) is None or key in self.world.checks.exempt:
                 continue
-            seen: list[str] = []
-            for data in truth.batches:
-                for batch in iterate_batches(data):
-                    seen += [(record.value or b"").decode() for record in read_records(batch)]
+            seen = [value for data in truth.batches for value in _values(data)]
             require(len(seen) == len(set(seen)), f"duplicate values: {sorted(v for v in seen if seen.count(v) > 1)}")
+            for base, values in self.acknowledged.get(key, ()):
+                found = _values(truth.at(base) or b"")
+                require(found == values, f"{values} were acknowledged at offset {base}, but the log has {found}")
             producer = self._idempotent.get(key)
             if producer is not None:
                 mine = [value for value in seen if value.startswith(f"p{producer.id}.")]
