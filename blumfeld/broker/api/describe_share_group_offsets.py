@@ -100,7 +100,7 @@ def _has_lag(summary: SummaryResult) -> bool:
 
 
 def _describe_one(summary: SummaryResult, end: int | None) -> _Partition:
-    if summary.error_code:
+    if summary.error_code:  # Apache Kafka also reports a share coordinator error as a missing start offset.
         return _without_start_offset(summary.partition)
     lag = consumer_lag(summary.start_offset, end, summary.delivery_complete_count)
     return _Partition(
