@@ -280,7 +280,8 @@ class Plan:
         for node in self.nodes:
             if node.id == node_id:
                 return node
-        raise PlanError(f"Broker {node_id} does not exist: this cluster has brokers 1 to {len(self.nodes)}")
+        known = ", ".join(str(node.id) for node in self.nodes)
+        raise PlanError(f"Broker {node_id} does not exist: this cluster has brokers {known}")
 
     def properties(self, node_id: int) -> dict[str, str | list[str]]:
         """Return the default broker properties that the plan provides for one node."""

@@ -130,8 +130,14 @@ def test_saved_plan_is_synced_to_disk_unless_temporary(tmp_path: Path, monkeypat
 
 
 def test_unknown_node_id_is_rejected() -> None:
-    with pytest.raises(PlanError, match="Broker 4 does not exist: this cluster has brokers 1 to 3"):
+    with pytest.raises(PlanError, match="Broker 4 does not exist: this cluster has brokers 1, 2, 3"):
         Plan.create(brokers=3).node(4)
+
+
+def test_decommissioned_broker_is_not_listed_as_existing() -> None:
+    plan = Plan.create(brokers=3)
+    with pytest.raises(PlanError, match="Broker 2 does not exist: this cluster has brokers 1, 3"):
+        replace(plan, nodes=(plan.node(1), plan.node(3))).node(2)
 
 
 def test_the_properties_of_a_node_are_a_valid_configuration() -> None:

@@ -122,6 +122,10 @@ async def _add(cluster: ClusterClient, description: Any, node_id: int, host: str
     from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 
     observers = [o for o in description.topics[0].partitions[0].observers if o.replica_id == node_id]
+    if not observers and node_id in _voters(description):
+        raise click.ClickException(
+            f"Node {node_id} is already a voter. To add it with another address, first remove it with --remove."
+        )
     if not observers:
         raise click.ClickException(
             f"Node {node_id} is not an observer of the quorum. Start it first, with "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import click
 import pytest
 
 from blumfeld.cli.commands import quorum
@@ -80,3 +81,8 @@ async def test_voter_change_is_retried_until_it_succeeds(
 async def test_non_retriable_error_is_raised(voters: list[int], node: int, joins: bool, refusal: ErrorCode) -> None:
     with pytest.raises(RequestFailed, match=refusal.name):
         await FakeQuorum(voters, [refusal]).change(node, joins=joins)
+
+
+async def test_adding_a_voter_again_reports_that_it_is_already_a_voter() -> None:
+    with pytest.raises(click.ClickException, match="Node 2 is already a voter"):
+        await FakeQuorum([1, 2], []).change(2, joins=True)
