@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -9,6 +10,9 @@ from confluent_kafka import Producer
 
 from blumfeld.console.connections import group_into_clients
 from blumfeld.console.control import Controls, NodeResponses
+from blumfeld.console.pages.clients import load_clients
+from blumfeld.control.fault_injector import FaultInjector
+from blumfeld.control.node import BadRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.console.surfer import Surfer
 
@@ -104,3 +108,16 @@ async def test_names_may_be_anything(kafka_broker: Cluster, kafka: Kafka, name: 
         page = await surfer.get("/clients")
         link = next(link for link in page.soup.select("tbody a") if link.get_text() == name.replace("\x1b", "\\x1b"))
         assert (await surfer.get(link["href"])).status == 200
+
+
+async def test_rejection_by_a_controller_only_node_is_not_reported_as_a_failure() -> None:
+    """The page recognizes the rejection by its text, so this test uses the control port's real error."""
+    node: Any = SimpleNamespace(member=SimpleNamespace(node_id=9), listeners=[], set_middleware=None)
+    with pytest.raises(BadRequest) as rejection:
+        FaultInjector(node)
+
+    async def ask_each(endpoint: str, **arguments: Any) -> NodeResponses:
+        return NodeResponses({1: []}, {2: "node 2 did not respond", 9: f"node 9: {rejection.value}"})
+
+    visit: Any = SimpleNamespace(controls=SimpleNamespace(ask_each=ask_each), cached=lambda key, load: load())
+    assert (await load_clients(visit)).failures == ["node 2 did not respond"]
