@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from typing import Any
 
 import pytest
@@ -13,6 +12,7 @@ from blumfeld.protocol.fields import NO_VERSIONS, VersionRange, parse_versions
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.primitives import ZERO_UUID, Array, Bool, Bytes, Float64, Int16, Int32, Records, String, Uuid
 from blumfeld.protocol.schema import Data, Record, Request, Response, Struct, StructMeta, field
+from tests.call_counts import count_calls
 
 
 class LikeRequest(Request, key=ApiKey.METADATA, versions="1-12", flexible="9+"):
@@ -196,19 +196,16 @@ def test_invalid_declaration_fails_on_first_use(annotation: str, given: Any, rea
         instance()
 
 
-def test_declaring_a_class_is_fast() -> None:
-    def make() -> float:
-        started = time.perf_counter()
-        for _ in range(100):
-            namespace = {
-                "__annotations__": {f"field_{n}": "Array[Int32] | None" for n in range(8)},
-                "__module__": __name__,
-                "__qualname__": "Cheap",
-            }
-            StructMeta("Cheap", (Data,), namespace, versions="0-3")
-        return (time.perf_counter() - started) / 100
+def test_declaring_a_class_does_not_parse_its_fields() -> None:
+    def declare(fields: int) -> None:
+        namespace = {
+            "__annotations__": {f"field_{n}": "Array[Int32] | None" for n in range(fields)},
+            "__module__": __name__,
+            "__qualname__": "Cheap",
+        }
+        StructMeta("Cheap", (Data,), namespace, versions="0-3")
 
-    assert min(make() for _ in range(5)) < 0.000_5
+    assert count_calls(declare, 100) < 500  # about three calls per field
 
 
 def test_declarations_do_not_import_the_compiler() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -292,16 +291,26 @@ async def test_local_and_forwarded_results_keep_the_request_order(admin: Admin) 
 
 
 async def test_many_resources_are_processed_in_linear_time(admin: Admin) -> None:
+    comparisons = 0
+
+    class Name(str):
+        __slots__ = ()
+        __hash__ = str.__hash__
+
+        def __eq__(self, other: object) -> bool:
+            nonlocal comparisons
+            comparisons += 1
+            return super().__eq__(other)
+
     resources = [
-        IncrementalAlterConfigsRequest.Resource(resource_type=BROKER_LOGGER, resource_name=str(number), configs=[])
-        for number in range(50_000)
+        IncrementalAlterConfigsRequest.Resource(resource_type=BROKER_LOGGER, resource_name=Name(number), configs=[])
+        for number in range(1_000)
     ]
-    begun = time.monotonic()
-    response = await admin.call(
-        incremental_alter_configs, IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
-    )
-    assert time.monotonic() - begun < 20  # A quadratic implementation takes over a minute.
-    assert len(response.responses) == 50_000
+    request = IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
+    # `admin.call` would encode the request, which turns the names into plain strings.
+    response = await incremental_alter_configs(admin.broker, admin.context(request, None), request)
+    assert len(response.responses) == 1_000
+    assert comparisons < 10_000  # Comparing every pair of resources takes a million.
 
 
 async def test_alter_configs_replaces_all_configs(admin: Admin) -> None:

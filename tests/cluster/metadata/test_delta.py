@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from blumfeld.cluster.metadata.configs import ConfigResource
@@ -19,7 +17,6 @@ from blumfeld.protocol.messages.metadata_log import (
     FenceBrokerRecord,
     NoOpRecord,
     PartitionChangeRecord,
-    PartitionRecord,
     RegisterBrokerRecord,
     RemoveAccessControlEntryRecord,
     RemoveTopicRecord,
@@ -28,6 +25,7 @@ from blumfeld.protocol.messages.metadata_log import (
     UnregisterBrokerRecord,
 )
 from blumfeld.protocol.schema import Record
+from tests.call_counts import count_calls
 from tests.cluster.controller.harness import uuid
 from tests.cluster.metadata.records import partition_record
 
@@ -242,19 +240,15 @@ def test_record_version_depends_on_the_metadata_version(record: Record, versions
 
 
 def test_the_cost_of_a_change_does_not_grow_with_the_number_of_topics() -> None:
-    records: list[Record] = []
-    for number in range(20_000):
-        topic_id = uuid(number)
-        records.append(TopicRecord(name=f"topic-{number}", topic_id=topic_id))
-        records.append(partition_record(topic_id, 0, [1]))
-    image = image_of(*records)
-    change = PartitionChangeRecord(partition_id=0, topic_id=uuid(77), isr=[1], leader=1)
-    best = min(_seconds_of(image, change) for _ in range(5))
-    assert best < 0.005  # two flat copies of a dictionary: about 0.3 ms
-    assert isinstance(records[1], PartitionRecord)
+    def calls_with(topics: int) -> int:
+        records: list[Record] = []
+        for number in range(topics):
+            topic_id = uuid(number)
+            records.append(TopicRecord(name=f"topic-{number}", topic_id=topic_id))
+            records.append(partition_record(topic_id, 0, [1]))
+        image = image_of(*records)
+        change = PartitionChangeRecord(partition_id=0, topic_id=uuid(77), isr=[1], leader=1)
+        return count_calls(lambda: MetadataDelta(image).replay_all([change]).apply(1, 1))
 
-
-def _seconds_of(image: MetadataImage, change: Record) -> float:
-    started = time.process_time()
-    MetadataDelta(image).replay_all([change]).apply(1, 1)
-    return time.process_time() - started
+    few = calls_with(100)
+    assert calls_with(5_000) < 2 * few  # a flat copy of a dictionary is one call

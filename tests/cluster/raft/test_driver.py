@@ -198,14 +198,12 @@ async def test_graceful_shutdown_elects_a_new_leader_without_a_timeout() -> None
 
 
 async def test_killed_leader_is_replaced_before_the_fetch_timeout() -> None:
-    machines = Machines(3, options=RaftOptions())
+    machines = Machines(3, options=RaftOptions(fetch_timeout_ms=3_600_000))
     leader = await machines.start()
     await leader.commit(b"a")
-    loop = asyncio.get_running_loop()
-    began = loop.time()
+    await wait_for(lambda: all(node.recorder.records == [b"a"] for node in machines.nodes.values()))
     await leader.kill()
     successor = await machines.elected()
-    assert loop.time() - began < 1.5
     await successor.commit(b"b")
     await leader.start()
     await wait_for(lambda: leader.recorder.records == [b"a", b"b"])

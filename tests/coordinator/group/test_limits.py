@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable
-from types import FrameType
-
 import pytest
 
 from blumfeld.coordinator.group import join as join_module
 from blumfeld.protocol.errors import ErrorCode
+from tests.call_counts import count_calls
 from tests.coordinator.group.harness import SESSION_MS, GroupHarness
 
 
@@ -101,24 +98,8 @@ def test_group_with_thousands_of_members() -> None:
     assert world.state() == "Empty"
 
 
-def costs(work: Callable[[int], object], size: int) -> int:
-    """Count Python and C function calls, a cost measure that is independent of machine load."""
-    calls = 0
-
-    def count(frame: FrameType, event: str, argument: object) -> None:
-        nonlocal calls
-        calls += event in ("call", "c_call")
-
-    sys.setprofile(count)
-    try:
-        work(size)
-    finally:
-        sys.setprofile(None)
-    return calls
-
-
 def test_costs_are_linear_in_the_number_of_members() -> None:
     """Four times the members cost about four times as much; quadratic work would cost sixteen times."""
-    small = costs(lambda n: joined(GroupHarness(), n), 250)
-    large = costs(lambda n: joined(GroupHarness(), n), 1_000)
+    small = count_calls(lambda n: joined(GroupHarness(), n), 250)
+    large = count_calls(lambda n: joined(GroupHarness(), n), 1_000)
     assert large < 5 * small

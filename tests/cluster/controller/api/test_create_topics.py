@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionRecord, TopicRecord
+from tests.call_counts import count_calls
 from tests.cluster.controller.harness import Controller, new_topic, uuid
 
 
@@ -299,10 +298,13 @@ def test_request_is_limited_to_10000_partitions(controller: Controller) -> None:
     assert result.error_message == "Excessively large number of partitions per request."
 
 
-def test_a_thousand_topics_are_decided_and_replayed_quickly(controller: Controller) -> None:
-    request = CreateTopicsRequest(topics=[new_topic(f"topic-{n}", 1, 1) for n in range(1000)])
-    started = time.process_time()
-    response = controller.send(request)
-    elapsed = time.process_time() - started
-    assert len(response.topics) == len(controller.image.topics.ids) == 1000
-    assert elapsed < 1.0  # about 0.15 s; Apache Kafka takes 0.46 s end to end
+def test_the_cost_of_creating_topics_is_linear_in_their_number() -> None:
+    def calls_per_topic(count: int) -> float:
+        controller = Controller().with_brokers(1, 2, 3)
+        request = CreateTopicsRequest(topics=[new_topic(f"topic-{n}", 1, 1) for n in range(count)])
+        calls = count_calls(controller.send, request)
+        assert len(controller.image.topics.ids) == count
+        return calls / count
+
+    calls_per_topic(1)  # compiles the encoders and decoders
+    assert calls_per_topic(1_000) < 1.2 * calls_per_topic(100)
