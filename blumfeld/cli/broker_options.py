@@ -24,7 +24,7 @@ class Integer(click.IntRange):
 
 
 def complete_properties(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
-    """Return the broker property names that start with `incomplete`, for shell completion."""
+    """Complete a broker property name in the shell: return the names that start with `incomplete`."""
     from blumfeld.config.options import BROKER_OPTIONS
 
     return sorted(name for name in BROKER_OPTIONS if name.startswith(incomplete))
@@ -107,7 +107,10 @@ def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version
 def check_removals(
     config_file: str | None, settings: tuple[str, ...], unset: tuple[str, ...], *, no_config: bool
 ) -> str | None:
-    """Reject options that both set and remove the same setting, and return the `config_file` for `StartOptions`."""
+    """Reject command-line options that both set and remove the same setting.
+
+    Return the value to use as `StartOptions.config_file`.
+    """
     from blumfeld.launch.kept_settings import NO_FILE
 
     if no_config and config_file is not None:

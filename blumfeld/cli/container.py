@@ -28,7 +28,7 @@ ENTRY_POINTS = (
     "opt/bitnami/scripts/kafka/entrypoint.sh",
     "opt/bitnami/scripts/kafka/run.sh",
 )
-"""The entry points of those images. A custom container `command` typically ends by running one of them."""
+"""The entry point scripts of other Kafka images. A custom container `command` typically ends by running one."""
 
 CONFLUENT_DIRECTORY = "etc/confluent/docker"
 CONFLUENT_SCRIPTS = {
@@ -67,7 +67,11 @@ GENERATED_CONFIGS = (
 
 
 def start() -> None:
-    """Run the container's command: options go to `blumfeld up`, subcommands to `blumfeld`, and the rest to exec."""
+    """Run the container's command line.
+
+    Options are passed to `blumfeld up`, and a Blumfeld subcommand is run directly. Any other command is executed as a
+    program.
+    """
     from blumfeld.cli.main import COMMANDS, main
 
     os.environ.setdefault("SCHEMA_REGISTRY_LISTENERS", REGISTRY_LISTENER)
@@ -95,7 +99,7 @@ def start_broker(arguments: Sequence[str]) -> None:
 
 
 def is_registry_container(environment: Mapping[str, str]) -> bool:
-    """Return whether the variables are those of a schema registry image, and do not describe a broker too."""
+    """Return whether the environment variables configure only a schema registry and no broker."""
     broker_suffixes = ("_NODE_ID", "_BROKER_ID", "_PROCESS_ROLES", "_LISTENERS")
     is_broker = any(name.startswith("KAFKA_") and name.endswith(broker_suffixes) for name in environment)
     return bool(environment.get("SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS")) and not is_broker
@@ -115,7 +119,10 @@ def normalize_listeners(environment: MutableMapping[str, str]) -> None:
 
 
 def config_file_of(path: str) -> str | None:
-    """Return `path`, or None if it is one of `GENERATED_CONFIGS` and no file is mounted there."""
+    """Return the properties file to read for `path`, or None if there is none to read.
+
+    There is none if other images would generate the file (`GENERATED_CONFIGS`) and no file is mounted at that path.
+    """
     return None if os.path.abspath(path) in GENERATED_CONFIGS and not os.path.lexists(path) else path
 
 

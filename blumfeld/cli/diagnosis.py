@@ -140,7 +140,7 @@ class Diagnosis:
             return str(error)
 
     async def _check_protocol(self, host: str, port: int) -> ClientSecurity | None:
-        """Report the listener's security protocol and return settings that can connect to it, or None."""
+        """Report the listener's security protocol, and return client settings that work with the listener, or None."""
         address = _format_address(host, port)
         detected = await self._detect_protocol(host, port)
         if isinstance(detected, Finding):
@@ -195,7 +195,7 @@ class Diagnosis:
         return Finding(address, "protocol", f"{symptom}, so it is not a Kafka broker", cure)
 
     async def _check_authentication(self, host: str, port: int, protocol: str) -> ClientSecurity | None:
-        """Connect with the client's settings. Return them on success, or None on failure."""
+        """Connect with the client's security settings. Return the settings if the connection succeeds, or else None."""
         assert self._access is not None
         address = _format_address(host, port)
         link = self._create_client(host, port, self._access)

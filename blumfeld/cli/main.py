@@ -68,7 +68,10 @@ COMMAND_GROUPS = {
         "completion": ("blumfeld.cli.commands.completion", "Print the completion script for bash, zsh or fish."),
     },
 }
-"""The module and summary of each command, by `--help` heading. The summaries let `--help` skip the imports."""
+"""The module and summary of each command, grouped by their heading in `--help`.
+
+The summaries are stored here so that `--help` does not have to import the commands.
+"""
 
 COMMANDS = {name: entry for commands in COMMAND_GROUPS.values() for name, entry in commands.items()}
 

@@ -1,4 +1,4 @@
-"""Decoding of records with a schema registry for `blumfeld consume`."""
+"""Decode the records that `blumfeld consume` prints, using the schemas of a schema registry."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ class RecordDecoder:
         self._warned: set[tuple[str, int | str]] = set()
 
     async def decode(self, record: Consumed) -> tuple[Consumed, dict[str, Any]]:
-        """Return the record with its key and value as JSON text, and the fields that change in `consume --json`."""
+        """Decode a record's key and value to JSON text.
+
+        Return the decoded record, and the fields that decoding adds or replaces in the output of `consume --json`.
+        """
         texts: dict[str, Any] = {}
         fields: dict[str, Any] = {}
         for part, data in (("key", record.key), ("value", record.value)):

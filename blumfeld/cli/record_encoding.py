@@ -1,4 +1,4 @@
-"""Encoding of records with a schema registry for `blumfeld produce`.
+"""Encode the records that `blumfeld produce` sends, using the schemas of a schema registry.
 
 Invariant: data that is already in the wire format is sent unchanged, so that copying records never encodes them twice.
 """

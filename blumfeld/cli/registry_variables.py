@@ -52,23 +52,23 @@ class Variables:
         self._read: set[str] = set()
 
     def text(self, name: str, default: str = "") -> str:
-        """Return a variable's value."""
+        """Return the value of an environment variable."""
         self._read.add(name)
         return self._values.get(name, default)
 
     def choice(self, name: str, allowed: Sequence[str], default: str) -> str:
-        """Return a value that must be one of `allowed`, in any letter case."""
+        """Return the value of an environment variable, which must be one of `allowed`, ignoring case."""
         value = self.text(name, default).upper()
         if value not in allowed:
             raise ValueError(f"{PREFIX}{name}={self.text(name)} is invalid. Use one of {', '.join(allowed)}.")
         return value
 
     def flag(self, name: str, *, default: bool) -> bool:
-        """Return a boolean."""
+        """Return the value of an environment variable as a boolean."""
         return self.choice(name, ("TRUE", "FALSE"), str(default)) == "TRUE"
 
     def positive_integer(self, name: str, default: int) -> int:
-        """Return an integer that must be at least 1."""
+        """Return the value of an environment variable as an integer, which must be at least 1."""
         value = self.text(name, str(default))
         if not (value.isascii() and value.isdecimal() and 0 < int(value) <= MAX_INT):
             raise ValueError(f"{PREFIX}{name}={value} is invalid. Use a positive integer.")
@@ -120,7 +120,7 @@ class Variables:
                 raise ValueError(f"The registry cannot enforce {PREFIX}{name}. Remove the variable.")
 
     def unused(self) -> list[str]:
-        """Return the full names of the variables that were not read and deserve a warning."""
+        """Return the full names of the environment variables that were set but ignored, which cause a warning."""
         return sorted(
             PREFIX + name for name in self._values.keys() - self._read if not name.startswith(_WITHOUT_EFFECT)
         )

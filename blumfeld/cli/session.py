@@ -111,7 +111,7 @@ bootstrap_option = click.option(
 
 
 def client_properties(path: str, context: click.Context | None = None) -> dict[str, str]:
-    """Read a client file once per command, because it may be a pipe."""
+    """Read a client properties file and cache the result, because the file may be a pipe that can be read only once."""
     context = context or click.get_current_context(silent=True)
     files: dict[str, dict[str, str]] = {} if context is None else context.meta.setdefault(_CLIENT_FILES, {})
     if path not in files:

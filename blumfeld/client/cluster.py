@@ -241,7 +241,10 @@ class ClusterClient:
         return connection
 
     def connection_to(self, node_id: int) -> NodeClient:
-        """Return a dedicated connection to a broker, for requests that would delay others. The caller closes it."""
+        """Return a dedicated connection to a broker, which the caller must close.
+
+        Use it to send slow requests that would delay others on the shared connection.
+        """
         address = self._addresses.get(node_id)
         if address is None:
             raise NoBroker(f"broker {node_id} is not in the cluster metadata")

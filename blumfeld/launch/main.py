@@ -212,7 +212,10 @@ async def _start_registry(registry: RegistryProcess, address: str, stopping: asy
 
 
 def _with_current_listener(ready: Ready, node: Node, paths: list[str]) -> Ready:
-    """Return `ready` with the broker's current first listener, and write it to `paths` for health checks."""
+    """Update `ready` with the address of the broker's first listener, and return the result.
+
+    The ready files at `paths` are rewritten too, so that health checks use the new address.
+    """
     ready = replace(ready, brokers=(replace(ready.brokers[0], host=node.host, port=node.port, tls=node.has_tls),))
     for path in paths:
         try:

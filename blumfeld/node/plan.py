@@ -83,7 +83,10 @@ class Plan:
     address_settings: tuple[str, ...] = ()
     """The `--set` settings from which the nodes' `addresses` were derived, kept for the next start."""
     allows_control: bool = True
-    """False if the latest start did not request a control port, so that a saved profile or file cannot open one."""
+    """Whether a saved profile or properties file may open the control port.
+
+    It is false if the latest start did not request a control port.
+    """
 
     @classmethod
     def create(

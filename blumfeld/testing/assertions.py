@@ -60,7 +60,7 @@ class _Search:
             )
 
     def failure(self, times: int | None) -> AssertionError:
-        """Return the error that describes the difference from `times` matching records."""
+        """Build the AssertionError for a topic that lacks the expected number (`times`) of matching records."""
         if self.missing_topic is not None:
             return AssertionError(str(self.missing_topic))
         found, records = len(self.found), self._records
@@ -91,7 +91,11 @@ def assert_produced(
     quiet_s: float,
     read_committed: bool,
 ) -> list[Consumed]:
-    """Return the matching records. Raises AssertionError if there are none, or not exactly `times` for `quiet_s`."""
+    """Wait for matching records and return them. Raises AssertionError if their number is wrong.
+
+    There must be exactly `times` records, or at least one if `times` is None. An exact count must also stay unchanged
+    for `quiet_s` seconds.
+    """
     __tracebackhide__ = True  # pytest's traceback should end in the test
     search = _Search(kafka, topic, matcher, read_committed)
     poll(lambda: search.count() >= (1 if times is None else times), timeout_s)
@@ -115,7 +119,11 @@ def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s
 
 
 def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, partition: int, timeout_s: float) -> int:
-    """Return a group's committed offset. Raises AssertionError unless it is `offset`, or follows the last record."""
+    """Wait until a group has committed the expected offset for a partition, and return the committed offset.
+
+    The expected offset is `offset` or, if that is None, an offset after the partition's last record. Raises
+    AssertionError if the group commits a different offset or none.
+    """
     __tracebackhide__ = True
     offsets: dict[tuple[str, int], int] = {}
     end = kafka.offsets(topic).get(partition) if offset is None else offset

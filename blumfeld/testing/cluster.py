@@ -456,7 +456,10 @@ class Cluster:
             self._registry.subjects()
 
     def _security(self) -> dict[str, str]:
-        """Return the security settings for the test kit's own client, which seeded ACLs do not restrict."""
+        """Return the security settings for the test kit's own client.
+
+        If the cluster was seeded with ACLs, the client authenticates as a superuser.
+        """
         if self._security_setup is not None and "blumfeld.create.acls" in self._security_setup.nodes:
             from blumfeld.launch.seed.seed_file import superuser_properties
 

@@ -27,7 +27,10 @@ _SHARING_FIXTURES: Final = frozenset(
     for suffix in ("", "_broker", "_bootstrap_servers", "_clients", "_topic", "_registry")
 )
 _LEFTOVERS: Final = pytest.StashKey[list[str]]()
-"""The stash key for the leftovers at the start of a test. It is present once the test has been prepared."""
+"""The pytest stash key for the description of the cluster state that earlier tests left behind.
+
+The key is present once the clusters have been prepared for the test.
+"""
 _ADVICE: Final = (
     "Earlier tests or wider-scoped fixtures left this state behind. To start every test with a clean cluster, set\n"
     '`kafka_isolation = reset` in the pytest configuration, or add @pytest.mark.kafka(isolation="reset").'
@@ -95,7 +98,10 @@ class Isolation:
         request.addfinalizer(lambda: self._clusters.pop(key, None))
 
     def prepare(self, item: pytest.Item) -> None:
-        """Reset the test's clusters or note their leftovers. Later calls for the same test do nothing."""
+        """Reset the shared clusters before a test, or record the state that earlier tests left in them.
+
+        Further calls for the same test do nothing.
+        """
         if _LEFTOVERS in item.stash:
             return
         item.stash[_LEFTOVERS] = []
@@ -130,7 +136,7 @@ class Isolation:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
-        """Add the leftovers to the report of a failed test."""
+        """Add the cluster state that earlier tests left behind to the report of a failed test."""
         outcome = yield
         if call.when == "teardown":
             for shared in self._clusters.values():

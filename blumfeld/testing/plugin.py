@@ -241,7 +241,10 @@ def blumfeld_bootstrap_servers(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(scope="session")
 def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[dict[str, Any]], Cluster]]:
-    """Yield a function that returns the cluster for a mark, starting it for the first test that has the mark."""
+    """Yield a function that returns the shared cluster for the arguments of a `kafka` mark.
+
+    The cluster is started when the first test with those arguments needs it.
+    """
     clusters: dict[str, Cluster] = {}
 
     def cluster(arguments: dict[str, Any]) -> Cluster:

@@ -147,7 +147,11 @@ def command(
 
 
 def _create_registry_client(registry: RegistryOptions | None, *, may_hold_credentials: bool) -> RegistryClient | None:
-    """Return the console's registry client. A registry that was not selected never prevents the start."""
+    """Return the console's schema registry client.
+
+    A misconfigured registry prevents the start only if the user selected it, not if only `$SCHEMA_REGISTRY_URL` names
+    it.
+    """
     if registry is None:
         return None
     client = registry.create_optional_client()

@@ -194,7 +194,7 @@ async def _elect_unclean(cluster: ClusterClient, targets: Assignment) -> None:
 
 
 async def _voter_step(cluster: ClusterClient, broker: int) -> str | None:
-    """Return how to remove the node from the controller quorum, or None if it is not a voter."""
+    """Return the instructions that remove the node from the controller quorum, or None if it is not a voter."""
     if not await cluster.supports(DescribeQuorumRequest, 0):  # a cluster that uses ZooKeeper
         return None
     voters = [each.node_id for each in (await quorum(cluster)).replicas if each.is_voter]

@@ -36,7 +36,10 @@ if TYPE_CHECKING:
 
 RECORDS_PER_BATCH = 500
 READ_BYTES = 64 << 10
-"""The read size. Together with `RECORDS_PER_BATCH`, it keeps batches well below a broker's size limit."""
+"""The number of bytes read from standard input at once.
+
+Together with `RECORDS_PER_BATCH`, this size keeps batches well below a broker's size limit.
+"""
 
 
 def parse_encoding(name: str) -> str:

@@ -160,7 +160,7 @@ def _check_options(context: click.Context) -> None:
 def _targets(
     layout: Layout, brokers: tuple[int, ...] | None, replicas: tuple[int, ...] | None, factor: int | None
 ) -> Assignment:
-    """Return the new replicas of the partitions that change."""
+    """Return the target replica list of each partition that the reassignment changes."""
     named = replicas or brokers
     for broker in named or ():
         if broker not in layout.brokers:

@@ -267,7 +267,7 @@ async def _run(
     url_file: str | None,
     stop_with_stdin: bool,
 ) -> None:
-    """Read the topic, then serve requests until a shutdown is requested."""
+    """Load the schemas from their topic, then serve requests until a shutdown is requested."""
     from blumfeld.registry.app import MAX_CONNECTIONS, App
     from blumfeld.registry.service import Registry
     from blumfeld.web.server import serve_app
@@ -299,7 +299,7 @@ async def _run(
 
 
 async def _load(cluster: ClusterClient, store: Store, timeout_s: float) -> None:
-    """Read the topic. After an attempt that found the cluster unavailable, try again until `timeout_s` has passed."""
+    """Load the schemas from their topic. While the cluster is unavailable, retry until `timeout_s` has passed."""
     deadline = cluster.env.clock.monotonic() + timeout_s
     while True:
         try:

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 START_TIMEOUT_S: Final = 90.0
 SETTINGS_TAIL_LINES: Final = 200
 NOT_FOUND, SIGNALLED = 127, 128
-"""The shell's exit codes for a missing command and, with the signal number added, for a command killed by a signal."""
+"""The shell's exit code for a missing command, and the base to which it adds the number of a fatal signal."""
 _INTERNAL_OPTIONS: Final = frozenset(
     {"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile"}
 )
@@ -49,7 +49,7 @@ _DEFAULTS: Final = {
     "port": "a free port; with --config, as for `up`",
     "profile": "test; with --data or --config, as for `up`",
 }
-"""The defaults that differ from those of `up`, as the help shows them."""
+"""The help texts of the option defaults in which `blumfeld run` differs from `blumfeld up`."""
 
 
 class _RunCommand(click.Command):
@@ -188,7 +188,10 @@ class _UpProcess:
 
 
 def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> str:
-    """Serve the cluster's control port for a single broker, and return its URL, or "" if the broker has no port."""
+    """Serve the cluster's control port when the cluster is a single broker, and return its URL.
+
+    Return an empty string if the broker has no control port.
+    """
     if not ready.control:
         return ""
     from blumfeld.testing.cluster_port import ClusterPort
@@ -231,7 +234,10 @@ def _report_chaos(control_url: str, seed: int, *, has_failed: bool) -> None:
 
 
 def _show_saved_settings(output: str) -> None:
-    """Print the saved settings from the broker's otherwise hidden output, unless only a profile is saved."""
+    """Print the lines about saved settings from the broker's output, which is otherwise hidden.
+
+    Nothing is printed if the only saved setting is a profile.
+    """
     from blumfeld.launch.kept_settings import LINE_PREFIX
 
     lines = [line.strip() for line in output.splitlines() if line.startswith(LINE_PREFIX)]
@@ -289,7 +295,7 @@ class _SignalForwarder:
 
 
 def _with_run_default(option: click.Parameter) -> click.Parameter:
-    """Return an option of `up`, with help that shows the default of `run` if that differs."""
+    """Return an option of `blumfeld up`, with its help text adjusted if `blumfeld run` has a different default."""
     if not isinstance(option, click.Option) or option.name not in _DEFAULTS:
         return option
     option = copy.copy(option)

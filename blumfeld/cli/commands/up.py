@@ -268,7 +268,10 @@ def _console(address: str, security: ClusterSecurity | None, registry: RegistryP
 
 
 def _registry(address: str, security: ClusterSecurity | None) -> RegistryProcess:
-    """Create the schema registry, which stops when this command ends. `address` wins over its variables."""
+    """Create the schema registry, which stops when this command ends.
+
+    `address` takes precedence over the `SCHEMA_REGISTRY_*` environment variables.
+    """
     from blumfeld.cli.registry_variables import Variables
     from blumfeld.launch.console import HOST
     from blumfeld.launch.registry import PASSWORD, PORT, RegistryProcess
@@ -336,7 +339,7 @@ def _set_up_security(
 
 
 def _password(name: str) -> str:
-    """Return the password of a user given without one, from the environment or from a prompt."""
+    """Return the password of a user whose name was given without one. It comes from the environment or a prompt."""
     password = os.environ.get(PASSWORD)
     if password:
         return password

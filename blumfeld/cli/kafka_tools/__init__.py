@@ -28,7 +28,7 @@ TOOLS = {
     "cub": "cub",
     "nc": "netcat",
 }
-"""The module of each tool, by the name of the original. Some images add the suffix `.sh` to the name."""
+"""The module that implements each tool, by the name of the original Kafka tool. Some images add the suffix `.sh`."""
 
 
 def run_tool(name: str, arguments: Sequence[str]) -> int:

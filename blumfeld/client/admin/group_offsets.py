@@ -48,7 +48,7 @@ class AtOffset:
 
 @dataclass(frozen=True, slots=True)
 class ShiftedBy:
-    """Reset target: the committed offset plus a positive or negative number of records."""
+    """The target of an offset reset that adds a positive or negative number to the committed offset."""
 
     records: int
 

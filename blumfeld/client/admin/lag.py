@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.fetch import FetchResponse
 
 MAX_TIMESTAMP_LOOKUPS: Final = 100
-"""The maximum number of partitions for which the next record's timestamp is fetched."""
+"""The maximum number of partitions in which the timestamp of the group's next record is looked up."""
 MAX_FETCH_BYTES: Final = 4 << 20
-"""The limit on the bytes fetched from one broker to find timestamps."""
+"""The maximum number of bytes that the timestamp lookups fetch from one broker."""
 _PARTITION_MAX_BYTES: Final = 16 << 10
 """The fetch limit per partition. The first batch of a response may exceed this limit."""
 

@@ -137,7 +137,7 @@ class _Planner:
             self._count(partition, broker_to_add, 1)
 
     def spread_across_racks(self, partition: TopicPartition) -> None:
-        """Move replicas while one rack has at least two more than a rack that can take another."""
+        """Move replicas between racks until no rack has two more replicas than another rack that could take one."""
         replicas = self._replicas[partition]
         while len(in_rack := self._rack_counts(replicas)) < len(replicas):
             movable = [broker_id for broker_id in replicas if broker_id in self._destinations]

@@ -63,7 +63,10 @@ def restore(nodes: Sequence[N], name: str) -> Steps[N]:
 
 
 def _with_requests_paused(nodes: Sequence[N], work: Generator[Step[N], Any, int]) -> Steps[N]:
-    """Run `work` with client requests paused; resume each broker at the metadata offset that `work` returns."""
+    """Pause client requests, run `work`, and then resume the requests.
+
+    `work` returns a metadata offset, which each broker is given when it resumes.
+    """
     metadata_offset = -1
     try:
         for node in nodes:

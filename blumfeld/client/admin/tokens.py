@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 BROKER_MAXIMUM: Final = -1
-"""The lifetime or renewal period that selects the maximum that the broker is configured with."""
+"""The special value of a token's lifetime or renewal period that means "use the broker's configured maximum"."""
 
 
 class Token(NamedTuple):

@@ -40,7 +40,10 @@ RETRY_S: Final = 0.1
 METADATA_MAX_AGE_S: Final = 30.0
 """The interval at which the group leader refreshes the partition counts."""
 GRACE_MS: Final = 5_000
-"""The time allowed for a JoinGroup response beyond the rebalance timeout; also the LeaveGroup timeout."""
+"""The extra time, beyond the rebalance timeout, that the member waits for a JoinGroup response.
+
+The same value is the timeout of a LeaveGroup request.
+"""
 
 
 class ClassicMembership:

@@ -270,7 +270,7 @@ def _decode_records(
     next_offset = position
     aborted_by_offset = deque(sorted(aborted, key=lambda transaction: transaction[1]))
     aborted_producers: set[int] = set()
-    """The producers with an aborted transaction that has started and whose marker has not been reached yet."""
+    """The producers whose aborted transaction has started before this position and whose abort marker comes later."""
     for batch in _intact_batches(topic, partition, data, position):
         next_offset = max(next_offset, batch.next_offset)
         while aborted_by_offset and aborted_by_offset[0][1] < batch.next_offset:

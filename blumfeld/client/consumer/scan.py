@@ -57,7 +57,7 @@ MAX_FETCH_DELAY_S: Final = 0.005
 MAX_EMPTY_RESPONSES: Final = 3
 EMPTY_BACKOFF_S: Final = 0.05
 MAX_THROTTLED_RESPONSES: Final = 20
-"""The number of consecutive throttled (empty) responses after which the scan fails."""
+"""The number of consecutive empty responses from a throttling broker after which the scan fails."""
 FIRST_STEP: Final = 256
 """The maximum length of the first offset range that a backward scan reads from each partition."""
 TOTAL_FIRST_STEP: Final = 2048
@@ -81,7 +81,7 @@ class Extent(NamedTuple):
 
 
 class Topic(NamedTuple):
-    """A topic to scan. A partition has no extent if its leader did not report its offsets."""
+    """A topic to scan, with the offset range of each partition. Partitions whose leader did not report one have none."""
 
     name: str
     id: bytes
@@ -252,7 +252,7 @@ class Scan(Generic[T]):
         self._fetch_slots = fetch_slots or asyncio.Semaphore()
         self._connections: dict[int, NodeClient] = {}
         self._next_fetch_at: dict[int, float] = {}
-        """The earliest time of the next fetch from each broker, which leaves the broker time for other clients."""
+        """The earliest time of the next fetch from each broker. The delay lets the broker serve other clients."""
         self._damage: list[str] = []
         self._step_bytes = FETCH_BYTES
         """The target size in bytes of each offset range that is read from a partition."""

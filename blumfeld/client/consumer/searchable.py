@@ -59,9 +59,10 @@ class Content:
         return self._parsed[part]
 
     def folded(self, part: str, is_compact: bool = False) -> tuple[str, ...]:
-        """Return the lowercase forms of the key or value to search in: with and without JSON escapes.
+        """Return lowercase versions of the record's key or value, which a text search examines.
 
-        If `is_compact` is true, their whitespace is normalized.
+        One version is the stored text, and another has its JSON escape sequences decoded. If `is_compact` is true,
+        whitespace is normalized in both.
         """
         forms = self._folded.get((part, is_compact))
         if forms is None:
@@ -90,7 +91,10 @@ class Needle:
         self._integer = int(text) if _INTEGER.fullmatch(text) else None
         self._bytes = _displayed_bytes(text)
         self._traces = [max(_ASCII_WORD.findall(self._text), key=len, default="").encode()]
-        """Byte strings for a quick test of a batch: if a record matches, the lowercased batch contains one."""
+        """Byte strings that let a search skip a batch without decoding it.
+
+        If any record in a batch matches, the lowercased batch contains at least one of these strings.
+        """
         if self._integer is not None:
             self._traces.append((self._integer & 0xFFFFFFFF).to_bytes(4).lower())
         if self._bytes is not None:
