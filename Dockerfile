@@ -3,11 +3,14 @@
 # See docs/guides/containers.md.
 FROM python:3.13-slim AS build
 WORKDIR /src
-# The compiler stays in this stage. BLUMFELD_KERNEL=compiled fails the build if the kernel cannot be compiled.
-RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev && rm -rf /var/lib/apt/lists
+# The compiler stays in this stage. Networks that mirror only PyPI cannot install it, and the kernel then runs
+# interpreted. Pass --build-arg BLUMFELD_KERNEL=compiled to fail the build instead.
+ARG BLUMFELD_KERNEL=auto
+RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev \
+    || echo "Cannot install a C compiler: the kernel will run interpreted."
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
-RUN BLUMFELD_KERNEL=compiled pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'
+RUN pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'
 
 FROM python:3.13-slim
 COPY --from=build /install /usr/local
@@ -30,7 +33,8 @@ ENV BLUMFELD_DEFAULT_LISTENERS=PLAINTEXT://0.0.0.0:9092 \
     BLUMFELD_READY_FILE=/dev/shm/blumfeld.json \
     PYTHONUNBUFFERED=1
 VOLUME /var/lib/blumfeld
-EXPOSE 9092 8081
+# The optional registry port is not listed, because tools that wait for every exposed port would wait forever.
+EXPOSE 9092
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=5 \
     CMD ["blumfeld", "health"]
 ENTRYPOINT ["container-entrypoint"]

@@ -259,7 +259,7 @@ class Node:
         if self._config.is_given("blumfeld.create.topics"):
             from blumfeld.node.initial_topics import create_initial_topics
 
-            await create_initial_topics(broker.broker)
+            await create_initial_topics(broker.broker, nodes=len(self._plan.nodes))
         await broker.wait_until_loaded()
 
     async def _open_control_port(self, port_number: int) -> None:

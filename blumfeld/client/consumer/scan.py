@@ -81,7 +81,7 @@ class Extent(NamedTuple):
 
 
 class Topic(NamedTuple):
-    """A topic to scan, with the offset range of each partition. Partitions whose leader did not report one have none."""
+    """A topic to scan, with the offset range of each partition whose leader reported one."""
 
     name: str
     id: bytes
