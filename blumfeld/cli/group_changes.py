@@ -57,7 +57,7 @@ _OPTIONS = (
         "--reset",
         "--reset-offsets",
         is_flag=True,
-        help="Reset the offsets of an inactive GROUP. Requires one of the next seven options.",
+        help="Reset the offsets of an inactive GROUP. Requires a target, such as --to-earliest or --shift-by.",
     ),
     click.option("--to-earliest", is_flag=True, help="Reset to the earliest offset."),
     click.option("--to-latest", is_flag=True, help="Reset to the latest offset."),

@@ -60,7 +60,9 @@ def execution_options(function: F) -> F:
         metavar="RATE",
         help="Copy at most RATE bytes per second to and from each broker, such as 10M.",
     )(function)
-    return click.option("--execute", is_flag=True, help="Apply the plan. Without this, nothing is changed.")(function)
+    return click.option("--execute", is_flag=True, help="Apply the plan. Without this option, nothing is changed.")(
+        function
+    )
 
 
 def format_ids(brokers: Iterable[int]) -> str:

@@ -61,15 +61,17 @@ def add(
     if not effects and not delay and not throttle:
         raise BadRequest("a fault needs an effect: error, delay, drop, close or throttle")
     if applied and error is None:
-        raise BadRequest("applied requires error: it applies the request and then returns that error")
+        raise BadRequest("the `applied` argument requires `error`, the error to return after the request is applied")
     if partition is not None and topic is None:
-        raise BadRequest("partition requires topic")
+        raise BadRequest("the `partition` argument requires `topic`")
     if nth is not None:
         if after or times is not None:
-            raise BadRequest("nth selects a single request and cannot be combined with after or times")
+            raise BadRequest(
+                "the `nth` argument selects a single request and cannot be combined with `after` or `times`"
+            )
         after, times = nth - 1, 1
     if after < 0 or (times is not None and times < 1):
-        raise BadRequest("times and nth must be at least 1, and after must be at least 0")
+        raise BadRequest("the `times` and `nth` arguments must be at least 1, and `after` must be at least 0")
     if not 0 <= probability <= 1:
         raise BadRequest(f"probability must be between 0 and 1, got {probability!r}")
     if any(fault.id == id for fault in injector.faults):
@@ -78,7 +80,8 @@ def add(
     without_group = sorted(key.name for key in apis if group is not None and not can_name_group(key))
     if without_group:
         raise BadRequest(
-            f"group cannot select {' or '.join(without_group)} requests, which name no group: use client_id"
+            f"the `group` argument cannot match {' or '.join(without_group)} requests, which name no group: "
+            "use `client_id` instead"
         )
     code = None if error is None else parse_error(error)
     entropy = node.member.env.entropy

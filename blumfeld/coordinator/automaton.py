@@ -209,5 +209,5 @@ def _translate(matched: re.Match[str]) -> str:
     if matched[1] is not None:
         return re.escape(matched[1])
     if matched[0].startswith("[:") and matched[0] not in _POSIX_CLASSES:
-        raise Unsupported(f"the pattern has the class {matched[0]}")
+        raise Unsupported(f"the pattern has the unsupported character class {matched[0]}")
     return {r"\z": r"\Z", "(?<": "(?P<", "{,": r"\{,", **_POSIX_CLASSES}.get(matched[0], matched[0])

@@ -131,7 +131,7 @@ class RecordBatch:
             raise _header_error(buffer, position) from None
         self.length = length = length + PREFIX_SIZE
         if self.magic != MAGIC:
-            raise UnsupportedMagic(f"record format {self.magic} is not supported; only format {MAGIC} is")
+            raise UnsupportedMagic(f"record format {self.magic} is not supported; expected format {MAGIC}")
         if length < HEADER_SIZE:
             raise CorruptBatch(f"a batch of {length} bytes is shorter than its header")
         if length > len(buffer) - position:
@@ -255,6 +255,6 @@ def _header_error(buffer: Buffer, position: int) -> CorruptBatch:
     available = len(buffer) - position
     if available > _MAGIC_AT and buffer[position + _MAGIC_AT] != MAGIC:
         return UnsupportedMagic(
-            f"record format {buffer[position + _MAGIC_AT]} is not supported; only format {MAGIC} is"
+            f"record format {buffer[position + _MAGIC_AT]} is not supported; expected format {MAGIC}"
         )
-    return CorruptBatch(f"{available} bytes are too few for a batch header")
+    return CorruptBatch(f"the batch header is truncated to {available} bytes")

@@ -35,7 +35,7 @@ _MAX_STRING: Final = 32767
 def make_decoder(message: type[Message], version: int) -> Decoder:
     """Generate the decoder for one version of a message. Raises ProtocolError if the version does not exist."""
     if version not in message.VERSIONS:
-        raise ProtocolError(f"{message.__name__} has no version {version}, only {message.VERSIONS}")
+        raise ProtocolError(f"{message.__name__} has no version {version}; the valid versions are {message.VERSIONS}")
     return _DecoderSource(message, version).compile()
 
 

@@ -36,7 +36,9 @@ _MAX_STRING: Final = 32767
 def make_encoder(message: type[Message], version: int) -> Encoder:
     """Generate the encoder for one version of a message. Raises UnsupportedFieldError if the version does not exist."""
     if version not in message.VERSIONS:
-        raise UnsupportedFieldError(f"{message.__name__} has no version {version}, only {message.VERSIONS}")
+        raise UnsupportedFieldError(
+            f"{message.__name__} has no version {version}; the valid versions are {message.VERSIONS}"
+        )
     return _EncoderSource(message, version).compile()
 
 

@@ -86,9 +86,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         low, high = self._versions.get(request_class.KEY, (0, -1))
         version = min(high, supported.high if max_version is None else min(supported.high, max_version))
         if version < max(low, supported.low):
+            limit = "" if max_version is None else f" and is limited to version {max_version} for this request"
             raise UnsupportedByPeer(
                 f"{self._name} supports {request_class.KEY.title} versions {low} to {high}, but this client "
-                f"supports {supported} (at most {max_version})"
+                f"supports versions {supported}{limit}"
             )
         return version
 

@@ -352,7 +352,9 @@ def _interrupt(connected: socket.socket) -> None:
 
 def _describe(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not trusted ({error.verify_message}). Specify the CA file with --registry-ca."
+        return (
+            f"the server's certificate is not trusted ({error.verify_message}). Specify the CA file with --registry-ca."
+        )
     if isinstance(error, OSError):
         return error.strerror or str(error)
     return "the response is not valid HTTP. Check the URL's scheme and port."

@@ -469,7 +469,7 @@ class LogManager:
         if len(online) < len(self.directories) and (assigned or holds_data):
             offline = ", ".join(directory.path for directory in self.directories if directory.offline)
             raise StorageError(
-                f"{name} can only be in log directory {offline}, which is offline. Repair the directory and "
+                f"{name} is not in any online log directory, and {offline} is offline. Repair the directory and "
                 "restart the broker"
             )
         if assigned and holds_data:

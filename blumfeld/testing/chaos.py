@@ -101,5 +101,7 @@ def format_report(report: Mapping[str, Any], seed: int) -> str:
             f"  {at} broker {fault['broker']}: {fault['fault']}: {fault['api']} for {fault['target']} "
             f"from {fault['client_id'] or 'a client without an ID'}: {fault['outcome']}"
         )
-    lines += [f"  Faults on broker {node_id} are not listed: it crashed or is paused." for node_id in report["missing"]]
+    lines += [
+        f"  Broker {node_id} crashed or is paused, so its faults are not listed." for node_id in report["missing"]
+    ]
     return "\n".join(lines)

@@ -222,7 +222,7 @@ class ClusterEndpoints:
 
     def _call_one(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
         if node_id is None and len(self._brokers) > 1:
-            raise BadRequest(f"{name} applies to one broker and requires broker: {self._valid_ids()}")
+            raise BadRequest(f"{name} requires the `broker` argument; {self._valid_ids()}")
         return self._call_any(name, node_id, arguments)
 
     def _freeze_clock(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:

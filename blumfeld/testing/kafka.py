@@ -517,7 +517,7 @@ class Kafka:
                     raise
                 details = str(error)
                 return False
-            details = f"it has {len(records)}"
+            details = f"the topic has {len(records)} record(s)"
             return len(records) >= count
 
         self._wait(has_enough, f"{topic} has {count} record(s)", timeout, lambda: details)

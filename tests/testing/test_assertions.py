@@ -155,7 +155,7 @@ def test_consume_waits_for_a_count(kafka: Kafka) -> None:
     orders = unique_name("orders")
     with later(lambda: kafka.produce(orders, "a", "b", "c")):
         assert [record.value for record in kafka.consume(orders, count=2, timeout=60)] == [b"a", b"b"]
-    with pytest.raises(TimeoutError, match=r"has 4 record\(s\); it has 3"):
+    with pytest.raises(TimeoutError, match=r"has 4 record\(s\); the topic has 3"):
         kafka.consume(orders, count=4, timeout=0.05)
     assert len(kafka.consume(orders, timeout=0.05)) == 3
 

@@ -100,7 +100,7 @@ def test_kill_and_restart(cluster: Cluster, port: Control) -> None:
         ("brokers/kill", {"id": 1}, "unknown argument 'id'"),
         ("brokers/kill", {"broker": "1"}, "must be of type integer"),
         ("broker/kill", {}, "try brokers/kill"),
-        ("disk/fail", {}, "requires broker"),
+        ("disk/fail", {}, "requires the `broker` argument"),
         ("faults/add", {"api": "produce", "group": "g", "delay": 1}, "name no group"),
     ],
 )

@@ -253,7 +253,7 @@ def test_nobody_waits_for_a_broker_that_is_paused(three: Cluster) -> None:
     [
         ("isr/hold", {"topic": "none", "isr": [1]}, "no replica of none-0"),
         ("links/cut", {"to": 1}, "node 1 has no link to node 1: the other nodes are 2, 3"),
-        ("links/cut", {"lost": "packets"}, "lost must be 'requests' or 'answers'"),
+        ("links/cut", {"lost": "packets"}, "`lost` argument must be 'requests' or 'answers'"),
         ("links/delay", {}, "requires seconds"),
         ("links/delay", {"seconds": 0}, "greater than 0"),
     ],

@@ -54,7 +54,7 @@ async def command(
     """Make the preferred replica the leader of each partition, or bring offline partitions back with --unclean.
 
     The preferred replica is the first in the replica list, and is only elected while it is in sync. An unclean election
-    leaves partitions that have a leader unchanged. The exit code is 1 if an election fails.
+    skips partitions that already have a leader. The exit code is 1 if an election fails.
 
     \b
     Examples:

@@ -197,7 +197,10 @@ def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) 
 
     with _locked(execute, **where) as target:
         if port is not None and target.home is None:
-            raise click.UsageError("--port is for a --data directory with cluster.json; set this node's `listeners`")
+            raise click.UsageError(
+                "--port requires a --data directory that contains cluster.json. "
+                "To change the port of this node, set its `listeners` property."
+            )
         if directory := target.home or where["data"]:
             require_inside(directory, target.nodes)
         repair = plan_copy(target.nodes, target.plan, target.home, os.environ, port=port or 0, cluster_id=cluster_id)

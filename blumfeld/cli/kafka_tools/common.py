@@ -135,7 +135,7 @@ def parse_tool_properties(parser: ArgumentParser, settings: Sequence[str], known
     """Parse `--property NAME=VALUE` options, or exit with a usage error."""
     properties = dict(setting.partition("=")[::2] for setting in settings)
     for name in properties.keys() - set(known):
-        parser.error(f"the property {name} is not supported, only {', '.join(known)}")
+        parser.error(f"the property {name} is not supported; the supported properties are {', '.join(known)}")
     return properties
 
 

@@ -155,7 +155,7 @@ def _rate(key: str, value: str) -> float:
     try:
         return float(value)
     except ValueError:
-        raise ValueError(f"{key} is not a SCRAM mechanism, and its value is not a number for a quota") from None
+        raise ValueError(f"{key} must be a SCRAM mechanism, or a quota with a numeric value") from None
 
 
 async def _alter_credentials(cluster: ClusterClient, user: str, changes: Mapping[str, str | None]) -> None:

@@ -13,7 +13,8 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 _CAUSES = {
-    ErrorCode.POLICY_VIOLATION: "its cleanup.policy does not include delete; change the policy or delete the topic",
+    ErrorCode.POLICY_VIOLATION: "the topic's cleanup.policy does not include delete; "
+    "change the policy or delete the topic",
     ErrorCode.INVALID_TOPIC_EXCEPTION: "records of internal topics cannot be deleted",
 }
 

@@ -40,7 +40,6 @@ _SPACE: Final = re.compile(r"\s*")
 _NAME: Final = re.compile(r'"([^"]*)"|([^."]+)')
 _PLAIN: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 _ORDERS: Final = {"<": (-1,), "<=": (-1, 0), ">": (1,), ">=": (0, 1)}
-_QUOTE_HINT: Final = "to search for it as text, put it in double quotes"
 
 
 class Field(NamedTuple):
@@ -191,7 +190,7 @@ def _tokenize(text: str) -> deque[Term | str]:
         tokens.append(token)
         if terms > MAX_TERMS or len(tokens) > MAX_TOKENS:
             raise ValueError(
-                f"a filter can have at most {MAX_TERMS} terms; put a phrase in quotes to count it as one term"
+                f"a filter can have at most {MAX_TERMS} terms; remove some terms, or enclose a phrase in double quotes"
             )
         space = _SPACE.match(text, position)
         position = space.end() if space else position
@@ -213,8 +212,8 @@ def _read_term(text: str, start: int, depth: int) -> tuple[Term, int]:
             raise ValueError(f"the filter has no value after {operator}; write a comparison such as .amount > 10")
         if not matched["operator"] and operand in (*_ORDERS, "=", "==", "!=") and start and end < len(text):
             raise ValueError(
-                f"the filter has no field before {operand}; start a JSON field with a dot, as in .amount {operand} 10, "
-                f"or, {_QUOTE_HINT}"
+                f"the filter has no field before {operand}; start a JSON field with a dot (.amount {operand} 10), "
+                f'or write "{operand}" in double quotes to search for that text'
             )
     return Term(_field(matched), operator.replace("==", "="), operand, _number(operand), Needle(operand)), end
 
@@ -240,17 +239,26 @@ def _combine(operator: str, operands: list[Term | Group]) -> Term | Group:
 
 def _parse_operand(tokens: deque[Term | str]) -> Term | Group:
     if not tokens:
-        raise ValueError(f"the filter ends with AND, OR, NOT or a parenthesis; add a term or, {_QUOTE_HINT}")
+        raise ValueError(
+            "the filter ends with AND, OR, NOT or an opening parenthesis; add a term at the end, "
+            "or enclose the keyword or parenthesis in double quotes to search for that text"
+        )
     token = tokens.popleft()
     if isinstance(token, Term):
         return token
     if token == "NOT":  # noqa: S105  a keyword, not a secret
         return Group("NOT", (_parse_operand(tokens),))
     if token != "(":  # noqa: S105
-        raise ValueError(f"the filter has no term before {token}; add one or, {_QUOTE_HINT}")
+        raise ValueError(
+            f'the filter has no term before {token}; add a term, or write "{token}" in double quotes '
+            "to search for that text"
+        )
     group = _parse_any(tokens)
     if not tokens:
-        raise ValueError(f"the filter has an unclosed parenthesis; close it or, {_QUOTE_HINT}")
+        raise ValueError(
+            "the filter has an unclosed parenthesis; add a closing parenthesis, "
+            "or use double quotes to search for text that contains a parenthesis"
+        )
     tokens.popleft()
     return group
 

@@ -207,7 +207,7 @@ class TransactionalProducer:
 
     def _raise_if_failed(self) -> None:
         if self._failed:
-            raise ClientError(f"{self._name} had an error and can only be aborted")
+            raise ClientError(f"{self._name} can only be aborted, because one of its operations failed")
 
     async def _ensure_initialized(self) -> MaxVersions:
         self._raise_if_failed()

@@ -71,15 +71,15 @@ def check_supported(record: FeatureLevelRecord, supported: Mapping[str, Containe
     if level == 0 or level in supported.get(name, ()):
         return
     if name == METADATA_VERSION:
-        known = f"{MINIMUM_METADATA_VERSION} to {LATEST_METADATA_VERSION} (Apache Kafka 4.3)"
+        cause = f"supports only levels {MINIMUM_METADATA_VERSION} to {LATEST_METADATA_VERSION}"
         downgrade_option = "--release-version 4.3"
     else:
-        known = "other levels" if name in supported else "no level"
+        cause = "does not support that level" if name in supported else "does not support that feature"
         downgrade_option = f"--feature {name}=0"
     raise UnsupportedFeature(
-        f"This cluster has {name} at level {level}, but this version supports {known} of that feature. "
-        f"Downgrade the feature with the version that set it (kafka-features.sh downgrade {downgrade_option}), or run "
-        "a version that supports it"
+        f"The cluster has feature {name} at level {level}, but this Blumfeld version {cause}. "
+        f"Start the release that set this level and run `kafka-features.sh downgrade {downgrade_option}`, "
+        "or upgrade Blumfeld"
     )
 
 

@@ -270,7 +270,7 @@ class FollowerFetchState:
         partition = state.partition
         if data.error_code != ErrorCode.NONE:
             if data.error_code == ErrorCode.CORRUPT_MESSAGE:
-                self._report_corrupt(state, "it responds with CORRUPT_MESSAGE")
+                self._report_corrupt(state, "the fetch failed with CORRUPT_MESSAGE")
             self._handle_error(partition, ErrorCode(data.error_code), now)
             return False
         if sent is None or sent.offset != partition.fetch_position[0]:

@@ -165,7 +165,7 @@ class LogDirMover:
             self._report_directory,
             self._throttle,
         )
-        _log.info("Starting %r at offset %d", move, future.log_end_offset)
+        _log.info("Starting the log directory move %r at offset %d", move, future.log_end_offset)
         running = self._running[partition] = _RunningMove(move)
         self._replicas.watch(partition, running)
         task = asyncio.get_running_loop().create_task(self._run_move(running))
@@ -190,10 +190,10 @@ class LogDirMover:
                 if not await self._run_step(running) and not move.is_done:
                     await running.wakeup.wait()
         except (OSError, StorageError) as error:
-            _log.warning("Cancelling %r: %s", move, error)
+            _log.warning("Cancelling the log directory move %r: %s", move, error)
             move.cancel()
         except Exception:  # noqa: BLE001  A bug must not leave the replica half moved.
-            _log.exception("Cancelling %r after an unexpected error", move)
+            _log.exception("Cancelling the log directory move %r after an unexpected error", move)
             move.cancel()
         is_moved = move.partition.log is move.future
         self._unregister(running)

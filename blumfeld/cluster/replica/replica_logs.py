@@ -118,7 +118,7 @@ class ReplicaLogs:
             _log.warning("Copying %s-%d from broker %d again: %s", topic, index, registration.leader, damage)
             for stored in logs.stored_logs((topic, index)):
                 if stored.log is None:
-                    logs.set_aside(stored, "it has lost records")
+                    logs.set_aside(stored, "the log has lost records")
         elif not is_replicated and isinstance(damage, IncompleteLog):
             _log.error("%s-%d has no other replica and continues without the lost records: %s", topic, index, damage)
             logs.accept_loss(topic, index)
@@ -145,7 +145,7 @@ class ReplicaLogs:
         logs, directory = self._logs, registration.directory(self._node_id)
         for stored in logs.stored_logs((topic, index)):
             if stored.topic_id not in (None, topic_id):
-                self._remove(stored, "its topic id differs from the one in the cluster metadata")
+                self._remove(stored, "the log's topic ID differs from the one in the cluster metadata")
                 # The id itself may be corrupt. An empty log must not lead in place of the records that were set aside.
                 is_in_doubt = not self._removals.allows_deletion(stored) and stored.directory_id == directory
                 if is_in_doubt and len(registration.replicas) > 1 and self._may_lead(registration):
@@ -159,7 +159,7 @@ class ReplicaLogs:
         if current is not None and current.topic_id is None and not self._may_lead(registration):
             for stored in logs.stored_logs((topic, index)):
                 if stored.log is current:
-                    logs.set_aside(stored, "it has no topic id")
+                    logs.set_aside(stored, "the log has no topic ID")
 
     def remove(self, topic: str, index: int) -> None:
         """Remove the logs of a replica that the metadata no longer assigns to this broker."""

@@ -66,5 +66,5 @@ class RecordTypes:
 
 def _int16(buffer: Buffer) -> int:
     if len(buffer) < 2:
-        raise ProtocolError(f"{len(buffer)} bytes are too few for a type or version")
+        raise ProtocolError(f"the record has only {len(buffer)} bytes, so its type or version prefix is incomplete")
     return int.from_bytes(buffer[:2], "big", signed=True)

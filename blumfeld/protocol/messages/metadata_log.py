@@ -379,6 +379,6 @@ def _read_frame(value: Buffer) -> tuple[type[Record], int, int]:
     declaration = METADATA_RECORDS.get(key)
     if declaration is None:
         raise ProtocolError(
-            f"unknown metadata record type {key} (version {version}), which a newer version must have written"
+            f"unknown metadata record type {key} (version {version}); a newer release probably wrote the record"
         )
     return declaration, version, position

@@ -51,7 +51,7 @@ class AvroCodec(Codec):
         except (SchemaParseException, UnknownType, ValueError, TypeError, LookupError, AttributeError) as error:
             raise InvalidSchemaError(f"Invalid Avro schema: {error or type(error).__name__}") from None
         except RecursionError:
-            raise InvalidSchemaError("Invalid Avro schema: it is nested too deeply") from None
+            raise InvalidSchemaError("The Avro schema is nested too deeply") from None
         self._named = named
         # The compiled reader crashes on deeply nested records; the Python reader raises an exception.
         self._read = _read_py.schemaless_reader if None in sizes.values() else fastavro.schemaless_reader

@@ -164,7 +164,9 @@ class AvroWriter:
                 del self._output[start:]
                 self._failed_branches += isinstance(candidate, Mapping) and names[index] != "null"
                 if self._failed_branches > MAX_FAILED_BRANCHES:
-                    raise ValueError("the value matches too many union branches in part") from None
+                    raise ValueError(
+                        f"no matching union branch was found for the value within {MAX_FAILED_BRANCHES} attempts"
+                    ) from None
                 if names[index] != "null":
                     errors.append(error)
             else:

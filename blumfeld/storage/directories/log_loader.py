@@ -176,7 +176,7 @@ def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
         if not name.endswith(FUTURE):
             raise
         _logger.warning("Restarting the copy of a damaged future log: %s", error)
-        strays.rename_to_stray(directory, path, *key, "it is a damaged copy from an unfinished move")
+        strays.rename_to_stray(directory, path, *key, "the log is a damaged copy from an unfinished move")
         return Log.open(path, config, directory.disk, directory.clock, log_dir=directory)
 
 

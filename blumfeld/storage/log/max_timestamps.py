@@ -96,7 +96,9 @@ def upgrade_time_indexes(directory: LogDirectory, logs: list[Log], *, has_all_lo
         return
     size = sum(log.size for log in logs)
     if size:
-        _logger.info("Checking the time indexes in %s once after an upgrade (%d MiB)", directory.path, size >> 20)
+        _logger.info(
+            "Running a one-time check of the time indexes in %s after an upgrade (%d MiB)", directory.path, size >> 20
+        )
     for log in logs:
         for segment in log.segments:
             if segment.size and _has_unset_timestamps(segment):

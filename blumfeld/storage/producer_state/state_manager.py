@@ -411,7 +411,7 @@ def stage_data(
 def _check_sequence(producer: Producer, batch: RecordBatch, verification: Verification | None) -> Rejection | None:
     sequence, epoch = batch.base_sequence, batch.producer_epoch
     if verification is not None and verification.bumped and sequence > 0 and not producer.batches:
-        reason = "its first batch in this partition and epoch must have sequence 0"
+        reason = "the producer's first batch in this partition and epoch must have sequence 0"
     elif verification is not None and sequence > verification.lowest_sequence:
         reason = f"the transaction's first batch has sequence {verification.lowest_sequence}"
     elif epoch != producer.epoch:
@@ -422,7 +422,7 @@ def _check_sequence(producer: Producer, batch: RecordBatch, verification: Verifi
         last_sequence = producer.last_sequence
         if sequence == last_sequence + 1 or (sequence == 0 and last_sequence == MAX_SEQUENCE):
             return None
-        reason = f"its last sequence was {last_sequence}"
+        reason = f"the producer's last sequence was {last_sequence}"
     return ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, (
         f"producer {batch.producer_id} (epoch {epoch}) sent sequence {sequence}, but {reason}"
     )

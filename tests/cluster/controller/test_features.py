@@ -193,7 +193,7 @@ def test_bootstrap_records_match_apache_kafka_4_3() -> None:
         FeatureLevelRecord(name="group.version", feature_level=1),
         FeatureLevelRecord(name="transaction.version", feature_level=2),
     ]
-    with pytest.raises(UnsupportedFeature, match=r"metadata.version at level 33, .* supports 17 to 30"):
+    with pytest.raises(UnsupportedFeature, match=r"metadata.version at level 33, .* supports only levels 17 to 30"):
         activation_records(EMPTY_IMAGE, in_transaction=False, first=feature_records({"metadata.version": 33}))
     assert activation_records(Controller().image, in_transaction=False) == []
     assert isinstance(activation_records(Controller().image, in_transaction=True)[0], AbortTransactionRecord)

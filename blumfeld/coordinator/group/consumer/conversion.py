@@ -46,15 +46,15 @@ def upgrade(shard: GroupShardState, classic: ClassicGroup) -> Upgraded:
     if not config.can_upgrade:
         raise _upgrade_error(group_id, "group.consumer.migration.policy does not allow upgrades")
     if not classic.is_consumer_group:
-        raise _upgrade_error(group_id, "its protocol type is not 'consumer'")
+        raise _upgrade_error(group_id, "the group's protocol type is not 'consumer'")
     if len(classic.members) > config.consumer_max_size:
-        raise _upgrade_error(group_id, "it has more members than group.consumer.max.size")
+        raise _upgrade_error(group_id, "the group has more members than group.consumer.max.size allows")
     chosen = classic.protocol_name or classic.select_protocol()
     taken: set[tuple[bytes, int]] = set()
     try:
         members = [_as_consumer_member(shard, classic, member, chosen, taken) for member in classic.members.values()]
     except ProtocolError:
-        raise _upgrade_error(group_id, "the subscriptions or assignments of its members cannot be decoded") from None
+        raise _upgrade_error(group_id, "the subscription or assignment of a member cannot be decoded") from None
     epoch = classic.generation
     to_write = [records.member(group_id, member) for member in members]
     to_write.append(records.group_epoch(group_id, epoch, _assigned_hash(shard, members)))
