@@ -23,13 +23,13 @@ LOG_ENDS_TAG: Final = 10_000
 It is far above Apache Kafka's tags, which count up from 0.
 """
 UNUSABLE: Final = -2
-"""The value of `LogEnd.last_epoch` that marks a replica that has lost records.
+"""The special last leader epoch with which a broker reports that a replica has lost records.
 
 The `end_offset` of such a replica is its log end offset before the loss.
 """
 
 MAX_ENTRIES: Final = 100_000
-"""The maximum number of partitions whose log end is reported in one heartbeat, which is 3.6 MB of data."""
+"""The maximum number of partitions whose log end offsets one heartbeat reports. That many entries take 3.6 MB."""
 
 _ENTRY: Final = struct.Struct(">16siiiq")
 

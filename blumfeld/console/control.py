@@ -26,9 +26,9 @@ It is long because one request processes all of a broker's data, and abandoning 
 MAX_RESPONSE_BYTES: Final = 16 << 20
 """The maximum response size. The description of 500 clients can exceed one megabyte."""
 SHORT_TIMEOUT_S: Final = 2.0
-"""The timeout of `ask_each`, whose callers can render a page without the unresponsive nodes."""
+"""The timeout of a control request that goes to all nodes. Pages are rendered without the nodes that time out."""
 BACKOFF_S: Final = 10.0
-"""How long `ask_each` skips a node after a request to it timed out."""
+"""How long a node is left out of the control requests to all nodes after a request to it has timed out."""
 
 
 class NodeResponses(NamedTuple):
@@ -50,7 +50,10 @@ class Controls:
         self._find = find
         self._ready_files = ready_files
         self._unresponsive: dict[int, tuple[float, ControlError]] = {}
-        """The nodes that recently timed out, with the time until which they are skipped and the error."""
+        """The nodes whose last control request timed out.
+
+        Each entry holds the time until which the node is skipped, and the error.
+        """
 
     @property
     def options(self) -> list[str]:

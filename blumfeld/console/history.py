@@ -18,7 +18,7 @@ from blumfeld.console.texts import duration
 STEP_S: Final = 15.0
 MAX_POINTS: Final = 240
 GROWTH_POINTS: Final = 5
-"""The number of samples used to compute lag growth, which is about one minute."""
+"""The number of samples from which lag growth is computed. They span about one minute."""
 MAX_GAP_S: Final = 90.0
 """The largest interval between two samples that the chart connects with a line."""
 WIDTH: Final = 600
@@ -66,7 +66,7 @@ class LagHistory:
     def __init__(self) -> None:
         self._times: deque[float] = deque(maxlen=MAX_POINTS)
         self._lags: dict[str, array[int]] = {}
-        """The lag samples of each group. The last sample belongs to the last entry of `_times`."""
+        """The lag samples of each group. Every group's last sample was taken at the most recent sampling time."""
 
     def add(self, now_s: float, lags: Mapping[str, int]) -> None:
         """Record the current lag of each group, and drop the groups that are not in `lags`."""

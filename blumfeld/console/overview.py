@@ -39,7 +39,7 @@ _log = logging.getLogger(__name__)
 MIN_INTERVAL_S: Final = 4.0
 """The minimum interval between refreshes."""
 REST_FACTOR: Final = 10.0
-"""The ratio of the time that a result is cached to the time that it took to fetch."""
+"""The factor by which the time that a result stays cached exceeds the time that was needed to fetch it."""
 RETRY_DELAY_S: Final = 1.0
 """The delay before retrying a failed refresh."""
 PAGE_WAIT_S: Final = 0.3
@@ -80,7 +80,7 @@ class Topic:
     rate: float | None = None
     """The produce rate in records per second."""
     last_end_sample: tuple[float, int] | None = None
-    """The previous sample for the produce rate: its time and the sum of the partitions' end offsets."""
+    """The previous measurement from which the produce rate is computed: its time and the sum of the end offsets."""
     lag: int | None = None
     """The largest lag of any group on this topic, or None if no group consumes it."""
     groups: int = 0
@@ -159,7 +159,10 @@ class Overview:
         return self._clock.monotonic() - min(self._fetched_at.values()) if self._fetched_at else None
 
     async def ensure_fresh(self) -> None:
-        """Request a background refresh for a page view, and wait briefly if the cached data is missing or stale."""
+        """Start a background refresh of the overview, because a page is being viewed.
+
+        Wait briefly for the refresh if the cached data is missing or stale.
+        """
         if self._refresh_task is None:
             self._refresh_task = asyncio.get_running_loop().create_task(self._run())
         self._refresh_requested.set()

@@ -38,7 +38,10 @@ def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | N
 
 
 def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[str, str]:
-    """Return the produce form's initial fields for a key and value that have a schema. Raises ValueError."""
+    """Return the values with which the produce form is prefilled when the record's key or value has a schema.
+
+    Raises ValueError.
+    """
     values: dict[str, str] = {}
     for part in PARTS:
         if original := _original(serde, record, part):
@@ -49,10 +52,10 @@ def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[st
 
 
 def encode(serde: Serde, topic: str, part: str, text: str, record: Consumed | None) -> tuple[bytes, Headers]:
-    """Encode a key or value, and return it with its schema header, if it needs one. Raises ValueError.
+    """Encode a key or value with its schema. Return the bytes and, if one is needed, the header that names the schema.
 
-    An unchanged copy keeps its bytes. An edited copy keeps its schema if the text fits it. Otherwise the schema is the
-    latest version of the topic's subject.
+    An unchanged copy keeps its bytes. An edited copy keeps its schema if the text is valid for that schema. Otherwise
+    the schema is the latest version of the topic's subject. Raises ValueError.
     """
     original = _original(serde, record, part)
     if record is not None and original is not None and text == original.text:

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 FORMATS: Final = {"avsc": "Avro", "proto": "Protobuf"}
 MAX_SCHEMAS: Final = 1000
-"""The maximum number of in-memory schemas, and of cached readers."""
+"""The maximum number of schemas that are kept in memory, and also the maximum number of cached decoding functions."""
 MAX_UNKNOWN_IDS: Final = 20
 """The maximum number of unknown schema IDs that one page looks up in the registry.
 
@@ -71,7 +71,7 @@ class Schema(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """The schema's format and Protobuf message name, for display."""
+        """The text that shows the schema's format and its Protobuf message name on a page."""
         return " ".join(filter(None, (FORMATS[self.format], self.message)))
 
 
@@ -242,7 +242,7 @@ class Schemas:
         return Decoder([(schema, await self._reader(schema)) for schema in self.for_topic(topic)], self.serde)
 
     async def _reader(self, schema: Schema) -> Reader | ValueError:
-        """Return the cached reader for a schema, or the ValueError that prevented creating it."""
+        """Return the cached decoding function of a schema, or the ValueError that was raised when it was created."""
         if schema not in self._readers:
             while len(self._readers) >= MAX_SCHEMAS:
                 self._readers.pop(next(iter(self._readers)))

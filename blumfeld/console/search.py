@@ -98,7 +98,7 @@ class Search:
 
     @property
     def exact(self) -> str:
-        """The search's start time as an absolute timestamp for use in links."""
+        """The search's start time as an absolute timestamp. Links use it so that a relative time does not shift."""
         return texts.timestamp(self.time_ms)
 
     @property
@@ -126,9 +126,10 @@ class Search:
         return url("topics", self.topic, "messages", **{name: value for name, value in query.items() if value != ""})
 
     async def positions(self, cluster: ClusterClient, topic: Topic, *, all_partitions: bool = False) -> dict[int, int]:
-        """Return the starting offset in each partition, for at most `MAX_PARTITIONS` unless `all_partitions` is set.
+        """Return the offset at which the search starts in each partition.
 
-        Raises ValueError if the requested partition does not exist.
+        Unless `all_partitions` is set, at most `MAX_PARTITIONS` partitions are included. Raises ValueError if the
+        requested partition does not exist.
         """
         if self.partition is not None and self.partition >= topic.partitions:
             raise no_such_partition(self.topic, self.partition, range(topic.partitions))
@@ -189,7 +190,7 @@ def parse_time(text: str) -> int:
 
 
 def parse_positions(token: str) -> dict[int, int]:
-    """Parse a position token such as `0-1200_1-900` into offsets by partition."""
+    """Parse the scan position in a URL, such as `0-1200_1-900`, into offsets by partition."""
     found = {}
     for pair in filter(None, token.split("_")):
         partition, _, offset = pair.partition("-")
@@ -200,7 +201,7 @@ def parse_positions(token: str) -> dict[int, int]:
 
 
 def format_positions(positions: Mapping[int, int]) -> str:
-    """Format offsets by partition as a position token for a link."""
+    """Format offsets by partition as the text that holds the scan position in a URL, such as `0-1200_1-900`."""
     return "_".join(f"{partition}-{offset}" for partition, offset in positions.items())
 
 
@@ -252,7 +253,7 @@ class Row(NamedTuple):
     size: int
     outcome: Outcome
     cells: Sequence[str | None]
-    """The text of the search's field columns."""
+    """The text of each additional column that shows a record field, such as `.customer.name`."""
 
 
 class TruncatedRecord(NamedTuple):
@@ -343,7 +344,7 @@ class Result(NamedTuple):
     """How the browser loads the next page automatically: "append", "prepend", or "" for not at all."""
     low: str
     high: str
-    """The upper end of the scanned offset range in each partition, formatted for a URL.
+    """The upper end of the scanned offset range in each partition, encoded as a URL parameter.
 
     `low` is the lower end.
     """
@@ -445,7 +446,7 @@ async def _wait_for_records(visit: Visit, search: Search) -> None:
 
 
 def keep_whole(record: Scanned) -> Scanned:
-    """Return the record unchanged, for scans that must not truncate records."""
+    """Return the record unchanged. Scans use this function when they must not truncate records."""
     return record
 
 

@@ -106,7 +106,7 @@ class Status(NamedTuple):
 
 
 BAD: Final = 1 << 32
-"""The weight from which a status means unavailable rather than degraded."""
+"""The severity level at or above which a health status means unavailable rather than degraded."""
 
 
 UNLIMITED: Final = (1 << 63) - 1

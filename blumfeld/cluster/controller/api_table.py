@@ -19,7 +19,7 @@ Decider = Callable[[ControllerState, Any], Decision[Any]]
 
 
 class HandlerKind(Enum):
-    """The component that handles a request on a controller listener."""
+    """The kinds of component that can handle a request on a controller listener."""
 
     DECIDER = "the active controller, which responds once its records are committed"
     RAFT = "the local Raft replica"

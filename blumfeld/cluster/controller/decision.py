@@ -58,15 +58,18 @@ class Decision(NamedTuple, Generic[_Response]):
     response: _Response
     atomic: bool = True
     upgrades_quorum: bool = False
-    """Whether to also upgrade kraft.version. Without metadata records, the upgrade is only validated."""
+    """Whether this decision also upgrades kraft.version.
+
+    If the decision has no metadata records, the upgrade is only validated and not applied.
+    """
 
 
 class ControllerState(NamedTuple):
-    """The controller state that a decider reads to make one decision.
+    """The controller state that a request handler reads to make one decision.
 
     Args:
         image: The metadata, including records that are appended but not yet committed.
-        sessions: The brokers' heartbeat sessions. This is soft state, which deciders may update.
+        sessions: The brokers' heartbeat sessions. They are kept only in memory, and handlers may update them.
         settings: The controller's configuration.
         entropy: The source of randomness for IDs and replica placement.
         context: The API version and client identity of the request.

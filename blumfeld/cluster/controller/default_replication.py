@@ -29,7 +29,7 @@ TARGET_FACTOR: Final = "blumfeld.target.replication.factor"
 TARGET_MIN_ISR: Final = "blumfeld.target.min.insync.replicas"
 TARGETS: Final = frozenset({TARGET_FACTOR, TARGET_MIN_ISR})
 CLUSTER_DEFAULT: Final = "default"
-"""The `TARGET_MIN_ISR` value which means that the topic will use the cluster's `min.insync.replicas`."""
+"""The placeholder in a topic's target minimum ISR size that stands for the cluster's `min.insync.replicas`."""
 MIN_ISR: Final = "min.insync.replicas"
 _DEFAULT_FACTOR: Final = "default.replication.factor"
 

@@ -74,7 +74,7 @@ class _Summary:
 
 
 class EventLog:
-    """Logs the events of one controller term, starting from the metadata in `image`."""
+    """Logs the cluster events while this controller is active in one epoch. `image` is the initial metadata."""
 
     def __init__(self, image: MetadataImage) -> None:
         self._image = image

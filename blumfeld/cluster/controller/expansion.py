@@ -42,10 +42,10 @@ class Expansion:
         self._checked: Sequence[object] = ()
 
     def is_due(self, image: MetadataImage) -> bool:
-        """Return whether `expand` needs to run again.
+        """Return whether the controller must check again if any topic needs more replicas.
 
-        That is the case if the brokers, or the topics that have a target replication factor, have changed since its
-        last run.
+        That is the case if the brokers, or the topics that have a target replication factor, have changed since the
+        last check.
         """
         if len(image.cluster.brokers) <= 1 or not self._with_targets(image.configs):
             return False
@@ -127,7 +127,11 @@ def _added_replicas(state: ControllerState, topic: TopicImage, target: int) -> l
 
 
 def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int, load: Counter[int]) -> list[int]:
-    """Choose brokers for the missing replicas: unused racks first, then the brokers with the least `load`."""
+    """Choose the brokers that receive a partition's additional replicas.
+
+    Brokers in racks that the partition does not use yet come first, and then the brokers with the lowest value in
+    `load`.
+    """
     candidates = [b for b in cluster.brokers.values() if b.active and b.accepts_replicas and b.id not in replicas]
     racks = {cluster.brokers[replica].rack for replica in replicas if replica in cluster.brokers}
     chosen: list[int] = []

@@ -35,7 +35,7 @@ EXPIRED_DEADLINE: Final = float("-inf")
 """The deadline of an expired broker session. It stays in the past even if all deadlines are extended."""
 
 REMEMBERED_INCARNATIONS: Final = 16
-"""The number of incarnation IDs kept for each broker ID."""
+"""The number of past incarnation IDs that the controller remembers per broker ID."""
 
 
 class BrokerSession:
@@ -144,7 +144,7 @@ class BrokerSessions:
         return session.log_ends if session is not None and session.broker_epoch == broker_epoch else {}
 
     def record_serving(self, broker_id: int, incarnation_id: bytes) -> None:
-        """Record that the process with this incarnation ID is serving clients under the broker ID."""
+        """Record that the broker process with this incarnation ID is serving clients."""
         incarnations = self._incarnations.setdefault(broker_id, [])
         if incarnation_id not in incarnations[-1:]:
             incarnations[:] = [*incarnations[1 - REMEMBERED_INCARNATIONS :], incarnation_id]

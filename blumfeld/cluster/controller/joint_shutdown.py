@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 PARTNER_TIMEOUT_S: Final = 0.5
-"""The time that the second-to-last broker waits for the last broker to request a controlled shutdown too."""
+"""How long the second-to-last running broker delays its shutdown, in case the last broker is stopping too."""
 
 
 def last_partner(state: ControllerState, broker: BrokerRegistration) -> BrokerRegistration | None:
@@ -45,7 +45,7 @@ def is_stopping(state: ControllerState, broker: BrokerRegistration) -> bool:
 
 
 def should_wait_for_partner(state: ControllerState, session: BrokerSession) -> bool:
-    """Return whether a stopping broker should still wait for the last other broker to request a shutdown."""
+    """Return whether a stopping broker should keep waiting until the only other active broker also asks to stop."""
     return session.stop_requested_at is not None and state.now < session.stop_requested_at + PARTNER_TIMEOUT_S
 
 

@@ -189,7 +189,7 @@ def _last_known(
 def _with_last_leader(
     partition: PartitionRegistration, isr: Sequence[int], last_known: tuple[int, ...]
 ) -> tuple[int, ...]:
-    """Return the last known ELR of a partition without a leader: the last leader comes first."""
+    """Return the last known ELR of a leaderless partition, with the partition's last leader in first place."""
     if partition.has_leader:
         first: tuple[int, ...] = (partition.leader,)
     else:

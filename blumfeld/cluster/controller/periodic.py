@@ -41,7 +41,10 @@ IMMEDIATELY: Final = 0.0
 STALL_S: Final = 0.05
 """The timer delay above which the controller assumes that its process was paused."""
 GRACE_S: Final = 0.25
-"""Extra session time after a pause, for reading the heartbeats that arrived during it."""
+"""The time that is added to broker sessions after the controller's process was paused.
+
+It lets the controller read the heartbeats that arrived during the pause.
+"""
 
 
 def write_no_op(state: ControllerState) -> Decision[bool]:

@@ -42,7 +42,10 @@ def usable_brokers(cluster: ClusterImage) -> list[UsableBroker]:
 
 
 class _Ring:
-    """A round-robin list of the fenced or unfenced brokers of a rack. Each partition starts one broker further."""
+    """A round-robin list of either the fenced or the unfenced brokers of a rack.
+
+    The starting position in the list advances by one broker with each new partition.
+    """
 
     __slots__ = ("_offset", "_partition", "_used", "ids")
 

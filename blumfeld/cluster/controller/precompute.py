@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 EXPENSIVE_PARTITION_COUNT: Final = 250
-"""The number of new partitions that makes a request slow: they take about 5 ms to compute."""
+"""The number of new partitions from which a request counts as slow. Computing that many takes about 5 ms."""
 
 
 class PrecomputedDecision(NamedTuple):

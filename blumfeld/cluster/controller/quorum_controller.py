@@ -455,7 +455,10 @@ class QuorumController:
     # Periodic tasks
 
     def _schedule_timer(self) -> None:
-        """Schedule `_on_timer` for the next deadline. An earlier timer is kept, since it reschedules itself."""
+        """Set the timer to fire when the next periodic task is due.
+
+        A timer that is already set to an earlier time is kept, because it is set again when it fires.
+        """
         term = self._term
         deadline = None if term is None else term.periodic.next_deadline(self._image)
         if deadline is None:

@@ -53,7 +53,7 @@ class Status(Enum):
 class Replica(NamedTuple):
     """The state of one replica's log during unclean recovery.
 
-    If the status is LOST, `end_offset` is the log end offset before the loss, or -1 if that is unknown.
+    If the log is lost, `end_offset` is its end offset before the loss, or -1 if that is unknown.
     """
 
     id: int

@@ -480,7 +480,7 @@ class BrokerLifecycle:
         return 0.0
 
     async def _shut_down(self) -> None:
-        """Enter SHUTTING_DOWN without approval, because no controller is available to move partition leadership."""
+        """Shut the broker down without the controller's approval, because no controller can move its leaderships."""
         async with self._state_changed:
             self.state = BrokerState.SHUTTING_DOWN
             self._state_changed.notify_all()

@@ -45,7 +45,7 @@ ALLOCATE_TIMEOUT_MS: Final = 5_000.0
 MIN_TIMEOUT_MS: Final = 1.0
 NEVER: Final = float("inf")
 MIN_CONNECTION_TIMEOUT_MS: Final = 1_000.0
-"""The minimum time that a forwarded request waits before its timeout closes the shared connection as dead.
+"""The minimum time without a response after which a forwarded request closes the shared controller connection.
 
 A forwarded request with a shorter timeout fails without closing the connection.
 """

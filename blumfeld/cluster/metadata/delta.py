@@ -145,7 +145,10 @@ _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any], None]]] = {
 
 
 def difference(old: MetadataImage, new: MetadataImage) -> MetadataDelta:
-    """Compute the delta from image `old` to image `new`, for publishers after a snapshot has been loaded."""
+    """Compute the delta from image `old` to image `new`.
+
+    Metadata publishers receive this delta after a snapshot has been loaded.
+    """
     delta = MetadataDelta(old)
     delta.next_producer_id = new.next_producer_id
     if new.features != old.features:

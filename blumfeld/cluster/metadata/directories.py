@@ -12,5 +12,5 @@ UNASSIGNED_DIRECTORY: Final = bytes(16)
 LOST_DIRECTORY: Final = bytes(15) + b"\x01"
 """The directory id of a replica in an unspecified offline log directory."""
 MIGRATING_DIRECTORY: Final = bytes(15) + b"\x02"
-"""The directory id of a replica on a broker that registered before registrations included directory ids."""
+"""The placeholder directory id of a replica whose broker registered without any log directory ids."""
 RESERVED_DIRECTORIES: Final = 100

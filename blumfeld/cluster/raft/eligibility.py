@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 
 
 class Eligibility:
-    """The vote floor of one replica, and the voters that it has heard from while its log was empty.
+    """The voting restrictions of a Raft replica that may have lost its log.
+
+    It holds the former end of the lost log, and the voters that the replica has heard from while its log was empty.
 
     Args:
         floor: the end of the log that this replica lost, if that is known.

@@ -59,7 +59,7 @@ def is_rebuilt_since(last_epoch: int, epoch: int) -> bool:
 
 
 def leader_query() -> FetchRequest:
-    """Return a Fetch request without side effects, whose response names the current epoch and leader."""
+    """Build a Fetch request that only asks a node for the current epoch and leader, and has no side effects."""
     return FetchRequest(0, _ANONYMOUS, 0, 0, 0, 1)
 
 

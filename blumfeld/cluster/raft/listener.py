@@ -55,7 +55,7 @@ class Snapshot(Protocol):
     def last_contained_log_timestamp(self) -> int: ...
 
     def batches(self) -> Iterator[Sequence[bytes]]:
-        """Yield the records of each batch in the order of `image.to_records()`. This may be called more than once."""
+        """Yield the metadata records of each batch in the snapshot, in order. This may be called more than once."""
         ...
 
 

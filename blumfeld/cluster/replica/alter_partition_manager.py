@@ -115,7 +115,10 @@ class AlterPartitionQueue:
 def _to_partition_request(
     proposal: IsrProposal, members: dict[tuple[int, int], _PartitionRequest.BrokerState]
 ) -> _PartitionRequest:
-    """Convert a proposal to a request entry. `members` caches the broker states, which most partitions share."""
+    """Convert an ISR proposal to a partition entry of an AlterPartition request.
+
+    `members` caches the lists of ISR members with their broker epochs, because most partitions have the same lists.
+    """
     for member in proposal.isr:
         if member not in members:
             members[member] = _PartitionRequest.BrokerState(broker_id=member[0], broker_epoch=member[1])

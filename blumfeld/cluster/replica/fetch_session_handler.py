@@ -39,7 +39,10 @@ class SentPosition(NamedTuple):
     leader_epoch: int
     log_start_offset: int
     request_number: int
-    """The number of the request that carried this position. Responses to earlier requests refer to older positions."""
+    """The sequence number of the fetch request that sent this position to the leader.
+
+    Responses to earlier requests refer to older positions.
+    """
 
 
 class FetchSessionHandler:

@@ -31,7 +31,10 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.alter_partition import AlterPartitionResponse
 
 RECOVERED: Final = 0
-"""The leader recovery state in every proposal. An uncleanly elected leader has no recovery work to do."""
+"""The leader recovery state that every AlterPartition request reports.
+
+It is constant, because an uncleanly elected leader has no recovery work to do.
+"""
 
 _NO_FOLLOWERS: Final[Mapping[int, Follower]] = {}
 _NO_REGISTRATION: Final = PartitionRegistration((), (), NO_LEADER, -1, -1, ())
@@ -71,7 +74,9 @@ class LeaderState:
         self.epoch_start_offset = -1
         """The log end offset at the start of the current leader epoch, or -1 on a follower."""
         self.follower_log_start_changes = 0
-        """A counter of changes to the followers' log start offsets, which DeleteRecords waits for."""
+        """A counter that increases when a follower's log start offset changes. DeleteRecords requests wait for such
+        changes.
+        """
 
     # Leadership changes
 

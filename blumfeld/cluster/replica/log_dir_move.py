@@ -173,7 +173,7 @@ class LogDirMove:
         return elapsed_s  # Leave half of the event loop time for other work.
 
     def _advance_stage(self, current: Log) -> NextStep:
-        """Advance to the next stage, now that the future log has caught up."""
+        """Advance the log directory move to its next stage, because the future log has caught up."""
         partition, future = self.partition, self.future
         if self.stage is Stage.COPYING:
             if self._assigned() != current.log_dir.id:

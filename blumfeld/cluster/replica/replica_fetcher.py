@@ -40,7 +40,10 @@ _log = logging.getLogger("blumfeld.cluster.fetcher")
 Flush = Callable[["Partition", int], "Future[int]"]
 
 FETCH_VERSION: Final = 17
-"""The inter-broker Fetch version of metadata.version 25. Version 18 requires metadata.version 27."""
+"""The Fetch version that brokers use with each other at metadata.version 25.
+
+Fetch version 18 is used only from metadata.version 27.
+"""
 LIST_OFFSETS_VERSION: Final = 9
 OVERTAKE_AFTER_S: Final = 0.005
 MAX_OVERTAKE_AFTER_S: Final = 0.1

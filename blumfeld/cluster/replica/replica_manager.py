@@ -231,7 +231,7 @@ class ReplicaManager:
         self._listeners.append(listener)
 
     def wrap_fetchers(self, wrap: Callable[[FetcherControl], FetcherControl]) -> None:
-        """Replace the fetchers with `wrap(fetchers)`, to intercept the calls to them."""
+        """Replace the replica fetchers with the result of `wrap(fetchers)`. The wrapper can intercept calls to them."""
         self._fetchers = wrap(self._fetchers)
 
     # Log directories
@@ -260,7 +260,10 @@ class ReplicaManager:
         return registration.directory(node_id)
 
     def _restart_fetching(self, partition: Partition) -> None:
-        """Restart fetching after a log swap, because the fetcher may be waiting for a flush of the old log."""
+        """Restart fetching a partition after its log has moved to another directory.
+
+        The fetcher may otherwise keep waiting for a flush of the old log.
+        """
         if partition.role is Role.FOLLOWER and partition.leader_id != NO_LEADER and partition.log.log_dir.error is None:
             self._fetchers.follow(partition)
 
@@ -359,9 +362,10 @@ class ReplicaManager:
             self._log_dir_mover.directory_failed()
 
     def remove_strays(self) -> int:
-        """Remove the logs that the metadata does not assign to this broker. Call it once the metadata is caught up.
+        """Remove the logs that the metadata does not assign to this broker, and return the number of removed logs.
 
-        A log is deleted if its removal was recorded, and renamed to a stray log otherwise. Returns their number.
+        Call this once the metadata has caught up. A log is deleted if the metadata log recorded its removal, and
+        renamed to a stray log otherwise.
         """
         return self._replica_logs.remove_unassigned(self.image.topics)
 

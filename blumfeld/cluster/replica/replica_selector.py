@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
 
 NO_PREFERRED_REPLICA: Final = -1
-"""The result that means that the leader serves the fetch itself."""
+"""The broker ID that is returned when no follower is preferred and the leader serves the fetch itself."""
 
 
 def select_replica_in_rack(partition: Partition, offset: int, rack: str, listener: str) -> int:

@@ -32,7 +32,7 @@ from blumfeld.console.visit import Visit
 page = Page("ACLs", "/access/acls", menu="access", order=10)
 
 FIELDS: Final = ("principal", "permission", "operation", "resource", "name", "pattern", "host")
-"""The names of an ACL's fields, in the order of `AclBinding.words`."""
+"""The names of an ACL's fields, in the order in which `AclBinding.words` returns their values."""
 PRODUCE: Final = "produce"
 CONSUME: Final = "consume"
 """Shorthands for several ACLs, like the `--producer` and `--consumer` options of the CLI."""
@@ -149,7 +149,7 @@ async def preview(visit: Visit) -> Response:
 
 
 def _cli_options(operation: str, rules: list[AclBinding]) -> list[str]:
-    """Return the options of `blumfeld acls` that select exactly these rules."""
+    """Return the command-line options with which `blumfeld acls` selects exactly these ACLs."""
     first = rules[0]
     permission = first.display_fields[1]
     options = [f"--{permission}-principal", first.principal, f"--{permission}-host", first.host]

@@ -15,7 +15,7 @@ page = Page("Groups", "/groups", order=20)
 
 
 def group_type(group: Summary) -> str:
-    """Return a group's type for display. A classic group without a protocol only stores offsets."""
+    """Return the group type that the console displays. A classic group without a protocol only stores offsets."""
     if group.kind != CLASSIC or group.protocol == "consumer":
         return group.kind
     return group.protocol or "offsets only"

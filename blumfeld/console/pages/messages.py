@@ -37,7 +37,7 @@ LIVE_HEADER = "x-live"
 MAX_VALUE_CHARS = 200_000
 """The maximum number of characters of a value on a record's own page. Downloads are not truncated."""
 DOWNLOAD_BATCH_RECORDS = 1 << 20
-"""The record limit of one download batch, large enough to take a whole fetch response."""
+"""The maximum number of records that a download reads at once. It is large enough to hold a whole fetch response."""
 CHUNK_BYTES = 64 << 10
 
 

@@ -105,7 +105,10 @@ async def send(visit: Visit) -> Response:
 async def _encode(
     visit: Visit, topic: str, part: str, record: Consumed | None, headers: tuple[tuple[str, bytes | None], ...]
 ) -> tuple[bytes | None, tuple[tuple[str, bytes | None], ...]]:
-    """Convert the form's key or value to bytes. Return them with the headers, whose schema header may have changed."""
+    """Convert the form's key or value to bytes.
+
+    Return the bytes and the record's headers, in which the header that identifies the schema may have changed.
+    """
     text, encoding, serde = visit.form[part], visit.form[f"{part}_as"], visit.console.schemas.serde
     if encoding != "schema":
         return _from_field(part, text, encoding, None if record is None else getattr(record, part)), headers

@@ -30,7 +30,7 @@ from blumfeld.console.visit import Visit
 page = Page("Quotas", "/access/quotas", menu="access", order=30)
 
 DEFAULT_ENTITY: Final = "*"
-"""The name of the default entity, both in the console and in `blumfeld quotas`."""
+"""The name that stands for the default quota entity, both in the console and in `blumfeld quotas`."""
 DESCRIPTIONS: Final = {
     "producer_byte_rate": "bytes produced per second, per broker",
     "consumer_byte_rate": "bytes consumed per second, per broker",

@@ -35,7 +35,7 @@ _NO_REGISTRY: Final = Failure(
 
 
 def _with_registry(handler: Handler) -> Handler:
-    """Render an error page if the console has no registry, or if a request to the registry fails."""
+    """Wrap a page handler so that it renders an error page if there is no schema registry or a registry request fails."""
 
     @wraps(handler)
     async def wrapper(visit: Visit) -> Response:

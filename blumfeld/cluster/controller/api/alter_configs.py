@@ -119,7 +119,7 @@ def incremental_changes(
     configs: Sequence[IncrementalAlterConfigsRequest.Resource.Config],
     default: Callable[[str], str | None],
 ) -> dict[str, str | None] | ApiError:
-    """Return the new config values that result from incremental operations; a value of None deletes the config.
+    """Return the new config values that result from incremental operations. A value of None deletes the config.
 
     APPEND and SUBTRACT start from `default(name)` if the config is not set.
     """

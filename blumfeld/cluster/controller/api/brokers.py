@@ -62,7 +62,7 @@ if TYPE_CHECKING:
 
 
 EXPENSIVE_PARTITION_COUNT: Final = 250
-"""The number of changed partitions that makes a request slow: they take about 5 ms to compute."""
+"""The number of changed partitions from which a request counts as slow. Computing that many takes about 5 ms."""
 
 
 def check_broker_epoch(state: ControllerState, broker_id: int, broker_epoch: int) -> ErrorCode:

@@ -145,7 +145,10 @@ class _TopicCreator:
         return NewTopic(result, records)
 
     def _describe_configs(self, configs: Mapping[str, str]) -> list[CreateTopicsResponse.Topic.Config]:
-        """Return a new topic's effective configs for the response. Topics with equal configs share one list."""
+        """Return the effective configs of a new topic, as the CreateTopics response lists them.
+
+        Topics with equal configs share one list.
+        """
         key = tuple(sorted(configs.items()))
         found = self._descriptions.get(key)
         if found is None:

@@ -155,7 +155,7 @@ def _check_allowed(context: ControllerContext, tokens: DelegationTokens | None) 
 
 
 def _error_timestamp(error: ErrorCode) -> int:
-    """Return the timestamp for a failed delegation token request, matching Apache Kafka's response."""
+    """Return the value that Apache Kafka puts in the timestamp fields of a failed delegation token response."""
     return NO_TIMESTAMP if error == ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED else 0
 
 

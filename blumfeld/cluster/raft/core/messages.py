@@ -14,7 +14,7 @@ from blumfeld.protocol.errors import ErrorCode
 
 UNKNOWN_HIGH_WATERMARK = -1
 NO_HIGH_WATERMARK_SUPPORT = 0x7FFF_FFFF_FFFF_FFFF
-"""The placeholder for the follower's high watermark in Fetch requests before version 18 (KIP-1166).
+"""The value used as the follower's high watermark if its Fetch request is older than version 18 (KIP-1166).
 
 Such a fetch is not completed early when only the leader's high watermark changes.
 """

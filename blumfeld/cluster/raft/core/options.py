@@ -27,9 +27,12 @@ class RaftOptions(NamedTuple):
     auto_join: bool = False
     """controller.quorum.auto.join.enable: whether a controller that is not a voter asks to be added as one."""
     replaces_lost_voter: bool = False
-    """Whether this replica replaces the voter that has its node id but the directory id of a lost disk."""
+    """Whether this replica, after a disk replacement, replaces its node's old entry in the voter set.
+
+    The old entry has the same node id, but the directory id of the lost disk.
+    """
     joins_once: bool = False
-    """Whether this replica asks to be added as a voter until it has been one.
+    """Whether this replica keeps asking to be added as a voter until it first becomes one.
 
     Unlike with `auto_join`, the replica does not join again after it is removed.
     """

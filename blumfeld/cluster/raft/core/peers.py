@@ -67,7 +67,10 @@ class RequestManager:
         self._failures.pop(peer, None)
 
     def failed(self, peer: PeerKey, now: float) -> None:
-        """Start a linearly increasing backoff for `peer`: 20, 40 and so on up to 100 ms by default."""
+        """Delay the next request to `peer` after a failure.
+
+        The delay grows with each consecutive failure: by default in steps of 20 ms, up to 100 ms.
+        """
         failures = self._failures[peer] = min(self._failures.get(peer, 0) + 1, MAX_BACKOFF_FACTOR)
         self._backoff_until[peer] = now + self._retry_backoff_ms * failures
 

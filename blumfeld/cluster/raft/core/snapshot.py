@@ -47,7 +47,7 @@ def on_snapshot_taken(core: RaftCore, event: SnapshotTaken) -> None:
 
 
 def on_clean(core: RaftCore, event: CleanLog) -> None:
-    """Advance the log start offset to the given snapshot, which covers all earlier records."""
+    """Advance the log start offset to the end offset of the given snapshot, which replaces all earlier records."""
     if event.id in core.log.snapshots and core.log.start_offset < event.id.offset:
         obsolete = core.log.advance_start(event.id)
         core.emit(AdvanceLogStart(event.id.offset, obsolete))

@@ -190,7 +190,8 @@ class RaftCore:
         """Whether this replica may become a candidate: it is a voter, or its removal is not yet committed.
 
         A removed voter may be the only replica that has the removal record, in which case no other replica can win. It
-        then leads again until the removal is committed. In both cases its log must reach the vote floor.
+        then leads again until the removal is committed. A replica that discarded a damaged log must also have caught up
+        to that log's former end.
         """
         log = self.log
         if self.eligibility.floor is not START and not self.eligibility.reaches_floor(log.end):

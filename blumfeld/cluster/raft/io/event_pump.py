@@ -59,7 +59,7 @@ class EventPump:
         self._wake_at = _NEVER
 
     def now(self) -> float:
-        """Return the monotonic time in milliseconds, the unit that the core uses."""
+        """Return the monotonic time in milliseconds, which is the time unit of the Raft state machine."""
         return self._clock.monotonic() * 1000
 
     def start(self) -> None:
@@ -68,7 +68,7 @@ class EventPump:
         self._run()
 
     def post(self, event: Event) -> None:
-        """Queue an event for the core, and process the queues unless that is already in progress."""
+        """Queue an event for the Raft state machine, and start processing the queue unless that is in progress."""
         if not self._stopped:
             self._detect_stall()
             self._events.append(event)

@@ -75,7 +75,10 @@ class NetworkChannel:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def fetch(self, endpoint: Endpoint, request: messages.FetchRequest) -> messages.FetchResponse:
-        """Send a Fetch request that bypasses the Raft core. Raises LinkError or ProtocolError."""
+        """Send a Fetch request and return the response directly, without involving the Raft state machine.
+
+        Raises LinkError or ProtocolError.
+        """
         wire_request = apis.write_request(request, self._cluster_id)
         wire_response = await self._links.send(endpoint.host, endpoint.port, wire_request, timeout_ms=_FETCH_TIMEOUT_MS)
         return read_fetch_response(wire_response, self._listener)

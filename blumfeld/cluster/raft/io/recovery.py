@@ -31,7 +31,7 @@ class Recovered(NamedTuple):
 
     outline: LogOutline
     reset_to: int | None
-    """The offset at which to restart an emptied log, if the latest snapshot is ahead of the log."""
+    """The offset at which the log must start again after it is emptied, if the latest snapshot is ahead of the log."""
     advance_to: int | None
     """The new log start offset, if it must be advanced."""
     obsolete: tuple[OffsetAndEpoch, ...]

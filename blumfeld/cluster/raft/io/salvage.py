@@ -86,7 +86,10 @@ def _salvage_from(disk: Disk, directory: str, start: OffsetAndEpoch, snapshot: s
 
 
 def _read_file(disk: Disk, path: str, offset: int, keep_from: int, found: Salvaged) -> int:
-    """Add the batches at or above offset `keep_from` to `found`, and return the offset after the last one."""
+    """Read one metadata file and collect its batches at or above offset `keep_from` in `found`.
+
+    Return the offset after the last batch.
+    """
     data = memoryview(disk.read_file(path))
     position = 0
     while position < len(data):

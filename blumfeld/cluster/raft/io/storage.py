@@ -54,7 +54,8 @@ class RaftStorage:
         self.vote_floor = marks.START
         """The end of a damaged log that this replica discarded and has not fetched again yet."""
         self._flushed_mark_lock = threading.Lock()
-        """The lock that stops a concurrent flush from advancing `flushed-offset` while the log is truncated."""
+        """The lock that stops a concurrent flush from raising the recorded flushed offset while the log is truncated.
+        """
 
     # --- Opening and closing ---
 
@@ -309,9 +310,9 @@ class RaftStorage:
             file.close()
 
     def install_snapshot(self, id_: OffsetAndEpoch) -> checkpoint.Checkpoint:
-        """Validate a downloaded snapshot and sync it, in preparation for `reset`. Blocks on disk I/O.
+        """Validate a downloaded snapshot and sync it to disk. Blocks on disk I/O.
 
-        Raises CorruptBatch.
+        Call this before `reset` replaces the log with the snapshot. Raises CorruptBatch.
         """
         partial = self._path(id_) + checkpoint.PARTIAL
         snapshot = checkpoint.Checkpoint(self._disk, partial, id_)

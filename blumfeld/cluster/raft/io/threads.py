@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from blumfeld.env.threads import Threads as Source
 
 WORKERS = 3
-"""The pool size: a log flush, an election state write and a snapshot write can be in progress at once."""
+"""The number of threads. Three can be busy at once: a log flush, an election state write and a snapshot write."""
 
 Then = Callable[[Any], None]
 Otherwise = Callable[[BaseException], None]
