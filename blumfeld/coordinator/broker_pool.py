@@ -1,4 +1,4 @@
-"""A pool with one connection to each broker, for requests from coordinators.
+"""A connection pool through which coordinators send requests to other brokers, with one connection per broker.
 
 Invariant: every request goes to the broker's address in the current metadata. If the pool's owner calls
 `brokers_changed`, requests in flight to a moved or fenced broker also fail, so that they can be retried sooner.

@@ -1,4 +1,4 @@
-"""Look up high watermarks and log start offsets, for computing the lag of groups.
+"""Look up the high watermarks and log start offsets from which the lag of groups is computed.
 
 Offsets of local leaders are read directly; those of remote leaders are requested with ListOffsets.
 """

@@ -18,7 +18,7 @@ def matcher(pattern: str) -> Callable[[str], bool] | None:
 
 
 def error_message(pattern: str) -> str:
-    """Return the error message for a pattern that has no matcher."""
+    """Return the error message that a client gets if its regular expression is invalid or unsupported."""
     return f"{pattern:.200} {_compile(pattern)}"
 
 

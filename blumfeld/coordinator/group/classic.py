@@ -194,7 +194,7 @@ class ClassicGroup:
         return None if instance_id is None else self.static_members.get(instance_id)
 
     def await_join(self, member: Member, ticket: Ticket | None) -> None:
-        """Store the member's pending JoinGroup request, or clear it if `ticket` is None."""
+        """Store the handle of the member's pending JoinGroup request, or clear it if `ticket` is None."""
         self.awaiting_join += (ticket is not None) - (member.join_ticket is not None)
         member.join_ticket = ticket
 

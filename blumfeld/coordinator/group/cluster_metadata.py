@@ -20,7 +20,7 @@ _NO_CONFIGS: Mapping[str, str] = {}
 
 
 class ImageMetadata:
-    """A view of the replica manager's current metadata image, for groups."""
+    """The group coordinator's view of the replica manager's current metadata image."""
 
     def __init__(self, replicas: ReplicaManager) -> None:
         self._replicas = replicas

@@ -175,7 +175,10 @@ class GroupCoordinator:
                         machine.shorten_session(group.group_id, member.member_id, self._disconnect_grace_ms)
 
     def clock_moved(self) -> None:
-        """Handle a clock jump in a test, giving live members time to send their next heartbeat."""
+        """Recheck the group timers after a test has advanced the clock.
+
+        Live members first get enough real time to send their next heartbeat.
+        """
         self.runtime.clock_moved(lambda machine, key: machine.grace_period_ms(key, self._heartbeats))
 
     # --- Partitioning ---

@@ -20,7 +20,10 @@ V = TypeVar("V")
 ASSUMED_INTERVAL_S: Final = 10.0
 """The heartbeat interval that is assumed until it has been measured, if the session timeout allows it."""
 SLACK_S: Final = 1.5
-"""How late a heartbeat may be. The timers of librdkafka have a resolution of one second."""
+"""How late a member's heartbeat may arrive before the member no longer counts as alive.
+
+The timers of librdkafka have a resolution of one second.
+"""
 MAX_ENTRIES: Final = 10_000
 
 

@@ -239,7 +239,7 @@ class GroupMachine:
         return self._expiry.on_topics_deleted(deleted)
 
     def on_share_topics_deleted(self, topic_ids: Collection[bytes]) -> Decision:
-        """Remove deleted topics from the state partition metadata of share groups."""
+        """Remove deleted topics from each share group's list of partitions that have share state."""
         return self.share.on_topics_deleted(topic_ids) if "share" in self._kinds else NOTHING
 
     def is_share_group(self, group_id: str) -> bool:

@@ -62,7 +62,7 @@ class OffsetStore:
             yield from offsets.items()
 
     def snapshot(self) -> object:
-        """Return the whole state in a form that can be compared."""
+        """Return all committed and pending offsets as a value that can be compared with the state of another store."""
         return (self._groups, self._pending, self._open_producers)
 
     # --- Replay ---

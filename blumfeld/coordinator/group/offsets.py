@@ -63,7 +63,7 @@ def identifies_member(request: OffsetCommitRequest) -> bool:
 
 
 class Offsets:
-    """The handler of offset requests for the groups of one shard."""
+    """The handler of the offset requests of all groups in one `__consumer_offsets` partition."""
 
     def __init__(
         self,

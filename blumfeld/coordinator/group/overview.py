@@ -42,7 +42,7 @@ def describe_error(group_id: str, error: ErrorCode, message: str | None = None) 
 
 
 class Overview:
-    """The handler that describes, lists and deletes the groups of one shard."""
+    """The handler that describes, lists and deletes the groups of one `__consumer_offsets` partition."""
 
     def __init__(
         self, groups: dict[str, ClassicGroup], modern: Mapping[str, ModernGroup[Any]], store: OffsetStore

@@ -100,7 +100,7 @@ def sync_response(group: ClassicGroup, member: Member) -> SyncGroupResponse:
 
 
 class Rebalances:
-    """The rebalance logic for all classic groups of one shard."""
+    """The rebalance logic of all classic groups in one `__consumer_offsets` partition."""
 
     def __init__(self, timers: Timers, config: GroupConfig) -> None:
         self._timers = timers

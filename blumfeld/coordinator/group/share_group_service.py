@@ -326,7 +326,7 @@ class ShareGroupCoordinator:
         return await reply if isinstance(reply, asyncio.Future) else reply
 
     async def _write(self, group_id: str, decide: Callable[[GroupMachine], Decision]) -> int | RequestRejected:
-        """Write the records of a `Decision` and wait until they are committed."""
+        """Write the records that a group operation produced, and wait until they are committed."""
 
         def decide_and_respond(machine: GroupMachine, ticket: RequestTicket[int | RequestRejected], _: int) -> Decision:
             return decide(machine)._replace(responses=[Completion(ticket, 0)], await_commit=True)

@@ -48,7 +48,9 @@ _MAX_GRACE_PERIOD_MS = 3_600_000
 
 
 class CoordinatorRuntime(Generic[M]):
-    """The shards of one internal topic on this broker.
+    """The coordinator state machines of the partitions of one internal topic that this broker leads.
+
+    Each partition's state machine, log and pending responses together are called a shard.
 
     Args:
         topic: The topic's name, for log messages.
@@ -169,13 +171,13 @@ class CoordinatorRuntime(Generic[M]):
         return None if shard is None or not shard.is_committed else query(shard.machine)
 
     def execute(self, index: int, decide: Callable[[M, int], Decision]) -> None:
-        """Run an operation that has no response on partition `index`, if its shard is active."""
+        """Run an operation that has no response on the state machine of partition `index`, if that partition is loaded."""
         shard = self._shards.get(index)
         if shard is not None and shard.state is State.ACTIVE:
             shard.execute(decide(shard.machine, self._clock.time_ms()))
 
     def execute_all(self, decide: Callable[[M, int], Decision]) -> None:
-        """Run an operation that has no response on every active shard."""
+        """Run an operation that has no response on the state machine of every loaded partition."""
         now_ms = self._clock.time_ms()
         for machine, shard in list(self.machines()):
             shard.execute(decide(machine, now_ms))

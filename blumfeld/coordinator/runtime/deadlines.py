@@ -22,7 +22,7 @@ _HEAP_SLACK = 64
 
 
 class Deadline:
-    """The deadline of one key.
+    """The time at which one coordinator timer expires.
 
     `due_ms` may be set to any time at or after `queued_ms`. If `queued_ms` is NEVER, the deadline has expired or was
     cancelled.

@@ -111,10 +111,10 @@ class ReplicaLog:
     # --- PartitionWatcher interface ---
 
     def on_append(self, partition: Partition) -> None:
-        """Do nothing, because shards wait only for commits."""
+        """Do nothing, because a coordinator waits only for records to be committed, not for appends."""
 
     def on_commit(self, partition: Partition) -> None:
-        """Notify the shard that the high watermark has advanced."""
+        """Notify the coordinator's partition that the high watermark has advanced."""
         if self._on_commit is not None:
             self._on_commit()
 

@@ -382,7 +382,7 @@ def _ticket_of(completion: Completion) -> RequestTicket[Any]:
 
 
 def _split_into_batches(records: Sequence[LogRecord], max_bytes: int) -> Iterator[Sequence[LogRecord]]:
-    """Split records into chunks that each fit in one batch."""
+    """Split records into chunks that each fit in one record batch."""
     first, size = 0, _BATCH_OVERHEAD_BYTES
     for index, record in enumerate(records):
         record_size = len(record.key_bytes) + len(record.value_bytes or b"") + _RECORD_OVERHEAD_BYTES

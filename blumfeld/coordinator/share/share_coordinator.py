@@ -153,7 +153,7 @@ class ShareCoordinator:
 
 
 class _ShardContext:
-    """The broker services for the state machine of one shard."""
+    """The broker services that the state machine of one `__share_group_state` partition uses."""
 
     def __init__(self, replicas: ReplicaManager, log: ShardLog) -> None:
         self._replicas = replicas

@@ -19,7 +19,9 @@ class ShareKey(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The key as used in FindCoordinator. Its hash selects the `__share_group_state` partition."""
+        """The text form of this key, which FindCoordinator requests use. Its hash selects the `__share_group_state`
+        partition.
+        """
         return f"{self.group_id}:{uuid_to_text(self.topic_id)}:{self.partition}"
 
 

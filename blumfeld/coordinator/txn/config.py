@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 UNLIMITED_TIMEOUT_MS = 2**31 - 1
-"""The timeout of a two-phase commit transaction (KIP-939), which is never aborted for its age."""
+"""The special timeout value of a two-phase commit transaction (KIP-939). Such a transaction never times out."""
 
 
 class TransactionConfig(NamedTuple):

@@ -57,7 +57,7 @@ class ShardContext(Protocol):
 
     @property
     def coordinator_epoch(self) -> int:
-        """The current leader epoch of this shard's partition."""
+        """The current leader epoch of this `__transaction_state` partition."""
         ...
 
     def take_producer_id(self) -> int | None:

@@ -50,7 +50,7 @@ FINAL_RESULTS: Final = frozenset(
         ErrorCode.UNSUPPORTED_VERSION,
     }
 )
-"""The results after which a partition no longer needs a marker."""
+"""The results of a marker write after which the marker does not have to be sent to the partition again."""
 
 
 class _PendingMarkers:
@@ -68,7 +68,7 @@ class _PendingMarkers:
         self.is_finished = False
 
     def finish(self) -> None:
-        """Stop sending these markers, without calling `done`."""
+        """Stop sending this transaction's markers, without calling its completion callback."""
         self.is_finished = True
         if self.timer is not None:
             self.timer.cancel()

@@ -132,7 +132,7 @@ class _MarkerWrites:
         self.offsets: dict[TopicPartition, Awaitable[ErrorCode]] = {}
 
     def try_commit(self, key: Hashable) -> bool | None:
-        """Return True to the purgatory once every append is committed, has failed or has timed out."""
+        """Return True once every marker append is committed, has failed or has timed out. The purgatory calls this."""
         for topic_partition, (partition, end) in list(self.uncommitted.items()):
             state = partition.commit_state(end)
             if state is None and key is EXPIRED:

@@ -40,7 +40,7 @@ Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
 
 TRANSACTIONS_TOPIC: Final = "__transaction_state"
 LATEST_VERSION: Final = 5
-"""The AddPartitionsToTxn version used for local calls, which allows TRANSACTION_ABORTABLE."""
+"""The AddPartitionsToTxn version with which the local coordinator is called. It allows TRANSACTION_ABORTABLE."""
 INITIAL_BACKOFF_S: Final = 0.002
 RETRY_TIMEOUT_S: Final = 0.1
 """How long to retry while the producer's previous transaction is completing, which usually takes a few ms."""

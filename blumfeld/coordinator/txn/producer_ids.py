@@ -25,14 +25,14 @@ class SpareProducerId:
         return self._spare is not None
 
     def take(self) -> int | None:
-        """Take the spare ID. If there is none, start fetching one and return None."""
+        """Take the prefetched producer ID. If there is none, start fetching one and return None."""
         taken, self._spare = self._spare, None
         if taken is None:
             self._start_refill()
         return taken
 
     async def fetch(self) -> None:
-        """Wait until a spare ID is available or the request to the controller has failed."""
+        """Wait until a prefetched producer ID is available or the request to the controller has failed."""
         await asyncio.shield(self._start_refill())
 
     async def stop(self) -> None:

@@ -70,7 +70,7 @@ class Transaction(NamedTuple):
 
     @property
     def is_exhausted(self) -> bool:
-        """Whether the producer ID has no further epoch to give to a producer."""
+        """Whether all epochs of the producer ID have been used, so that the producer needs a new ID."""
         return self.producer_epoch >= MAX_ISSUED_EPOCH
 
     @property

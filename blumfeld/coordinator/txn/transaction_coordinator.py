@@ -276,7 +276,7 @@ class TransactionCoordinator:
         decide: Callable[[TransactionMachine, RequestTicket[R], int], Decision],
         make_error: Callable[[ErrorCode], R],
     ) -> R | Awaitable[R]:
-        """Run a request that may need a new producer ID, after fetching a spare ID if there is none."""
+        """Run a request that may need a new producer ID. If no unused ID is at hand, first get one from the controller."""
         if self.producer_ids.is_available:
             return self.runtime.request(self.partition_for(transactional_id), decide, make_error)
 
@@ -320,7 +320,7 @@ class TransactionCoordinator:
 
 
 class _ShardContext:
-    """The broker services for the state machine of one shard."""
+    """The broker services that the state machine of one `__transaction_state` partition uses."""
 
     def __init__(self, coordinator: TransactionCoordinator, log: ShardLog) -> None:
         self._coordinator = coordinator

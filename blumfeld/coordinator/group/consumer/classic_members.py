@@ -120,7 +120,7 @@ class ClassicMembers:
         return Decision(responses=responses, await_commit=True)
 
     def _becomes_classic(self, group: ConsumerGroup) -> bool:
-        """Return whether the group can be downgraded once its only consumer-protocol member is gone."""
+        """Return whether the group can be downgraded to a classic group once its only KIP-848 member has left."""
         config = self._shard.config
         are_classic = group.classic_members == len(group.members) - 1
         return are_classic and config.can_downgrade and len(group.members) <= config.max_size
@@ -201,7 +201,7 @@ class ClassicMembers:
             self._timers.schedule((KIND, "join", *key), member.rebalance_timeout_ms)
 
     def on_member_removed(self, group_id: str, member_id: str) -> None:
-        """Discard the rejoin state of a member that was removed."""
+        """Discard the state that tracks whether a classic member must rejoin, because the member was removed."""
         self._rejoining.discard((group_id, member_id))
 
     # --- LeaveGroup ------------------------------------------------------------------------------------------------

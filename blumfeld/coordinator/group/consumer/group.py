@@ -249,7 +249,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
 
 
 def _owned_all_since(member: ConsumerMember, request: OffsetCommitRequest, epoch: int) -> bool:
-    """Return whether every partition in the request was assigned to the member in `epoch` or earlier (KIP-1251)."""
+    """Return whether the member has owned every partition of an offset commit since `epoch` or earlier (KIP-1251)."""
     for topic in request.topics:
         owned = member.owned.get(topic.topic_id, {})
         revoking = member.revoking.get(topic.topic_id, {})

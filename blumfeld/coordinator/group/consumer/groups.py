@@ -70,7 +70,7 @@ def heartbeat_error(error: ErrorCode, message: str | None = None) -> ConsumerGro
 
 
 class ConsumerGroups(ModernGroups[ConsumerGroup]):
-    """The request handlers and timers for the consumer groups of one shard."""
+    """The request handlers and timers of the consumer groups in one `__consumer_offsets` partition."""
 
     def __init__(self, shard: GroupShardState) -> None:
         super().__init__(shard, ConsumerGroup)
@@ -307,7 +307,7 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
     # --- Timers, metadata and replay ---
 
     def on_loaded(self, now_ms: int) -> None:
-        """Start the session and rebalance timers of all members after the shard has loaded."""
+        """Start the session and rebalance timers of all members after the `__consumer_offsets` partition has loaded."""
         for group in self.all():
             # Classic heartbeats do not trigger an assignment.
             if group.classic_members and group.assignment_epoch < group.epoch:
@@ -412,7 +412,10 @@ def _updated(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest, cli
 
 
 def _temporarily_left(member: ConsumerMember) -> ConsumerMember:
-    """Return the state of a static member after a temporary leave: assignment kept, no pending revocations."""
+    """Return the new state of a static member that leaves the group temporarily.
+
+    The member keeps its assignment and has no pending revocations.
+    """
     return member._replace(
         member_epoch=STATIC_LEAVING_EPOCH,
         owned={topic_id: dict.fromkeys(epochs, 0) for topic_id, epochs in member.owned.items()},

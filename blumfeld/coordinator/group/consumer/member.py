@@ -27,7 +27,7 @@ NOTHING_OWNED: Owned = {}
 JOINING_EPOCH = 0
 LEAVING_EPOCH = -1
 STATIC_LEAVING_EPOCH = -2
-"""The epoch with which a static member leaves temporarily and keeps its assignment."""
+"""The special member epoch that a static member sends to leave the group temporarily and keep its assignment."""
 
 
 class MemberState(IntEnum):

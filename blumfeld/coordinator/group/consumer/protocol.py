@@ -17,7 +17,10 @@ LATEST_VERSION = 3
 
 
 def _version(data: bytes) -> int:
-    """Return the version prefix, capped at the latest known version, which newer versions only extend."""
+    """Return the version number with which an encoded subscription starts, capped at the latest known version.
+
+    Newer versions only add fields, so they can be decoded as that version.
+    """
     if len(data) < 2:
         raise ProtocolError("the consumer protocol data has no version prefix")
     version = int.from_bytes(data[:2], "big", signed=True)

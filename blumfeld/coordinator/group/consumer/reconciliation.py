@@ -57,7 +57,10 @@ def reconciled(
 
 
 def _owns_any(reported: ReportedPartitions, revoking: Owned) -> bool:
-    """Return whether the member still owns a partition that it must revoke. If it reports nothing, assume so."""
+    """Return whether the member still owns a partition that it must revoke.
+
+    If the heartbeat does not list the owned partitions, return True.
+    """
     return reported is None or any(
         partition in revoking.get(topic_id, ()) for topic_id, partitions in reported.items() for partition in partitions
     )

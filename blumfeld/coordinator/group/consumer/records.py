@@ -44,7 +44,7 @@ def group_tombstone(group_id: str) -> LogRecord:
 
 
 def subscription_metadata_tombstone(group_id: str) -> LogRecord:
-    """Return a tombstone for the subscription metadata record that Kafka wrote before 4.1."""
+    """Return a tombstone that deletes the group's subscription metadata record, which Kafka wrote before 4.1."""
     return tombstone(ConsumerGroupPartitionMetadataKey(group_id=group_id))
 
 

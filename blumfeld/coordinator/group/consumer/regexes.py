@@ -46,7 +46,10 @@ class _Resolution(NamedTuple):
 
 
 class Regexes:
-    """The regular expression resolver for the consumer groups of one shard."""
+    """Matches the regular expression subscriptions of consumer groups against the topic names.
+
+    Each `__consumer_offsets` partition has one instance.
+    """
 
     def __init__(self, shard: GroupShardState) -> None:
         self._shard = shard

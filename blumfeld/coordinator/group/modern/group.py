@@ -69,10 +69,10 @@ class ModernGroup(Generic[M]):
     """The group type, as reported by ListGroups."""
     PROTOCOL_TYPE: ClassVar[str]
     MAY_BECOME_CLASSIC: ClassVar[bool] = False
-    """Whether a classic member may replace the group with a classic group when it is empty."""
+    """Whether an empty group of this type is replaced with a classic group when a classic-protocol member joins."""
     GROUP_KEY: ClassVar[type]
     MEMBER_KEY: ClassVar[type]
-    """The key types of the records whose tombstones delete the group and a member, respectively."""
+    """The key types of two records: the one whose tombstone deletes the group, and the one that deletes a member."""
     REPLAY: ClassVar[Replays]
     """The replay function for each record key type. Tombstones for unknown entries are ignored."""
 
@@ -112,7 +112,10 @@ class ModernGroup(Generic[M]):
 
     @property
     def offset_delete_error(self) -> ErrorCode:
-        """The error code for OffsetDelete, or NONE if offsets of unsubscribed topics may be deleted."""
+        """The error code with which this group rejects OffsetDelete requests.
+
+        It is NONE if the offsets of topics that the group does not subscribe to may be deleted.
+        """
         return ErrorCode.NONE
 
     @property
@@ -125,7 +128,7 @@ class ModernGroup(Generic[M]):
         raise NotImplementedError
 
     def durable_state(self) -> object:
-        """Return the persisted state in a form that can be compared."""
+        """Return the group's persisted state as a value that can be compared with the state of another replay."""
         return (
             self.KIND,
             self.epoch,

@@ -24,7 +24,7 @@ RETRY_MS = 1_000
 
 
 class ModernGroups(Generic[G]):
-    """The groups of one type in a shard. `group_class` is the class of the groups."""
+    """The manager of all groups of one type in a `__consumer_offsets` partition. `group_class` is their class."""
 
     def __init__(self, shard: GroupShardState, group_class: type[G]) -> None:
         self._shard = shard
@@ -48,7 +48,10 @@ class ModernGroups(Generic[G]):
         return group
 
     def get_for_member(self, group_id: str) -> G:
-        """Return the group of an existing member. After a cluster reset, a missing group raises UNKNOWN_MEMBER_ID."""
+        """Return the group that an existing member belongs to.
+
+        If a test has reset the cluster and the group is missing, raise UNKNOWN_MEMBER_ID, so that the member rejoins.
+        """
         if self._shard.config.groups_reset.happened and self.group(group_id) is None:
             raise RequestRejected(
                 ErrorCode.UNKNOWN_MEMBER_ID,
@@ -57,7 +60,7 @@ class ModernGroups(Generic[G]):
         return self.get_or_raise(group_id)
 
     def wrong_type_error(self, group_id: str) -> RequestRejected:
-        """Return the error for a group that has another type."""
+        """Return the error that a request gets if its group ID belongs to a group of another type."""
         return RequestRejected(
             ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a {self._group_class.KIND} group."
         )

@@ -36,7 +36,8 @@ class GroupShardState(NamedTuple):
     offsets: OffsetStore
     rebalances: Rebalances
     join_handler: JoinHandler
-    """The classic JoinGroup handler. This and `rebalances` are needed to downgrade a group."""
+    """The handler of classic JoinGroup requests. It is needed when a consumer group is downgraded to a classic group.
+    """
     timers: Timers
     """The timers of this `__consumer_offsets` partition.
 
@@ -77,7 +78,7 @@ class GroupShardState(NamedTuple):
 
 
 class GroupTypeManager(Protocol):
-    """The manager of all groups of one type in a shard."""
+    """The manager of all groups of one type in a `__consumer_offsets` partition."""
 
     def replay(self, record: LogRecord) -> None:
         """Apply a record of this group type that was just written or was loaded from the log."""

@@ -28,7 +28,7 @@ G_contra = TypeVar("G_contra", bound=ModernGroup[Any], contravariant=True)
 
 
 class Assignments(Protocol[G_contra]):
-    """The parts of target assignment that differ between group types."""
+    """The steps of computing and storing a target assignment that each group type implements differently."""
 
     def spec(self, group: G_contra, members: Mapping[str, Any]) -> GroupSpec:
         """Return the assignor's input for the group with the given members."""

@@ -80,7 +80,10 @@ class ShareGroup(ModernGroup[ShareMember]):
         super().__init__(group_id)
         self.states = NO_STATES
         self.fully_assigned_at: tuple[StatePartitionMetadata, int] | None = None
-        """The state partition metadata and assignment epoch at the last check that found no unassigned partition."""
+        """The inputs of the last check which found that every initialized partition is assigned to a member.
+
+        They are the group's state partition metadata and its assignment epoch.
+        """
 
     @property
     def state(self) -> str:

@@ -56,7 +56,7 @@ def heartbeat_error(error: ErrorCode, message: str | None = None) -> ShareGroupH
 
 
 class ShareGroups(ModernGroups[ShareGroup]):
-    """The request handlers and timers for the share groups of one shard."""
+    """The request handlers and timers of the share groups in one `__consumer_offsets` partition."""
 
     def __init__(self, shard: GroupShardState) -> None:
         super().__init__(shard, ShareGroup)
@@ -282,7 +282,9 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return NOTHING if group is None else self.change_states(group_id, states.mark_initialized(group.states, topics))
 
     def remove_missing_topics(self) -> Decision:
-        """Remove the topics that were deleted while the shard had no coordinator."""
+        """Remove deleted topics from all share groups. This catches deletions from before this broker became
+        coordinator.
+        """
         topic_ids = {topic_id for group in self.all() for topics in group.states for topic_id in topics}
         return self.on_topics_deleted({i for i in topic_ids if self._shard.metadata.topic_by_id(i) is None})
 
@@ -340,7 +342,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
     # --- Timers, metadata and replay ---
 
     def on_loaded(self, now_ms: int) -> None:
-        """Start the session timers of all members after the shard has loaded."""
+        """Start the session timers of all members after the `__consumer_offsets` partition has loaded."""
         for group in self.all():
             for member_id in group.members:
                 self._renew_session(group.group_id, member_id)

@@ -16,7 +16,10 @@ from blumfeld.coordinator.group.streams.tasks import Target, ordered
 Task: TypeAlias = tuple[str, int]
 
 STEPS_BETWEEN_YIELDS = 250
-"""The number of tasks processed between yields, which takes less than a millisecond."""
+"""The number of tasks that the assignor processes before it lets other requests run.
+
+That much work takes less than a millisecond.
+"""
 
 
 class TaskSpec(NamedTuple):
@@ -43,7 +46,8 @@ class _Process:
 
     def __init__(self, join_order: int) -> None:
         self.join_order = join_order
-        """The join order of the process, which breaks ties."""
+        """The position of this process in the order in which processes joined. It decides between equally loaded ones.
+        """
         self.counts: dict[str, int] = {}
         """The number of tasks of each member."""
         self.tasks: set[Task] = set()

@@ -70,7 +70,7 @@ def heartbeat_error(error: ErrorCode, message: str | None = None) -> HeartbeatRe
 
 
 class StreamsGroups(ModernGroups[StreamsGroup]):
-    """The request handlers and timers for the streams groups of one shard."""
+    """The request handlers and timers of the streams groups in one `__consumer_offsets` partition."""
 
     def __init__(self, shard: GroupShardState) -> None:
         super().__init__(shard, StreamsGroup)
@@ -310,7 +310,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         return since == 0 or not 0 <= now_ms - since < interval_ms  # A future timestamp also counts as due.
 
     def _assign_after_initial_delay(self, group: StreamsGroup | None, now_ms: int) -> Decision:
-        """Compute the target assignment when the initial rebalance delay ends, ahead of the next heartbeats."""
+        """Compute the target assignment as soon as the initial rebalance delay ends, without waiting for a heartbeat."""
         if group is None or not group.members or group.topology is None or group.assignment_epoch >= group.epoch:
             return NOTHING_TO_DO
         computed = self._assigner.compute(group, group.epoch, group.members, now_ms)
@@ -376,7 +376,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             self._timers.cancel(deadline)
 
     def on_loaded(self, now_ms: int) -> None:
-        """Start the session and rebalance timers of all members after the shard has loaded."""
+        """Start the session and rebalance timers of all members after the `__consumer_offsets` partition has loaded."""
         for group in self.all():
             for member in group.members.values():
                 self._renew_session(group.group_id, member.member_id)

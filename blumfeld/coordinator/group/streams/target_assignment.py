@@ -27,7 +27,10 @@ It is used to decide whether an assignment is small enough to be computed during
 
 
 class Assignments:
-    """The assignor input and target records for streams groups, whose assignments hold tasks instead of partitions."""
+    """Supplies the assignor input and builds the target assignment records of streams groups.
+
+    The assignments of these groups hold tasks instead of partitions.
+    """
 
     def __init__(self, shard: GroupShardState) -> None:
         self._shard = shard

@@ -65,7 +65,7 @@ class TaskIds(Protocol):
 
 
 def tasks(ids: Iterable[TaskIds]) -> Tasks:
-    """Convert the tasks of a request or record to the comparable form."""
+    """Convert the tasks in a request or record to a sorted form, in which equal sets of tasks compare equal."""
     return ordered({task_ids.subtopology_id: task_ids.partitions for task_ids in ids})
 
 

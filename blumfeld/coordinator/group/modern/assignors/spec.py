@@ -31,7 +31,10 @@ AssignorRun: TypeAlias = Generator[None, None, dict[str, Assignment]]
 Assignor: TypeAlias = Callable[[GroupSpec], AssignorRun]
 
 STEPS_BETWEEN_YIELDS = 1_000
-"""The number of members or partitions processed between yields, which takes less than a millisecond."""
+"""The number of members or partitions that an assignor processes before it lets other requests run.
+
+That much work takes less than a millisecond.
+"""
 
 
 def run_to_completion(assigning: AssignorRun) -> dict[str, Assignment]:

@@ -83,9 +83,9 @@ def _assign_homogeneous(spec: GroupSpec) -> Generator[None, None, dict[str, Assi
 def _kept(
     target: Assignment, subscribed: dict[bytes, set[int]], quota: int, free: list[tuple[bytes, int]]
 ) -> tuple[Assignment, int]:
-    """Return the partitions that a member keeps, and how many more partitions it may receive.
+    """Return the partitions that a member keeps from its previous assignment, and how many more it may receive.
 
-    Partitions beyond `quota` are appended to `free`.
+    The member keeps at most `quota` partitions. Its other partitions are appended to `free`.
     """
     load = sum(map(len, target.values()))
     if load <= quota and all(topic_id in subscribed for topic_id in target):
