@@ -117,7 +117,7 @@ def _to_partition_request(
 ) -> _PartitionRequest:
     """Convert an ISR proposal to a partition entry of an AlterPartition request.
 
-    `members` caches the lists of ISR members with their broker epochs, because most partitions have the same lists.
+    `members` caches the entry of each (broker ID, broker epoch) pair, because most partitions have the same members.
     """
     for member in proposal.isr:
         if member not in members:

@@ -82,7 +82,7 @@ class DataPlane:
         self._time_slicer = TimeSlicer(env.clock.monotonic)
 
     def on_registered(self, broker_epoch: int) -> None:
-        """Adopt this broker's new broker epoch after it has registered. Fetches and controller requests then carry it."""
+        """Make fetches and controller requests carry the broker epoch of this broker's new registration."""
         self.membership.broker_epoch = broker_epoch
         self._channel.broker_epoch = broker_epoch
         self._fetchers.on_registered()

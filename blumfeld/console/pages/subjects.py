@@ -35,7 +35,7 @@ _NO_REGISTRY: Final = Failure(
 
 
 def _with_registry(handler: Handler) -> Handler:
-    """Wrap a page handler so that it renders an error page if there is no schema registry or a registry request fails."""
+    """Wrap a page handler so that it renders an error page if the schema registry is missing or a request fails."""
 
     @wraps(handler)
     async def wrapper(visit: Visit) -> Response:

@@ -171,7 +171,7 @@ class CoordinatorRuntime(Generic[M]):
         return None if shard is None or not shard.is_committed else query(shard.machine)
 
     def execute(self, index: int, decide: Callable[[M, int], Decision]) -> None:
-        """Run an operation that has no response on the state machine of partition `index`, if that partition is loaded."""
+        """Run an operation that has no response on the state machine of partition `index`, if it is loaded."""
         shard = self._shards.get(index)
         if shard is not None and shard.state is State.ACTIVE:
             shard.execute(decide(shard.machine, self._clock.time_ms()))

@@ -205,7 +205,7 @@ class ShareMachine:
     # --- Timers ---
 
     def on_loaded(self, now_ms: int) -> Decision:
-        """Start the timers, and delete the state of topics that were deleted before this broker became the coordinator."""
+        """Start the timers, and delete the state of topics that were deleted before this broker became coordinator."""
         self._start_timers()
         topic_ids = {key.topic_id for key in self.states}
         return self.on_topics_deleted({i for i in topic_ids if not self._context.has_partition(i, 0)})

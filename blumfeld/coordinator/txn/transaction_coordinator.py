@@ -276,7 +276,7 @@ class TransactionCoordinator:
         decide: Callable[[TransactionMachine, RequestTicket[R], int], Decision],
         make_error: Callable[[ErrorCode], R],
     ) -> R | Awaitable[R]:
-        """Run a request that may need a new producer ID. If no unused ID is at hand, first get one from the controller."""
+        """Run a request that may need a new producer ID. If no unused ID is available, fetch one first."""
         if self.producer_ids.is_available:
             return self.runtime.request(self.partition_for(transactional_id), decide, make_error)
 

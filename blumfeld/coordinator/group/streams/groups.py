@@ -310,7 +310,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         return since == 0 or not 0 <= now_ms - since < interval_ms  # A future timestamp also counts as due.
 
     def _assign_after_initial_delay(self, group: StreamsGroup | None, now_ms: int) -> Decision:
-        """Compute the target assignment as soon as the initial rebalance delay ends, without waiting for a heartbeat."""
+        """Compute the target assignment when the initial rebalance delay ends, without waiting for a heartbeat."""
         if group is None or not group.members or group.topology is None or group.assignment_epoch >= group.epoch:
             return NOTHING_TO_DO
         computed = self._assigner.compute(group, group.epoch, group.members, now_ms)
