@@ -66,7 +66,10 @@ _INDEX_BYTES = 64 << 20
 _RESERVED_IDS = 100  # Lower directory IDs have special meanings, such as unassigned or lost (KIP-858).
 _MAX_PREFERRED = 10_000
 _VERIFIED_BYTES = 32 << 20
-"""The approximate number of bytes that `verify` reads from all logs together, which bounds its startup time."""
+"""The approximate number of bytes that the startup check for damaged batches reads from all logs together.
+
+The limit keeps the check from delaying the start.
+"""
 ALL_DIRECTORIES = "*"
 
 
@@ -106,9 +109,10 @@ class LogManager:
         self._retention_queue: list[Log] = []
         self._cleaner = LogCleaner(config, clock, self._executor.submit)
         self.wake: Callable[[Callable[[], None]], object] | None = None
-        """Schedules a call on the event loop from any thread (`loop.call_soon_threadsafe`).
+        """A function that schedules a call on the event loop from any thread.
 
-        It lets compaction, retention and checkpointing continue without waiting for the next `poll`.
+        It lets compaction, retention and checkpointing continue without waiting for the log manager's next periodic
+        run.
         """
         self._removals: dict[Log, None] = {}
         """The logs that have segments below their log start offset."""
@@ -298,10 +302,10 @@ class LogManager:
     def verify(
         self, topic: str, partition: int, overrides: Mapping[str, str], *, leader_epoch: int, was_lost: bool
     ) -> None:
-        """Check a log found at startup for missing segments and damaged batches. If it fails, close it as damaged.
+        """Check a log found at startup for missing segments and damaged batches, and close it if it is damaged.
 
-        `leader_epoch`: the partition's current one. `was_lost`: an earlier start reported the replica as lost.
-        Raises OSError.
+        `leader_epoch` is the partition's current leader epoch. `was_lost` is true if an earlier start reported the
+        replica as lost. Raises OSError.
         """
         key, log = (topic, partition), self.get(topic, partition)
         if log is None or log not in self._unconfigured:
@@ -326,11 +330,11 @@ class LogManager:
             raise
 
     def mark_lost(self, stored: StoredLog, message: str) -> None:
-        """Mark a partition as having lost records, because its log `stored` was renamed to a stray log."""
+        """Mark a partition as having lost records, because its log was renamed to a stray log."""
         self._log_dir_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
 
     def accept_loss(self, topic: str, partition: int) -> None:
-        """Let `create` succeed for a partition whose log is damaged or in an offline directory.
+        """Accept the loss of records in a log that is damaged or offline, so that the log can be created again.
 
         The intact part of a damaged log is opened, and the rest is saved as a stray log. Raises OSError.
         """

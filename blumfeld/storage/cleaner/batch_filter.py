@@ -168,7 +168,10 @@ class BatchFilter:
         return last is not None and last[0] >= 0 and batch.last_offset == last[0]
 
     def _is_last_marker(self, batch: RecordBatch) -> bool:
-        """Return whether this transaction marker is in an active producer's current epoch, which has no data batch."""
+        """Return whether a transaction marker is the only record of an active producer's current epoch.
+
+        That is the case if the marker is in that epoch and the producer has written no data batch in it.
+        """
         last = self.last_batches.get(batch.producer_id)
         return last is not None and last[0] < 0 and batch.producer_epoch == last[1]
 
@@ -203,7 +206,7 @@ def _timestamp_position(record: bytes) -> int:
 
 
 def _with_base_timestamp(record: bytes, difference: int) -> bytes:
-    """Re-encode a record for a batch whose base timestamp is lower by `difference`."""
+    """Re-encode a record's timestamp delta after its batch's base timestamp was lowered by `difference`."""
     position = _timestamp_position(record)
     delta, rest = decode_varlong(record, position)
     body = record[position - 1 : position] + encode_varint(_wrap_int64(delta + difference)) + record[rest:]

@@ -27,7 +27,10 @@ class CleanedTransactions:
         self._upcoming = sorted(aborted, key=lambda transaction: transaction.first_offset)
         self._next = 0
         self._aborted: dict[int, tuple[AbortedTransaction, bool]] = {}
-        """Maps a producer ID to its current aborted transaction and whether a batch of it has been seen."""
+        """Each producer's current aborted transaction, by producer ID.
+
+        Each entry also records whether the compaction has seen a batch of that transaction.
+        """
         self._committed: set[int] = set()
         self.kept: list[AbortedTransaction] = []
 
@@ -44,7 +47,10 @@ class CleanedTransactions:
         return True
 
     def on_control_batch(self, batch: RecordBatch) -> bool:
-        """Process a control batch and return whether it can be removed: it is empty or its transaction has no data."""
+        """Process a control batch and return whether compaction can remove it.
+
+        It can be removed if it is empty or if no data batch of its transaction remains.
+        """
         from blumfeld.protocol.records import ControlType, control_type
 
         self._advance(batch.last_offset)

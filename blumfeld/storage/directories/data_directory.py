@@ -57,12 +57,15 @@ class DataDirectory(LogDirectory):
         self.written: dict[str, dict[TopicPartition, int]] = {}
         self.damaged = {}
         self.deleted_at_start: set[TopicPartition] = set()
-        """Partitions with a `-delete` directory at startup. Their checkpoint lines may be outdated."""
+        """The partitions whose log directory was marked as deleted (`-delete`) at startup.
+
+        Their entries in the checkpoint files may be outdated.
+        """
         self.keeps_strays = not self.disk_is_memory
         self._write_lock = threading.Lock()
         self._version = 0
         self._written_versions = dict.fromkeys(_CHECKPOINTS, 0)
-        """The sequence number of the last write of each checkpoint file, as issued by `next_version`."""
+        """The sequence number of the contents that were last written to each checkpoint file."""
         make_durable_directories(self.disk, self.path)
         self._acquire_lock()
         try:
@@ -134,7 +137,7 @@ class DataDirectory(LogDirectory):
 
     # Checkpoints
     def next_version(self) -> int:
-        """Return the next sequence number for checkpoint contents.
+        """Return a new sequence number with which to label the checkpoint contents that are collected now.
 
         Worker threads write checkpoints later, and use this number to avoid overwriting newer contents.
         """
@@ -160,7 +163,7 @@ class DataDirectory(LogDirectory):
     def checkpoint_recovery(
         self, logs: Iterable[Log], *, closed: bool = False
     ) -> list[tuple[str, dict[TopicPartition, int]]]:
-        """Collect the recovery points and log start offsets for `write_checkpoint`.
+        """Collect the recovery points and log start offsets that will be written to the checkpoint files.
 
         If `closed` is true, the logs are closed and their indexes are durable. The recovery points are then the exact
         log end offsets.
@@ -175,7 +178,7 @@ class DataDirectory(LogDirectory):
         return [(checkpoint.RECOVERY_POINTS, points), (checkpoint.LOG_START_OFFSETS, starts)]
 
     def checkpoint_high_watermarks(self, logs: Iterable[Log]) -> list[tuple[str, dict[TopicPartition, int]]]:
-        """Collect the high watermarks for `write_checkpoint`."""
+        """Collect the high watermarks that will be written to the checkpoint file."""
         marks = self._damaged_entries(checkpoint.HIGH_WATERMARKS)
         marks.update({(log.topic, log.partition): log.high_watermark for log in logs})
         return [(checkpoint.HIGH_WATERMARKS, marks)]

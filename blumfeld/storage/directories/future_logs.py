@@ -73,7 +73,9 @@ def append_from(future: Log, current: Log, records: Records) -> None:
 
 # Swapping
 def prepare(future: Log) -> None:
-    """Flush a future log and rename its directory to `topic-N` (step 1). Call this in a worker thread.
+    """Flush a future log and rename its directory to `topic-N`. Call this in a worker thread.
+
+    This is the first step of replacing a partition's log with its future log.
 
     Raises:
         StorageError: The target directory already exists.
@@ -255,7 +257,7 @@ class FutureLogs:
             self._dispose(log, None)
 
     def swap(self, topic: str, partition: int) -> Log:
-        """Make the future log the partition's current log and return it (step 2)."""
+        """Make the future log the partition's current log, in memory only, and return it."""
         key = (topic, partition)
         future, current = self._futures.pop(key), self._current[key]
         _transfer_state(future, current)
@@ -272,13 +274,16 @@ class FutureLogs:
                     log.truncate_to(offset)
 
     def drop_former(self, topic: str, partition: int) -> None:
-        """Delete the log that a swap has replaced (step 3)."""
+        """Delete a partition's former log after its future log has replaced it."""
         log = self._former.pop((topic, partition), None)
         if log is not None:
             self._dispose(log, None)
 
     def promote(self, topic: str, partition: int) -> Log | None:
-        """Promote the future log of a partition that has no current log. Raises the same errors as `prepare`."""
+        """Make a future log the current log of a partition that has no current log.
+
+        Raises StorageError or OSError.
+        """
         future = self._futures.get((topic, partition))
         if future is not None:
             prepare(future)

@@ -31,7 +31,7 @@ DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 
 
 def full_disk_advice(path: str) -> str:
-    """Return the fix for a full disk, for an error message."""
+    """Return a sentence that tells the operator how to fix a full disk. Error messages include it."""
     return (
         f"Free space on the file system of {path} or enlarge it, then start the broker again. Directories that end in "
         "-delete can be removed, and those that end in -stray can be moved elsewhere. Do not delete segment files"
@@ -74,11 +74,17 @@ class LogDirectory:
         """The unflushed logs that have flush.ms set, each with the time in milliseconds when it became dirty."""
         self.on_failure: Callable[[LogDirectory], None] | None = None
         self.on_roll: Callable[[Log, int], None] | None = None
-        """Called with a log and its new segment's base offset, so that the earlier segments can be flushed."""
+        """A callback that runs when a log rolls a new segment, so that the earlier segments can be flushed.
+
+        It receives the log and the new segment's base offset.
+        """
         self.before_truncation: Callable[[Log, int], None] | None = None
-        """Called with a log and an offset before truncation, so that checkpoints above the offset can be lowered."""
+        """A callback that runs before a log is truncated, so that checkpoints above the new end can be lowered.
+
+        It receives the log and the offset to truncate to.
+        """
         self.before_create: Callable[[Log], None] | None = None
-        """Called with a new log before its directory is created, so that stale checkpoint entries can be removed."""
+        """A callback that runs before a new log's directory is created. It removes stale checkpoint entries."""
         self._deletions: list[tuple[int, int, str]] = []
         self._deletion_count = 0
 

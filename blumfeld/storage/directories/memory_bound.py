@@ -16,7 +16,10 @@ from typing import Final
 _logger = logging.getLogger("blumfeld.storage.memory_bound")
 
 _RESERVE_DIVISOR: Final = 8
-"""The divisor of `max_bytes` that gives the extra memory that coordinators may use beyond the limit."""
+"""The size of the coordinators' memory reserve, given as a divisor of the memory limit.
+
+Coordinators may exceed the limit by the limit divided by this number.
+"""
 _WARNING_RESET_RATIO: Final = 0.9
 """The fraction of the memory limit below which usage must fall before the limit warning is logged again."""
 
@@ -46,7 +49,7 @@ class MemoryBound:
 
     @property
     def error_message(self) -> str:
-        """The error message for the broker log and for producers."""
+        """The message that reports the exceeded memory limit. It is both logged and returned to producers."""
         return (
             "This broker keeps all data in memory and has reached "
             f"blumfeld.memory.max.bytes={self.max_bytes}. Appends are rejected until topics are deleted or "

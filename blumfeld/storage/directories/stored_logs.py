@@ -1,4 +1,4 @@
-"""A description of one log on disk, for the code that decides whether to serve, keep or delete it."""
+"""The description of one log on disk, from which the broker decides whether to serve, keep or delete the log."""
 
 from __future__ import annotations
 

@@ -61,7 +61,10 @@ def _has_unsynced_indexes(log: Log, end: int) -> bool:
 
 
 def _sync(log: Log, end: int) -> int:
-    """Sync all data below `end`, and return the new value for `log.sealed_to`."""
+    """Sync all of a log's data below the offset `end` to disk.
+
+    Return the base offset below which all segments are now durable, including their indexes.
+    """
     disk = log.log_dir.disk
     segments = list(log.segments)
     sealed_to = log.sealed_to

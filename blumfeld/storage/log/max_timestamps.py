@@ -55,7 +55,7 @@ def is_unset(attributes: int, base_timestamp: int, max_timestamp: int) -> bool:
 
 
 def is_unset_in(header: HeaderFields) -> bool:
-    """Return whether the max timestamp is unset in a batch header that `scan` yielded."""
+    """Return whether the producer left the max timestamp unset in a batch header from a segment scan."""
     return is_unset(header[ATTRIBUTES], header[BASE_TIMESTAMP], header[MAX_TIMESTAMP])
 
 
@@ -77,7 +77,7 @@ def of_batch(batch: RecordBatch, config: LogConfig) -> int:
 
 
 def of_scanned(header: HeaderFields, data: Buffer, config: LogConfig) -> int:
-    """Return the max timestamp of a batch that `scan` yielded, reading its records if the header lacks it."""
+    """Return the max timestamp of a batch from a segment scan, reading its records if the header lacks it."""
     return of_batch(RecordBatch(data), config) if is_unset_in(header) else header[MAX_TIMESTAMP]
 
 

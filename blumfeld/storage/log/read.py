@@ -198,11 +198,14 @@ class _SegmentRead:
         self.at_least_one = at_least_one
         self.in_file = in_file
         self.index_copy: OffsetIndex | None = None
-        """A copy of the segment's offset index, for use in a worker thread."""
+        """A copy of the segment's offset index, which a worker thread can read safely."""
         self._read: _Read
 
     def run(self, read: _Read) -> ReadResult | None:
-        """Perform the read using `read`. Return None if the segment has no batch at or after the offset."""
+        """Read from the segment by calling the function `read`.
+
+        Return None if the segment has no batch at or after the requested offset.
+        """
         if max(self.start, 0) >= self.file_end:
             return None
         self._read = read
@@ -225,7 +228,10 @@ class _SegmentRead:
         return self._result(start, data, position, end, next_offset)
 
     def _result(self, start: int, data: Buffer, position: int, end: int, next_offset: int) -> ReadResult:
-        """Return the result for the file range from `position` to `end`, reusing `data` (read from `start`)."""
+        """Build the read result that covers the segment file from byte `position` to byte `end`.
+
+        `data` holds bytes that were already read from byte `start` on. They are reused if possible.
+        """
         hints = self.hints
         if len(hints) >= _MAX_HINTS:
             hints.clear()

@@ -31,7 +31,7 @@ _BUDGET_STEPS: Final = 16_384 if IS_COMPILED else 2_048
 _BUDGET_BYTES: Final = 1 << 20
 _STEPS_PER_BATCH: Final = _BUDGET_STEPS // 128
 _GZIP_COST: Final = 4
-"""The cost of decompressing one byte with gzip, as a multiple of the cost with the other codecs."""
+"""The relative cost of decompressing one byte with gzip, where the cost with any other codec is 1."""
 _COMPRESSION_COST: Final = 32
 """The cost of compressing one byte, as a multiple of the cost of decompressing it."""
 _MAX_BUDGET_SNAPPY_BYTES: Final = 64 << 10
@@ -64,7 +64,10 @@ class Budget:
             raise WouldBlock
 
     def pause(self) -> None:
-        """Charge the records validated since the last call against the limit. The validation loop calls this."""
+        """Charge the records that were validated since the last call to this validation budget.
+
+        The validation loop calls this method periodically.
+        """
         self.spend(kernel.STEPS_PER_PAUSE, 0)
 
 

@@ -162,7 +162,10 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
 
 
 def _replaced_by(log: Log, swaps: list[str], names: list[str]) -> list[str]:
-    """Return the names of the segment files whose base offset lies in the range that the `.swap` files cover."""
+    """Return the names of the old segment files that a compaction's `.swap` files replace.
+
+    These are the files whose base offset lies in the offset range of the `.swap` files.
+    """
     lowest, end = _MAX_OFFSET, -1
     for name in swaps:
         if name.endswith(LOG_SUFFIX + SWAP):

@@ -82,14 +82,17 @@ def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None],
 
 
 def prepare_replacement(log: Log, new: list[Segment]) -> None:
-    """Sync the cleaned segments (step 1, in a thread). After an OSError, the next startup deletes them."""
+    """Sync newly compacted segments to disk, before they replace the old ones. Call this in a thread.
+
+    After an OSError, the next startup deletes the new segments.
+    """
     for segment in new:
         segment.sync()
     log.log_dir.disk.sync_directory(log.directory)
 
 
 def adopt_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
-    """Replace the consecutive inactive segments `old` with `new` in memory (step 2, on the event loop)."""
+    """Replace the consecutive inactive segments `old` with `new`, in memory only. Call this on the event loop."""
     first = log.segments.index(old[0])
     assert log.segments[first : first + len(old)] == old, "the replaced segments must be consecutive"
     assert old[-1] is not log.segments[-1], "the active segment must not be replaced"
@@ -98,7 +101,10 @@ def adopt_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
 
 
 def finish_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
-    """Swap the files on disk (step 3, in a thread), skipping new segments that have since left the log."""
+    """Replace the files of the old segments with those of the compacted ones. Call this in a thread.
+
+    New segments that have been removed from the log in the meantime are skipped.
+    """
     disk = log.log_dir.disk
     due_ms = log.log_dir.clock.time_ms() + log.config.file_delete_delay_ms
     try:

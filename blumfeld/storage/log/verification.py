@@ -34,7 +34,7 @@ _ATTRIBUTES_AT: Final = 21
 _MAGIC_AT: Final = 16
 _SMALLEST_READ_BYTES: Final = 4096
 _BOUNDARY_COST_BYTES: Final = 16 << 10
-"""The number of bytes that finding the end offset of one segment is assumed to read."""
+"""The estimated number of bytes that must be read to find the end offset of one segment."""
 
 
 def check_start(log: Log) -> None:

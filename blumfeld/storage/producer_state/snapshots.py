@@ -133,7 +133,7 @@ class Snapshots:
         return bool(removed)
 
     def remove_below(self, offset: int) -> None:
-        """Delete the snapshots below `offset`, from which the log can no longer be replayed."""
+        """Delete the producer snapshots below `offset`, because the records that follow them no longer exist."""
         for other in [other for other in self.offsets if other < offset]:
             self.remove(other)
 

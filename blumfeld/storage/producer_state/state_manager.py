@@ -182,10 +182,10 @@ class CompletedTransaction:
 
 
 class Verification:
-    """The guard for a transaction's first write, which must be verified with the coordinator (KIP-890).
+    """A token that allows a transaction's first write once the coordinator has verified it (KIP-890).
 
-    Guards are compared by identity. `bumped` is true if the producer's epoch increases with each transaction
-    (transaction version 2).
+    Kafka calls it a verification guard. Guards are compared by identity. `bumped` is true if the producer's epoch
+    increases with each transaction (transaction version 2).
     """
 
     __slots__ = ("bumped", "epoch", "lowest_sequence", "since_ms")
@@ -275,9 +275,10 @@ class ProducerStates:
     def start_verification(
         self, producer_id: int, epoch: int, sequence: int, now_ms: int, *, bumped: bool = False
     ) -> Verification | None:
-        """Return the guard to pass to the append once the coordinator has verified the transaction.
+        """Start verifying a transaction, and return the verification guard that its first append must present.
 
-        Return None if the transaction is already open in this log. `bumped` is described in `Verification`.
+        Return None if the transaction is already open in this log. `bumped` is true if the producer's epoch increases
+        with each transaction.
         """
         if self.has_ongoing_transaction(producer_id, epoch):
             return None
@@ -335,7 +336,10 @@ class ProducerStates:
 
     # Appends validate batches on staged copies, write them, and then adopt the copies.
     def stage(self, producer_id: int, staged: dict[int, Producer]) -> Producer:
-        """Return the copy of a producer's state in `staged`, creating it for the producer's first batch."""
+        """Return a working copy of a producer's state, on which an append is validated.
+
+        The copy is created for the producer's first batch in the append, and is kept in `staged`.
+        """
         copy = staged.get(producer_id)
         if copy is None:
             known = self.by_id.get(producer_id)
@@ -343,7 +347,7 @@ class ProducerStates:
         return copy
 
     def adopt(self, staged: dict[int, Producer], completed: Sequence[CompletedTransaction] = ()) -> None:
-        """Make the staged states current, after their batches have been written.
+        """Replace the producers' states with their working copies, after the batches have been written.
 
         `completed` lists the transactions that these batches end; they stay open until `complete` is called. A follower
         appends many batches at once, so a transaction can both start and end in them, and starts must be sorted by

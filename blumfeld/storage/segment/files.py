@@ -41,7 +41,7 @@ class DataFile:
         self.recent = False
         self.closing = False
         self.create_directory: Callable[[], None] | None = None
-        """Creates the log's directory on first use, if neither it nor the file exists yet."""
+        """A callback that creates the log's directory. It is set while neither the directory nor the file exists."""
 
     def use(self, *, create: bool = False) -> File:
         """Return the open file, creating it if `create` is true. Call this only on the event loop."""
@@ -102,7 +102,7 @@ class OpenFiles:
             return self._open_with_eviction(lambda: self._open(data_file, create))
 
     def open_other(self, path: str) -> File:
-        """Create and open a short-lived file that does not count toward the limit."""
+        """Create and open a short-lived file that does not count toward the limit on open segment files."""
         with self._lock:
             return self._open_with_eviction(lambda: self._disk.open(path, create=True))
 

@@ -176,7 +176,10 @@ class Index:
         return 0 if body is None else len(body)
 
     def _content(self, nonblocking_bytes: int | None = None) -> bytearray:
-        """Return the entries in the file. If `nonblocking_bytes` is set, load them with `load_nonblocking`."""
+        """Return the index entries that are stored in the file, loading them if necessary.
+
+        If `nonblocking_bytes` is set, they are loaded only if that is possible without blocking.
+        """
         if self._rebuilding and self._original is not None:
             raise CorruptIndex(f"{self.path} is being rebuilt")
         self.recent = True
@@ -369,7 +372,7 @@ class OffsetIndex(Index):
         self._truncate_bytes(kept << 3)
 
     def all(self) -> list[tuple[int, int]]:
-        """Return all entries as (last offset, position) pairs, for tests and tools."""
+        """Return all entries as (last offset, position) pairs. Only tests and tools use this."""
         data = self._content() + self._tail
         return [(self.base_offset + relative, position) for relative, position in _OFFSET_ENTRY.iter_unpack(data)]
 
@@ -447,7 +450,7 @@ class TimeIndex(Index):
         return kept
 
     def all(self) -> list[tuple[int, int]]:
-        """Return all entries as (timestamp, offset) pairs, for tests and tools."""
+        """Return all entries as (timestamp, offset) pairs. Only tests and tools use this."""
         data = self._content() + self._tail
         return [(timestamp, self.base_offset + relative) for timestamp, relative in _TIME_ENTRY.iter_unpack(data)]
 

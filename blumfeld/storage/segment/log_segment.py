@@ -235,7 +235,10 @@ class Segment:
 
     # Lookups
     def start_position(self, offset: int, nonblocking_bytes: int | None = None) -> tuple[int, int]:
-        """Return `OffsetIndex.position_for(offset)`, rebuilding the indexes first if they are corrupt."""
+        """Return the range of file positions in which the batch that contains `offset` can start.
+
+        The indexes are rebuilt first if they are corrupt.
+        """
         try:
             return self.offset_index.position_for(offset, nonblocking_bytes)
         except CorruptIndex as error:

@@ -26,7 +26,7 @@ producer ID, producer epoch, base sequence and record count. The length excludes
 
 
 class Readable(Protocol):
-    """The part of the file interface that `scan` needs."""
+    """The part of the file interface that a segment scan needs."""
 
     def read_at(self, position: int, size: int) -> Buffer:
         """Read up to `size` bytes at `position`."""

@@ -37,7 +37,7 @@ class TransactionIndex:
         self.exists = exists
         self._content: bytearray | None = None
         self._preloaded: bytes | None = None
-        """The file contents preloaded by a worker thread. They are ignored once `_content` is set."""
+        """The file contents that a worker thread has read ahead. They are ignored once the index is loaded."""
 
     @property
     def needs_load(self) -> bool:
@@ -74,7 +74,10 @@ class TransactionIndex:
         return content
 
     def copy(self) -> bytes:
-        """Return a copy of the encoded entries for `overlapping`. This is thread-safe and caches nothing."""
+        """Return a copy of the index's encoded entries, which another thread can search safely.
+
+        This method is thread-safe and caches nothing.
+        """
         content = self._content
         data = self._disk.read_file(self.path) if content is None and self.exists else bytes(content or b"")
         return data[: len(data) - len(data) % ENTRY.size]
@@ -135,7 +138,7 @@ class TransactionIndex:
         self._content = self._preloaded = None
 
     def sync(self) -> None:
-        """Sync the index file. The log syncs its directory entry."""
+        """Sync the index file's contents to disk. The file's directory entry is synced when the log is flushed."""
         if self.exists:
             file = self._disk.open(self.path)
             try:
