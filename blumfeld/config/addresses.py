@@ -151,11 +151,11 @@ def per_broker_listeners(config: Config, controller_ports: Sequence[int], host: 
         for endpoint in bound:
             other = taken.setdefault(endpoint.port, endpoint.name)
             if endpoint.port and other != endpoint.name:
-                allowed = (
-                    f"a list whose ports are each followed by {len(controller_ports) - 1} free ports, one "
-                    f"per additional broker; port {endpoint.port} would be used twice"
+                reason = (
+                    f"Port {endpoint.port} would be used twice. Leave {len(controller_ports) - 1} free ports "
+                    "after each listener's port, one for each additional broker"
                 )
-                raise ConfigError("listeners", config.text("listeners"), config.origin("listeners"), allowed)
+                raise ConfigError("listeners", config.text("listeners"), config.origin("listeners"), reason=reason)
         controller = _Address("CONTROLLER", host, controller_port)
         properties = {
             "listeners": ",".join(map(str, [*bound, controller])),

@@ -74,11 +74,11 @@ def check_authorization(config: Config, *, alone: bool) -> None:
 
     plain = [end.name for end in parse_listeners(config).controller if end.security_protocol == _PLAINTEXT]
     if plain:
-        allowed = (
-            f"a list that includes {_ANONYMOUS}: the controllers connect to each other on the "
-            f"unauthenticated listener {plain[0]}, and no ACLs exist until they have formed a quorum"
+        reason = (
+            f"The controllers connect to each other on the unauthenticated listener {plain[0]}, and no "
+            f"ACLs exist until they have formed a quorum. Add {_ANONYMOUS} to super.users"
         )
-        raise ConfigError(SUPER_USERS, config.unknown.get(SUPER_USERS, ""), config.origin(SUPER_USERS), allowed)
+        raise ConfigError(SUPER_USERS, config.unknown.get(SUPER_USERS, ""), config.origin(SUPER_USERS), reason=reason)
 
 
 def config_warnings(config: Config) -> Iterator[str]:

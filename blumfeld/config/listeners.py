@@ -100,7 +100,12 @@ def parse_listeners(config: Config) -> Listeners:
         )
     if "controller" not in roles and controller:
         raise _config_error(
-            config, "listeners", "a list without controller listeners, because process.roles is broker only"
+            config,
+            "listeners",
+            reason=(
+                "A node with process.roles=broker must run without controller listeners. Remove them from "
+                "listeners, or add controller to process.roles"
+            ),
         )
     advertised = _advertised(config, protocols, (*broker, *controller))
     to_clients = {name: endpoint for name, endpoint in advertised.items() if name not in controller_names}
@@ -188,9 +193,10 @@ def _advertised(config: Config, protocols: dict[str, str], listeners: tuple[Endp
             raise _config_error(
                 config,
                 name,
-                "a list of addresses that clients can connect to. Use a host name or IP address instead of "
-                "0.0.0.0 or an empty host. An empty host is allowed only with the port that the listener "
-                "binds",
+                reason=(
+                    "Clients cannot connect to 0.0.0.0 or an empty host. Advertise a host name or IP address "
+                    "instead. The host may be empty only if the port is the one that the listener binds"
+                ),
             )
         if endpoint.name in advertised:
             raise _config_error(config, name, "a list of listeners with distinct names")
@@ -206,7 +212,10 @@ def _inter_broker(config: Config, broker: tuple[Endpoint, ...]) -> str:
             raise _config_error(
                 config,
                 name,
-                "unset if security.inter.broker.protocol is set, because both select the inter-broker listener",
+                reason=(
+                    "Both inter.broker.listener.name and security.inter.broker.protocol select the inter-broker "
+                    "listener. Set only one of them"
+                ),
             )
         if all(endpoint.name != wanted.upper() for endpoint in broker):
             names = ", ".join(endpoint.name for endpoint in broker)
@@ -236,20 +245,29 @@ def check_roles(config: Config, node_id: int) -> None:
             raise _config_error(
                 config,
                 "process.roles",
-                "broker,controller, unless controller.quorum.bootstrap.servers or controller.quorum.voters "
-                "gives the addresses of the controllers",
+                reason=(
+                    "A node that is only a broker needs the addresses of the controllers. Set "
+                    "controller.quorum.bootstrap.servers or controller.quorum.voters, or set process.roles to "
+                    "broker,controller"
+                ),
             )
         if node_id in voters:
             raise _config_error(
                 config,
                 "controller.quorum.voters",
-                f"a list without node {node_id}, because its process.roles is broker only",
+                reason=(
+                    f"Node {node_id} is listed as a voter, but it is not a controller. Remove it from the voters, "
+                    "or add controller to process.roles"
+                ),
             )
     elif voters and node_id not in voters:
         raise _config_error(
             config,
             "controller.quorum.voters",
-            f"a list that includes node {node_id}, because its process.roles contains controller",
+            reason=(
+                f"Node {node_id} is a controller, but it is not listed as a voter. Add it to the voters, or "
+                "remove controller from process.roles"
+            ),
         )
 
 
@@ -284,5 +302,5 @@ def parse_bootstrap(config: Config) -> tuple[tuple[str, int], ...]:
     return tuple(servers)
 
 
-def _config_error(config: Config, name: str, allowed: str) -> ConfigError:
-    return ConfigError(name, config.text(name), config.origin(name), allowed)
+def _config_error(config: Config, name: str, allowed: str = "", *, reason: str = "") -> ConfigError:
+    return ConfigError(name, config.text(name), config.origin(name), allowed, reason=reason)

@@ -33,10 +33,11 @@ def parse_properties(content: bytes, source: str = "properties file") -> dict[st
         except ValueError:
             from blumfeld.config.options import redact_value
 
-            allowed = (
-                r"written with \\ or / instead of a single backslash, because \u starts a four-digit Unicode escape"
+            reason = (
+                "In a properties file, \\u starts a four-digit Unicode escape. Write \\\\ or / instead of a "
+                "single backslash"
             )
-            raise ConfigError(name, redact_value(name, value), f"{source}, line {number}", allowed) from None
+            raise ConfigError(name, redact_value(name, value), f"{source}, line {number}", reason=reason) from None
     return properties
 
 

@@ -20,14 +20,20 @@ POLICIES: Final = ("create.topic.policy.class.name", "alter.config.policy.class.
 """The properties that name Java classes which can reject requests. The last is specific to Confluent."""
 BUILDER: Final = "principal.builder.class"
 CLIENT_AUTH: Final = "ssl.client.auth"
-_JAVA: Final = "Java classes cannot be loaded"
 
 
 def check_restrictions(config: Config) -> None:
     """Raise ConfigError if a setting restricts client access in a way that this broker cannot enforce."""
     for name in POLICIES:
         if _text(config, name) and not _text(config, name).endswith(".DefaultBrokerInterceptor"):
-            raise _error(config, name, f"removed: {_JAVA}, so its rules would not be enforced. Use ACLs instead")
+            raise _error(
+                config,
+                name,
+                reason=(
+                    "Java classes cannot be loaded, so the rules of this class would not be enforced. Remove the "
+                    "property and use ACLs instead"
+                ),
+            )
     endpoints = bound_endpoints(config)
     for endpoint in endpoints:
         _check_listener(config.for_listener(endpoint.name), endpoint)
@@ -50,16 +56,38 @@ def _check_listener(own: Config, endpoint: Endpoint) -> None:
     is_secured = endpoint.security_protocol != "PLAINTEXT"
     if _is_custom(own, BUILDER) and (is_secured or own.str("authorizer.class.name")):
         raise _error(
-            own, BUILDER, f"removed: {_JAVA}. Use ssl.principal.mapping.rules to map certificates to principals"
+            own,
+            BUILDER,
+            reason=(
+                "Java classes cannot be loaded. Remove the property, and use ssl.principal.mapping.rules to "
+                "map certificates to principals"
+            ),
         )
     if is_secured and _is_custom(own, "security.providers"):
-        allowed = f"removed: {_JAVA}, so the provider would not authenticate clients of listener {endpoint.name}"
-        raise _error(own, "security.providers", allowed)
+        reason = (
+            "Java classes cannot be loaded, so the provider would not authenticate clients of listener "
+            f"{endpoint.name}. Remove the property"
+        )
+        raise _error(own, "security.providers", reason=reason)
     if endpoint.security_protocol.endswith("SSL"):
         if _is_custom(own, "ssl.trustmanager.algorithm"):
-            raise _error(own, "ssl.trustmanager.algorithm", f"PKIX: {_JAVA}, so no other trust manager can run")
+            raise _error(
+                own,
+                "ssl.trustmanager.algorithm",
+                reason=(
+                    "Java classes cannot be loaded, so PKIX is the only supported trust manager. Set the "
+                    "property to PKIX, or remove it"
+                ),
+            )
         if _text(own, "enable.fips").lower() == "true":
-            raise _error(own, "enable.fips", "removed: FIPS mode is not supported. Set ssl.cipher.suites instead")
+            raise _error(
+                own,
+                "enable.fips",
+                reason=(
+                    "FIPS mode is not supported. Remove the property, and restrict the ciphers with "
+                    "ssl.cipher.suites instead"
+                ),
+            )
 
 
 def _check_client_auth(config: Config, endpoints: tuple[Endpoint, ...]) -> None:
@@ -71,14 +99,18 @@ def _check_client_auth(config: Config, endpoints: tuple[Endpoint, ...]) -> None:
             continue
         listener = name.removeprefix(LISTENER_PREFIX).removesuffix(f".{CLIENT_AUTH}")
         if listener in protocols and listener.upper() not in with_tls:
-            allowed = f"none, because listener {listener.upper()} is {protocols[listener]}; or make it SSL or SASL_SSL"
-            raise _error(config, name, allowed)
-        if with_tls and listener not in declared_listeners(config):
-            allowed = (
-                f"set for an existing listener, in lower case; the TLS listeners are {', '.join(with_tls)}."
-                " In a variable, write an underscore in the listener's name as __"
+            reason = (
+                f"Client certificates require TLS, but listener {listener.upper()} is {protocols[listener]}. "
+                "Change its protocol to SSL or SASL_SSL, or set the property to none"
             )
-            raise _error(config, name, allowed)
+            raise _error(config, name, reason=reason)
+        if with_tls and listener not in declared_listeners(config):
+            reason = (
+                "The property does not name an existing listener; the TLS listeners are "
+                f"{', '.join(with_tls)}. Write the listener name in lower case. In an environment variable, "
+                "write each underscore of the name as __"
+            )
+            raise _error(config, name, reason=reason)
 
 
 def _is_custom(config: Config, name: str) -> bool:
@@ -89,5 +121,5 @@ def _text(config: Config, name: str) -> str:
     return ((config.text(name) if name in config else config.unknown.get(name)) or "").strip()
 
 
-def _error(config: Config, name: str, allowed: str) -> ConfigError:
-    return ConfigError(name, _text(config, name), config.origin(name), allowed)
+def _error(config: Config, name: str, *, reason: str) -> ConfigError:
+    return ConfigError(name, _text(config, name), config.origin(name), reason=reason)

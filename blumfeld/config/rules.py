@@ -91,12 +91,12 @@ def config_warnings(config: Config) -> Iterator[str]:
 
 def _ordering_error(config: Config, small: str, large: str, small_relation: str, large_relation: str) -> ConfigError:
     if config.precedence(small) >= config.precedence(large):
-        return _config_error(config, small, f"{small_relation} {large}, {config.text(large)}")
-    return _config_error(config, large, f"{large_relation} {small}, {config.text(small)}")
+        return _config_error(config, small, f"{small_relation} {large} ({config.text(large)})")
+    return _config_error(config, large, f"{large_relation} {small} ({config.text(small)})")
 
 
-def _config_error(config: Config, name: str, allowed: str) -> ConfigError:
-    return ConfigError(name, config.text(name), config.origin(name), allowed)
+def _config_error(config: Config, name: str, allowed: str = "", *, reason: str = "") -> ConfigError:
+    return ConfigError(name, config.text(name), config.origin(name), allowed, reason=reason)
 
 
 def _retention(config: Config) -> Iterator[ConfigError]:
@@ -160,7 +160,7 @@ def _ids(config: Config) -> Iterator[ConfigError]:
         config.is_given(old) and config.is_given(new) and "cluster plan" not in (config.origin(old), config.origin(new))
     )
     if both and config[old] != config[new]:
-        yield _config_error(config, old, f"the same as {new}, {config.text(new)}, or unset")
+        yield _config_error(config, old, f"the same as {new} ({config.text(new)}), or unset")
 
 
 def _early_listeners(config: Config) -> Iterator[ConfigError]:
@@ -174,7 +174,13 @@ def _early_listeners(config: Config) -> Iterator[ConfigError]:
 def _joining_controllers(config: Config) -> Iterator[ConfigError]:
     name = "controller.quorum.auto.join.enable"
     if config.bool(name) and "controller" not in config.list("process.roles"):
-        yield _config_error(config, name, "false, because process.roles is broker only")
+        yield _config_error(
+            config,
+            name,
+            reason=(
+                "Only a controller can join the quorum. Set the property to false, or add controller to process.roles"
+            ),
+        )
 
 
 def _dynamic_security(config: Config) -> Iterator[ConfigError]:
@@ -185,10 +191,18 @@ def _dynamic_security(config: Config) -> Iterator[ConfigError]:
             if option is None:
                 continue
             if option.sensitive and any(is_intended(found, value) for found in find_placeholders(value)):
-                allowed = "given without placeholders: config providers resolve static properties only"
-                yield ConfigError(name, HIDDEN, layer.origin, allowed)
+                reason = (
+                    "Config providers resolve static properties only. Give the dynamic config a value without "
+                    "placeholders"
+                )
+                yield ConfigError(name, HIDDEN, layer.origin, reason=reason)
             elif not is_standard_plugin(option.name, value):
-                yield ConfigError(name, value, layer.origin, "left at its default: Java classes cannot be loaded")
+                yield ConfigError(
+                    name,
+                    value,
+                    layer.origin,
+                    reason="Java classes cannot be loaded. Leave the property at its default",
+                )
 
 
 _RULES: tuple[Callable[[Config], Iterator[ConfigError]], ...] = (

@@ -236,7 +236,7 @@ class Config(Mapping[str, Value]):
             error.name: error for error in rule_violations(config) if error.name in cluster or error.name in broker
         }
         if rejected:
-            warnings += [f"{error}; ignored" for error in rejected.values()]
+            warnings += [f"{error}. The value is ignored" for error in rejected.values()]
             config = Config([*static, *(_without(rejected, layer) for layer in layers)])
         config._ignored = warnings
         return config
@@ -293,7 +293,7 @@ def _drop_invalid(layer: Layer, warnings: list[str]) -> Layer:
             try:
                 parse(option, text, layer.origin)
             except ConfigError as error:
-                warnings.append(f"{error}; ignored")
+                warnings.append(f"{error}. The value is ignored")
                 continue
         kept[name] = text
     return layer._replace(properties=kept)

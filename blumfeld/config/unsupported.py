@@ -91,17 +91,16 @@ def _check_zookeeper(config: Config, *, alone: bool) -> None:
         "listeners": f"{clients},CONTROLLER://:9093",
         "controller.listener.names": "CONTROLLER",
     }
-    reason = f"ZooKeeper is not supported, and {_ROLES} is missing"
+    cause = f"ZooKeeper is not supported, as in Apache Kafka since 4.0, and {_ROLES} is missing"
     if hint:
-        reason += f"; {hint} suggests several brokers, which must all have the same controller.quorum.voters"
+        cause += f". {hint} suggests several brokers, which must all have the same controller.quorum.voters"
         lines["controller.quorum.voters"] = "1@HOST:9093,2@HOST:9093,…"
     written = "\n  ".join(f"{variable_of(name) if is_variable else name}={text}" for name, text in lines.items())
-    allowed = (
-        f"replaced: as in Apache Kafka since 4.0, {reason}. Replace "
-        f"{'the variables' if is_variable else 'the lines'} that begin with "
+    reason = (
+        f"{cause}. Replace {'the variables' if is_variable else 'the lines'} that begin with "
         f"{variable_of('zookeeper') if is_variable else 'zookeeper'} with:\n  {written}"
     )
-    raise ConfigError(_ZOOKEEPER, config.unknown.get(_ZOOKEEPER), layer.origin, allowed)
+    raise ConfigError(_ZOOKEEPER, config.unknown.get(_ZOOKEEPER), layer.origin, reason=reason)
 
 
 def _multi_broker_hint(config: Config) -> str | None:

@@ -130,15 +130,26 @@ class Option(NamedTuple):
 
 
 class ConfigError(ValueError):
-    """A property has an invalid value. The message is built from `name`, `value`, `source` and `allowed`."""
+    """A property has an invalid value. The message names the property, its value and the source of the value.
 
-    def __init__(self, name: str, value: str | None, source: str, allowed: str) -> None:
+    Args:
+        name: the name of the property.
+        value: the value to display, with secrets already masked, or None if the property has no value.
+        source: the origin of the value, such as a file name.
+        allowed: a short description of the valid values, such as "one of a, b".
+        reason: complete sentences that state the cause and the fix, without the final period.
+    """
+
+    def __init__(self, name: str, value: str | None, source: str, allowed: str = "", *, reason: str = "") -> None:
         self.name = name
         self.value = value
         self.source = source
         self.allowed = allowed
-        shown = "no value" if value is None else f"{value!r}"
-        super().__init__(f"{name}: {shown} ({source}) is not allowed; it must be {allowed}")
+        self.reason = reason
+        message = f"{name} has no value ({source})" if value is None else f"{name}: {value!r} ({source}) is not allowed"
+        if allowed:
+            message += f"; it must be {allowed}"
+        super().__init__(f"{message}. {reason}" if reason else message)
 
 
 _KINDS = {

@@ -138,5 +138,7 @@ def _check_api_versions(address: tuple[str, int], deadline: float) -> None:
                 raise ValueError("the node closed the connection")
             response += received
     _, correlation, code = _RESPONSE_HEADER.unpack_from(response)
-    if (correlation, code) != (_CORRELATION, 0):
-        raise ValueError(f"the listener uses another protocol, or returned error code {code}")
+    if correlation != _CORRELATION:
+        raise ValueError("the listener does not use the Kafka protocol")
+    if code != 0:
+        raise ValueError(f"the ApiVersions request failed with error code {code}")

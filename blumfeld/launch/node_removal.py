@@ -15,7 +15,7 @@ from blumfeld.storage.directories.checkpoint import LOCK
 def check_node(data: str, node_id: int, cluster_id: str | None) -> None:
     """Raise PlanError unless `data` holds this cluster and the node is one of several in it."""
     if not is_cluster_directory(data):
-        raise PlanError(f"{data} has no {PLAN_FILE}: name the directory that was given to `blumfeld up --data`")
+        raise PlanError(f"{data} has no {PLAN_FILE}. Specify the directory that was given to `blumfeld up --data`")
     plan = Plan.load(os.path.join(data, PLAN_FILE))
     if plan.cluster_id != cluster_id:
         raise PlanError(f"{data} holds cluster {plan.cluster_id}, but --bootstrap reaches cluster {cluster_id}")

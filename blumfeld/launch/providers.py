@@ -82,13 +82,13 @@ def _resolve(name: str, text: str, origin: str, providers: Mapping[str, _Lookup]
                 or placeholder.provider in USUAL_NAMES
                 or (option.sensitive and is_intended(placeholder, text))
             ):
-                raise ConfigError(name, redact_value(name, text), origin, _undeclared(placeholder))
+                raise ConfigError(name, redact_value(name, text), origin, reason=_undeclared(placeholder))
             continue
         try:
             value = lookup(placeholder.path, placeholder.key)
         except LookupError as error:
-            allowed = f"resolvable, but {text[placeholder.start : placeholder.end]} is not: {error}"
-            raise ConfigError(name, redact_value(name, text), origin, allowed) from None
+            reason = f"Cannot resolve the placeholder {text[placeholder.start : placeholder.end]}: {error}"
+            raise ConfigError(name, redact_value(name, text), origin, reason=reason) from None
         parts += [text[position : placeholder.start], value]
         position = placeholder.end
     if not parts:
@@ -101,8 +101,8 @@ def _resolve(name: str, text: str, origin: str, providers: Mapping[str, _Lookup]
 def _undeclared(placeholder: Placeholder) -> str:
     name = placeholder.provider
     if name in USUAL_NAMES:
-        return f"used with a declared config provider: add {name} to {PROVIDERS}"
-    return f"used with a declared config provider: {name!r} is not in {PROVIDERS} (supported: env, file, directory)"
+        return f"The value uses a config provider that is not declared. Add {name} to {PROVIDERS}"
+    return f"The config provider {name!r} is not in {PROVIDERS}. The supported providers are env, file and directory"
 
 
 def _check_resolved(name: str, text: str, resolved: str, origin: str) -> None:
@@ -113,13 +113,21 @@ def _check_resolved(name: str, text: str, resolved: str, origin: str) -> None:
     try:
         parse(option, resolved, origin)
     except ConfigError:
-        raise ConfigError(name, redact_value(name, text), origin, f"resolved to {option.allowed}") from None
+        raise ConfigError(
+            name,
+            redact_value(name, text),
+            origin,
+            reason=f"After its placeholders are resolved, the value must be {option.allowed}",
+        ) from None
     if option.name == "sasl.jaas.config":
         from blumfeld.security.sasl.jaas import is_jaas
 
         if not is_jaas(resolved):
-            allowed = "a valid JAAS configuration once resolved: check the quotes, also in the provided values"
-            raise ConfigError(name, redact_value(name, text), origin, allowed)
+            reason = (
+                "After its placeholders are resolved, the value is not a valid JAAS configuration. Check the "
+                "quotes, including those in the provided values"
+            )
+            raise ConfigError(name, redact_value(name, text), origin, reason=reason)
 
 
 class _Declarations:
@@ -136,15 +144,18 @@ class _Declarations:
         layer = self._layers.get(name)
         return None if layer is None else str(layer.properties[name]).strip()
 
-    def _error(self, name: str, allowed: str) -> ConfigError:
-        return ConfigError(name, self._get(name), self._layers.get(name, self._layers[PROVIDERS]).origin, allowed)
+    def _error(self, name: str, allowed: str = "", *, reason: str = "") -> ConfigError:
+        origin = self._layers.get(name, self._layers[PROVIDERS]).origin
+        return ConfigError(name, self._get(name), origin, allowed, reason=reason)
 
     def _provider(self, name: str) -> _Lookup:
         prefix = f"{PROVIDERS}.{name}."
         kind = self._get(f"{prefix}class") or USUAL_NAMES.get(name, "")
         if kind not in _PARAMETERS:
-            allowed = f"one of {', '.join(_PARAMETERS)}: other config providers are Java classes, which cannot run here"
-            raise self._error(f"{prefix}class", allowed)
+            reason = (
+                f"Custom config providers are Java classes, which cannot be loaded. Use one of {', '.join(_PARAMETERS)}"
+            )
+            raise self._error(f"{prefix}class", reason=reason)
         classes = system_properties(self._environment).get(ALLOWED_CLASSES)
         if classes is not None and kind not in split_list(classes):
             raise self._error(f"{prefix}class", f"listed in -D{ALLOWED_CLASSES}")
@@ -152,7 +163,10 @@ class _Declarations:
         for given, layer in self._layers.items():
             if given.startswith(prefix) and given not in (limit, f"{prefix}class"):  # may be a misspelled allow-list
                 raise ConfigError(
-                    given, redact_value(given, ""), layer.origin, f"removed: the only parameter is {limit}"
+                    given,
+                    redact_value(given, ""),
+                    layer.origin,
+                    reason=f"The only parameter of this config provider is {limit}. Correct or remove the property",
                 )
         if kind == ENV:
             return self._variables(limit)
@@ -180,7 +194,7 @@ class _Declarations:
         try:
             pattern = compile_java_pattern(".*" if text is None else text)
         except re.error as error:
-            raise self._error(limit, f"a regular expression: {error}") from error
+            raise self._error(limit, reason=f"The value is not a valid regular expression: {error}") from error
 
         def lookup(path: str, key: str) -> str:
             if path:

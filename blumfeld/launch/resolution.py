@@ -493,8 +493,11 @@ def _check_secured_listeners(config: Config) -> None:
 
     names = {endpoint.name for endpoint in parse_listeners(config).broker}
     if not names <= SECURED_LISTENERS:
-        allowed = "omitted with --user, --oauth or --tls, which set up their own listeners"
-        raise ConfigError("listeners", config.text("listeners"), config.origin("listeners"), allowed)
+        reason = (
+            "The options --user, --oauth and --tls set up their own listeners. Remove the property, or "
+            "omit those options"
+        )
+        raise ConfigError("listeners", config.text("listeners"), config.origin("listeners"), reason=reason)
 
 
 def _legacy_log_dirs(plan: Plan, given: Config) -> list[str]:
@@ -518,7 +521,7 @@ def _with_port(plan: Plan, config: Config) -> Plan:
 
 def _check_multi_broker(request: StartOptions, given: Config, count: int) -> None:
     """Raise ConfigError for quorum, role and directory properties that conflict with a local multi-broker cluster."""
-    allowed = f"omitted with --brokers {count}, because these nodes form their own quorum"
+    reason = f"The nodes started by --brokers {count} form their own quorum. Remove the property, or omit --brokers"
     conflicts = {
         "controller.quorum.voters": len(parse_voters(given)) > 1,
         "controller.quorum.bootstrap.servers": len(parse_bootstrap(given)) > 1,
@@ -526,11 +529,14 @@ def _check_multi_broker(request: StartOptions, given: Config, count: int) -> Non
     }
     for name, is_conflict in conflicts.items():
         if is_conflict:
-            raise ConfigError(name, given.text(name), given.origin(name), allowed)
+            raise ConfigError(name, given.text(name), given.origin(name), reason=reason)
     for name in _DIRECTORIES:
         if request.data is not None and given.origin(name) == "--set":
             raise ConfigError(
-                name, given.text(name), "--set", "omitted with --data, which gives each broker its own directory"
+                name,
+                given.text(name),
+                "--set",
+                reason="The option --data gives each broker its own directory. Remove the property, or omit --data",
             )
 
 
@@ -538,8 +544,8 @@ def _check(config: Config, node_id: int, *, alone: bool) -> None:
     """Validate the configuration of one node. Raises ConfigError."""
     for name in ("node.id", "broker.id"):  # only --set can override the planned ID
         if config.origin(name) == "--set" and config.int(name) != node_id:
-            allowed = f"omitted, because the cluster assigns the node IDs and this is node {node_id}"
-            raise ConfigError(name, config.text(name), config.origin(name), allowed)
+            reason = f"The cluster assigns the node IDs, and this is node {node_id}. Remove the property"
+            raise ConfigError(name, config.text(name), config.origin(name), reason=reason)
     check_supported(config, alone=alone)
     check_roles(config, node_id)
     metrics_address(config)

@@ -59,12 +59,11 @@ def access_to_controllers(config: Config, listeners: Listeners, env: Env, *, is_
     if not is_alone:
         mechanism = config.str(CONTROLLERS)
         if protocol.startswith("SASL_") and listeners.controller and mechanism.startswith("SCRAM-"):
-            allowed = (
-                "another mechanism, such as PLAIN, if there are several controllers: SCRAM users are "
-                "available only after the quorum has elected a leader, and controllers must authenticate "
-                "before that"
+            reason = (
+                "Controllers cannot authenticate to each other with SCRAM, because SCRAM users are available "
+                "only after the quorum has elected a leader. Use another mechanism, such as PLAIN"
             )
-            raise ConfigError(CONTROLLERS, mechanism, config.origin(CONTROLLERS), allowed)
+            raise ConfigError(CONTROLLERS, mechanism, config.origin(CONTROLLERS), reason=reason)
         access.current()
     return access
 

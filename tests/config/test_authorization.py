@@ -29,7 +29,7 @@ def test_super_users_and_allow_everyone_are_parsed() -> None:
     [
         (config(authorizer="org.example.Guard"), r"org.example.Guard.*StandardAuthorizer, which is the only"),
         (config("super.users=admin"), r"super.users.*User:name, separated by semicolons"),
-        (config("controller.quorum.voters=1@a:1,2@b:1"), r"super.users.*User:ANONYMOUS.*listener CONTROLLER"),
+        (config("controller.quorum.voters=1@a:1,2@b:1"), r"super.users.*listener CONTROLLER.*Add User:ANONYMOUS"),
     ],
 )
 def test_invalid_authorizer_config_is_rejected_with_a_fix(given: Config, error: str) -> None:

@@ -63,5 +63,5 @@ def test_principal_mapping_rules_accept_java_syntax(rules: str) -> None:
 
 
 def test_a_replacement_must_name_a_group_of_its_pattern() -> None:
-    with pytest.raises(ConfigError, match="does not define the group other"):
+    with pytest.raises(ConfigError, match="group other, which its pattern does not define"):
         users(NAMED.replace("$1", "${other}"))

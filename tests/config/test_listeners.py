@@ -136,7 +136,7 @@ def test_first_controller_listener_is_used_to_reach_controllers(settings: list[s
         (
             ["inter.broker.listener.name=PLAINTEXT", "security.inter.broker.protocol=PLAINTEXT"],
             "inter.broker.listener.name",
-            "unset if security.inter.broker.protocol is set",
+            "Set only one of them",
         ),
         (["security.inter.broker.protocol=SSL"], "security.inter.broker.protocol", "of one of the broker's listeners"),
     ],
@@ -145,7 +145,7 @@ def test_invalid_listener_config_error_names_the_property(settings: list[str], n
     with pytest.raises(ConfigError) as raised:
         listeners(*settings)
     assert raised.value.name == name
-    assert allowed in raised.value.allowed
+    assert allowed in (raised.value.allowed or raised.value.reason)
 
 
 def test_voters_and_bootstrap_servers_are_parsed() -> None:

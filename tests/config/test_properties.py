@@ -79,5 +79,5 @@ def test_comment_in_a_legacy_encoding_is_ignored() -> None:
 @pytest.mark.parametrize("escape", ["\\u", "\\u12", "\\user", "\\u12g4"])
 def test_malformed_unicode_escape_is_rejected_with_its_line_number(escape: str) -> None:
     content = f"a=1\nlog.dirs=C:{escape}\nb=2".encode()
-    with pytest.raises(ConfigError, match=r"log\.dirs.*server\.properties, line 2.*written with \\\\ or /"):
+    with pytest.raises(ConfigError, match=r"log\.dirs.*server\.properties, line 2.*Write \\\\ or /"):
         parse_properties(content, "server.properties")

@@ -22,13 +22,13 @@ REJECTED: list[tuple[dict[str, str], str]] = [
     ({"log.cleaner.dedupe.buffer.size": "1048576"}, r"more than 1048576 bytes per cleaner thread .* is 1"),
     ({"log.cleaner.threads": "200"}, r"log\.cleaner\.dedupe\.buffer\.size"),
     ({"log.cleaner.threads": "0"}, r"log\.cleaner\.threads: '0'"),
-    ({"queued.max.request.bytes": "1000"}, r"at least socket\.request\.max\.bytes, 104857600"),
+    ({"queued.max.request.bytes": "1000"}, r"at least socket\.request\.max\.bytes \(104857600\)"),
     ({"max.connections.per.ip": "0"}, r"at least 1 unless max\.connections\.per\.ip\.overrides"),
-    ({"connections.max.idle.ms": "100"}, r"more than connection\.failed\.authentication\.delay\.ms, 100"),
+    ({"connections.max.idle.ms": "100"}, r"more than connection\.failed\.authentication\.delay\.ms \(100\)"),
     ({"cordoned.log.dirs": "/nowhere"}, r"of the directories in log\.dirs: /tmp/kafka-logs"),
     ({"cordoned.log.dirs": "*,/tmp/kafka-logs"}, r"either \* or a list"),
     ({"group.coordinator.rebalance.protocols": "consumer"}, "a list that includes classic"),
-    ({"group.consumer.session.timeout.ms": "30000"}, r"at least group\.consumer\.min\.session\.timeout\.ms, 45000"),
+    ({"group.consumer.session.timeout.ms": "30000"}, r"at least group\.consumer\.min\.session\.timeout\.ms \(45000\)"),
     ({"group.consumer.heartbeat.interval.ms": "15001"}, r"at most group\.consumer\.max\.heartbeat\.interval\.ms"),
     (
         {"group.consumer.heartbeat.interval.ms": "45000", "group.consumer.max.heartbeat.interval.ms": "45000"},
@@ -36,7 +36,7 @@ REJECTED: list[tuple[dict[str, str], str]] = [
     ),
     ({"group.consumer.assignment.interval.ms": "15001"}, r"group\.consumer\.max\.assignment\.interval\.ms"),
     ({"log.cleaner.max.compaction.lag.ms": "5", "log.cleaner.min.compaction.lag.ms": "6"}, "compaction"),
-    ({"broker.id": "2"}, r"broker\.id: '2' .*the same as node\.id, 1"),
+    ({"broker.id": "2"}, r"broker\.id: '2' .*the same as node\.id \(1\)"),
     ({"early.start.listeners": "OTHER"}, "of the names in listeners: CONTROLLER, PLAINTEXT"),
 ]
 """Invalid combinations of broker properties, each with a pattern for the expected error."""

@@ -82,7 +82,7 @@ def test_a_mounted_file_is_never_skipped(
         started(image)
     write_properties(tmp_path / "target", SASL)
     write_properties(tmp_path / "apache" / "server.properties", node("PLAINTEXT"))
-    with pytest.raises(ConfigError, match="exists too"):
+    with pytest.raises(ConfigError, match="A second properties file is mounted"):
         started(image)
 
 

@@ -57,8 +57,8 @@ def test_the_provided_value_is_the_password(secrets: Path, placeholder: str) -> 
         ("${e:${NESTED}}", {}, "is not set"),
         ("${e:SAM_PASSWORD:default}", {}, "without a path or a default"),
         ("${e:SAM_PASSWORD}", {"config.providers.e.param.allowlist.pattern": "SAM"}, "does not match"),
-        ("${e:SAM_PASSWORD}", {"config.providers.e.param.allowlist.pattern": "("}, "a regular expression"),
-        ("${e:SAM_PASSWORD}", {"config.providers.e.param.allow.list": "X"}, "the only parameter is"),
+        ("${e:SAM_PASSWORD}", {"config.providers.e.param.allowlist.pattern": "("}, "not a valid regular expression"),
+        ("${e:SAM_PASSWORD}", {"config.providers.e.param.allow.list": "X"}, "The only parameter"),
         ("${f:DIR/users.properties:ada}", {}, "has no property ada"),
         ("${f:DIR/missing:sam}", {}, "No such file"),
         ("${f:sam}", {}, "the path is missing"),
@@ -69,7 +69,7 @@ def test_the_provided_value_is_the_password(secrets: Path, placeholder: str) -> 
         ("a${vault:kafka:sam}b", {}, "'vault' is not in config.providers"),
         ("x", {"config.providers": "vault", "config.providers.vault.class": "com.example.Vault"}, "Java classes"),
         ("x", {"config.providers": "vault"}, "config.providers.vault.class"),
-        ("a${env:SAM_PASSWORD}", {"config.providers": ""}, "add env to config.providers"),
+        ("a${env:SAM_PASSWORD}", {"config.providers": ""}, "Add env to config.providers"),
         ("${vault:kafka:sam}", {"config.providers": ""}, "'vault' is not in config.providers"),
     ],
 )
@@ -151,7 +151,7 @@ def test_system_properties_are_expanded_in_a_jaas_file(tmp_path: Path, encoding:
     assert accepts_password(config, "sam", 'se"cr\\et')
     assert accepts_password(config, "ada", "grün")
     assert not accepts_password(config, "sam", "${sam.password}")
-    with pytest.raises(ConfigError, match=r"add -Dsam\.password="):
+    with pytest.raises(ConfigError, match=r"Add -Dsam\.password="):
         started({**SASL, "KAFKA_OPTS": options})
 
 

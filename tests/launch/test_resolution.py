@@ -173,7 +173,7 @@ def test_multi_node_config_does_not_start_as_separate_clusters(tmp_path: Path) -
     assert found({"KAFKA_BROKER_ID": "1", "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}).node_id == 1
     several = {"KAFKA_MIN_INSYNC_REPLICAS": "2", "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}
     assert found(several, brokers=3).node_id == 1
-    with pytest.raises(ConfigError, match="these nodes form their own quorum"):
+    with pytest.raises(ConfigError, match="form their own quorum"):
         found({"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"}, brokers=3)
 
 

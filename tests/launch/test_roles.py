@@ -231,10 +231,10 @@ def test_roles_that_contradict_the_quorum_are_rejected(tmp_path: Path) -> None:
     assert "controller.quorum.bootstrap.servers" in output(process_roles="broker", listeners="PLAINTEXT://127.0.0.1:0")
     voters = {"controller_quorum_voters": "1@127.0.0.1:9"}
     text = output(process_roles="broker", listeners="PLAINTEXT://127.0.0.1:0", **voters)
-    assert "without node 1, because its process.roles is broker only" in text
+    assert "Node 1 is listed as a voter, but it is not a controller" in text
     voters = {"controller_quorum_voters": "2@127.0.0.1:9"}
     text = output(process_roles="controller", listeners=f"{NAME}://127.0.0.1:0", **voters)
-    assert "includes node 1, because its process.roles contains controller" in text
+    assert "Node 1 is a controller, but it is not listed as a voter" in text
     assert not (tmp_path / "data").exists()
 
 
@@ -289,7 +289,7 @@ def test_a_cluster_id_need_not_be_a_uuid(tmp_path: Path, cluster_id: str) -> Non
 def test_ssl_listener_without_key_store_is_rejected_before_writing_data(tmp_path: Path) -> None:
     node = {"node.id": "1", "log.dirs": str(tmp_path / "data"), "listeners": "SSL://127.0.0.1:0"}
     output = failed_start_output("--profile", "durable", *options({**node, "security.inter.broker.protocol": "SSL"}))
-    assert "ssl.keystore.location: no value (default) is not allowed" in output
+    assert "ssl.keystore.location has no value (default)" in output
     assert not (tmp_path / "data").exists()
 
 

@@ -189,7 +189,7 @@ def test_dynamic_certificate_change_persists_and_keeps_connections_open(tmp_path
 
 def test_missing_key_store_fails_the_start(tmp_path: Path) -> None:
     listeners = ("--set", "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0")
-    assert "ssl.keystore.location: no value (default) is not allowed" in failed_start_output(*listeners)
+    assert "ssl.keystore.location has no value (default)" in failed_start_output(*listeners)
     properties = {**Certificates(tmp_path).server_properties(), "ssl.keystore.location": str(tmp_path / "none.pem")}
     assert "No such file or directory" in failed_start_output(*listeners, *as_settings(properties))
 

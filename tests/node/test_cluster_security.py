@@ -51,7 +51,7 @@ def test_security_files_are_readable_only_by_the_owner(tmp_path: Path) -> None:
 
 def test_temporary_security_files_are_removed_and_custom_listeners_rejected() -> None:
     with ClusterSecurity.for_data(None) as guard, Issuer(guard):
-        with pytest.raises(ConfigError, match="omitted with --user, --oauth or --tls"):
+        with pytest.raises(ConfigError, match="--user, --oauth and --tls set up their own listeners"):
             resolve(StartOptions(settings=("listeners=PLAINTEXT://127.0.0.1:9999",), guard=guard), {})
         guard.save()
         assert Path(guard.directory).exists()

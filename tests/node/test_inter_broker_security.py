@@ -184,7 +184,7 @@ ALL = {
             "sasl.enabled.mechanisms of the inter-broker listener SASL_SSL",
         ),
         ({"sasl__mechanism__controller__protocol": "SCRAM-SHA-256"}, "users are available only after"),
-        ({"sasl__jaas__config": "x.PlainLoginModule required user_a=b;"}, "with a username and a password"),
+        ({"sasl__jaas__config": "x.PlainLoginModule required user_a=b;"}, "needs a username and a password"),
         ({"ssl__truststore__location": "/nowhere"}, "ssl.truststore.location"),
     ],
 )

@@ -84,8 +84,8 @@ def _expand(option: str, value: str, defined: Mapping[str, str], path: str) -> s
             return defined[name]
         if has_own_text and name not in defined and not re.fullmatch(_PROPERTY_NAME, name):
             return match[0]
-        allowed = f"resolvable, but the system property {name} is not set: add -D{name}=… to KAFKA_OPTS"
-        raise ConfigError(option, HIDDEN, path, allowed)
+        reason = f"The value refers to the system property {name}, which is not set. Add -D{name}=… to KAFKA_OPTS"
+        raise ConfigError(option, HIDDEN, path, reason=reason)
 
     return re.sub(_REFERENCE, replace, value)
 

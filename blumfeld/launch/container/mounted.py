@@ -35,8 +35,10 @@ def mounted_config(environment: Mapping[str, str]) -> str | None:
     if not own or not _may_exist(own):
         return bitnami
     if bitnami is not None and not os.path.samefile(own, bitnami):
-        allowed = f"the only mounted properties file, but {own} exists too: remove one, or choose one with --config"
-        raise ConfigError("server.properties", bitnami, "mounted file", allowed)
+        reason = (
+            f"A second properties file is mounted at {own}. Remove one of the two files, or choose one with --config"
+        )
+        raise ConfigError("server.properties", bitnami, "mounted file", reason=reason)
     return own
 
 

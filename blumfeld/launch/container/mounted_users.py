@@ -103,11 +103,11 @@ def _check_passwords(users: Sequence[str], passwords: Sequence[str]) -> tuple[st
     Raises ConfigError if there are more passwords than users, because a password may then contain a separator.
     """
     if len(passwords) > len(users):
-        allowed = (
-            f"one password for each of the {len(users)} users in KAFKA_CLIENT_USERS, not {len(passwords)};"
-            " commas, semicolons and spaces separate them"
+        reason = (
+            f"KAFKA_CLIENT_USERS lists {len(users)} users, but the number of passwords is "
+            f"{len(passwords)}. Give one password for each user, separated by commas, semicolons or spaces"
         )
-        raise ConfigError("KAFKA_CLIENT_PASSWORDS", HIDDEN, "environment", allowed)
+        raise ConfigError("KAFKA_CLIENT_PASSWORDS", HIDDEN, "environment", reason=reason)
     return tuple(
         f"The user {user} is not created: KAFKA_CLIENT_PASSWORDS has no password for it, and there is no default"
         for user in users[len(passwords) :]

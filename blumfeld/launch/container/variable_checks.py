@@ -51,8 +51,11 @@ def check_variables(config: Config, environment: Mapping[str, str]) -> None:
     endpoints = (*listeners.broker, *listeners.controller)
     allowed = environment.get(ALLOW_PLAINTEXT, "")
     if allowed.lower() in ("no", "false", "0") and all(end.security_protocol == "PLAINTEXT" for end in endpoints):
-        fix = "yes, because every listener is PLAINTEXT; or configure a listener with SASL or TLS"
-        raise ConfigError(ALLOW_PLAINTEXT, allowed, "environment", fix)
+        reason = (
+            "The variable forbids plaintext listeners, but every listener is PLAINTEXT. Configure a "
+            "listener with SASL or TLS, or set the variable to yes"
+        )
+        raise ConfigError(ALLOW_PLAINTEXT, allowed, "environment", reason=reason)
     with_tls = [config.for_listener(end.name) for end in endpoints if end.security_protocol.endswith("SSL")]
     if not with_tls:
         return
@@ -65,15 +68,18 @@ def check_variables(config: Config, environment: Mapping[str, str]) -> None:
         _check_limits(limits, parse_properties(read_text_file(path).encode(), path), path)
     store = defined.get("javax.net.ssl.trustStore")
     if store and not all(own["ssl.truststore.location"] or own["ssl.truststore.certificates"] for own in verifying):
-        fix = "given as ssl.truststore.location: otherwise every certificate authority of this system is trusted"
-        raise ConfigError("javax.net.ssl.trustStore", store, "Java options", fix)
+        reason = (
+            "This Java setting is ignored, so every certificate authority of this system would be "
+            "trusted. Set ssl.truststore.location instead"
+        )
+        raise ConfigError("javax.net.ssl.trustStore", store, "Java options", reason=reason)
 
 
 def _check_limits(limits: Mapping[str, str], defined: Mapping[str, str], origin: str) -> None:
     for name, alternative in limits.items():
         if defined.get(name, "").lower() not in ("", "false"):
-            fix = f"removed, because this Java setting cannot be enforced; {alternative}"
-            raise ConfigError(name, defined[name], origin, fix)
+            reason = f"This Java setting cannot be enforced, so it must be removed; {alternative}"
+            raise ConfigError(name, defined[name], origin, reason=reason)
 
 
 def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Mapping[str, str]) -> None:
@@ -86,16 +92,22 @@ def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Map
         return
     for name, value in environment_properties(environment).items():
         if name in from_file and _security_part(name, from_file[name]) != _security_part(name, str(value)):
-            fix = f"removed, or equal to the value in {path}: Bitnami's image ignores variables if that file exists"
-            raise ConfigError(name, redact_value(name, str(value)), "environment", fix)
+            reason = (
+                f"The variable would override a security setting in {path}, whereas Bitnami's image ignores "
+                "variables if that file exists. Remove the variable, or give it the same value as in the file"
+            )
+            raise ConfigError(name, redact_value(name, str(value)), "environment", reason=reason)
 
 
 def check_unread_files() -> None:
     """Raise ConfigError if a properties file with security settings is mounted where this image does not read it."""
     for path in filter(os.path.isfile, UNREAD_FILES):
         if _restricts_access(parse_properties(read_text_file(path).encode(), path)):
-            fix = "named with --config, or mounted at /mnt/shared/config/server.properties: it has security settings"
-            raise ConfigError("server.properties", path, "mounted file", f"{fix}, and it is not read at this path")
+            reason = (
+                "The file has security settings, but it is not read at this path. Mount it at "
+                "/mnt/shared/config/server.properties, or pass it with --config"
+            )
+            raise ConfigError("server.properties", path, "mounted file", reason=reason)
 
 
 def _restricts_access(properties: Mapping[str, str]) -> bool:

@@ -37,8 +37,11 @@ def with_escapes_applied(environment: Mapping[str, str]) -> dict[str, str]:
             try:
                 applied[variable] = _apply(name, value)
             except ValueError:
-                allowed = r"written with four hexadecimal digits after \u, or with \\ for a backslash"
-                raise ConfigError(variable, redact_value(name, value), "environment", allowed) from None
+                reason = (
+                    "The value contains a malformed Unicode escape. Write four hexadecimal digits after \\u, or "
+                    "write \\\\ for a backslash"
+                )
+                raise ConfigError(variable, redact_value(name, value), "environment", reason=reason) from None
     return applied
 
 

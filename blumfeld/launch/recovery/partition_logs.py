@@ -119,7 +119,7 @@ def move_back(disk: Disk, source: str, restored: PartitionLog) -> None:
     """Rename the stray log directory `source` to `restored.path`, and set its topic ID to that of `restored`."""
     assert restored.topic_id is not None
     if disk.exists(restored.path):
-        raise FileExistsError(f"{restored.path} exists and is not replaced")
+        raise FileExistsError(f"cannot restore the log, because {restored.path} already exists")
     if strays.read_topic_id(disk, source) != restored.topic_id:
         contents = checkpoint.encode_partition_metadata(restored.topic_id)
         disk.write_file_atomically(f"{source}/{checkpoint.PARTITION_METADATA}", contents)

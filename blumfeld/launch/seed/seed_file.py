@@ -114,7 +114,7 @@ def _parsed(path: str) -> Any:
         except tomllib.TOMLDecodeError as error:
             raise SeedError(f"{path}: invalid TOML: {error}") from None
         except RecursionError:
-            raise SeedError(f"{path}: nested too deeply") from None
+            raise SeedError(f"{path}: the data is nested too deeply") from None
     if text.lstrip()[:1] == "{":
         try:
             return json.loads(text, object_pairs_hook=partial(_without_duplicates, location=path))
@@ -122,7 +122,7 @@ def _parsed(path: str) -> Any:
             if path.lower().endswith(".json"):
                 raise SeedError(f"{path}, line {error.lineno}: invalid JSON: {error.msg}") from None
         except RecursionError:
-            raise SeedError(f"{path}: nested too deeply") from None
+            raise SeedError(f"{path}: the data is nested too deeply") from None
     from blumfeld.launch.seed.plain_yaml import InvalidYamlError, parse
 
     try:

@@ -61,7 +61,7 @@ def validate_claims(claims: Mapping[str, Any], rules: ClaimRules, now_ms: int) -
     now = now_ms / 1000
     if now - rules.skew_s >= expires_at:
         raise InvalidTokenError(
-            f"the token expired {now - expires_at:.0f} s ago; the client needs a new token, or a clock is wrong"
+            f"the token expired {now - expires_at:.0f} s ago; request a new token, or check the clocks"
         )
     if claims.get("nbf") is not None and now + rules.skew_s < not_before:
         raise InvalidTokenError(

@@ -149,7 +149,9 @@ class HttpKeySet:
             key = _select(self._keys, selector)
         if key is None:
             if self._last_error and not self._keys:
-                raise InvalidTokenError(f"no keys are available to verify the token: {self._url}: {self._last_error}")
+                raise InvalidTokenError(
+                    f"cannot verify the token, because fetching the keys from {self._url} failed: {self._last_error}"
+                )
             raise _unknown_key_error(selector, self._url)
         return key
 

@@ -79,7 +79,10 @@ class ClientCredentialsSource:
         secret = config.optional_str(CLIENT_SECRET) or options.get("clientSecret")
         if not client or not secret:
             raise ConfigError(
-                CLIENT_SECRET if client else CLIENT_ID, None, "default", f"set when {URL} is an HTTP(S) URL"
+                CLIENT_SECRET if client else CLIENT_ID,
+                None,
+                "default",
+                reason=f"A client ID and a client secret are required when {URL} is an HTTP(S) URL",
             )
         scope = config.optional_str("sasl.oauthbearer.scope") or options.get("scope")
         self._form = {"grant_type": "client_credentials", **({"scope": scope} if scope else {})}

@@ -88,11 +88,18 @@ def login_module(config: Config, module_name: str, property_name: str) -> LoginM
     try:
         modules = parse_jaas(text)
     except JaasError as error:
-        raise ConfigError(property_name, HIDDEN, origin, f"a valid JAAS login module entry: {error}") from error
+        raise ConfigError(
+            property_name, HIDDEN, origin, reason=f"The value is not a valid JAAS login module entry: {error}"
+        ) from error
     found = next((module for module in modules if module.short_name == module_name), None)
     if found is None:
         named = ", ".join(module.name for module in modules)
-        raise ConfigError(property_name, HIDDEN, origin, f"an entry for {module_name} with this mechanism, not {named}")
+        raise ConfigError(
+            property_name,
+            HIDDEN,
+            origin,
+            reason=f"This SASL mechanism needs an entry for {module_name}, but the value configures {named}",
+        )
     return found
 
 
@@ -106,7 +113,10 @@ def client_credentials(context: SaslClientContext, module_name: str) -> tuple[st
         origin = context.config.origin("sasl.jaas.config")
         label = HIDDEN if module else None
         raise ConfigError(
-            context.jaas_property, label, origin, f"set with a username and a password, for example: {example}"
+            context.jaas_property,
+            label,
+            origin,
+            reason=f"The JAAS entry needs a username and a password, for example: {example}",
         )
     return user, password, options
 

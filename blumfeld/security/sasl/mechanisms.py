@@ -40,28 +40,30 @@ def serve_mechanisms(
     listener_config = config.for_listener(listener)
     factories = {}
     if not listener_config.list(ENABLED):
-        allowed = f"at least one of {', '.join(MODULES)}, or no client can authenticate (listener {listener})"
-        raise ConfigError(ENABLED, listener_config.text(ENABLED), listener_config.origin(ENABLED), allowed)
+        reason = (
+            f"No client can authenticate on listener {listener} without a SASL mechanism. Enable at least "
+            f"one of {', '.join(MODULES)}"
+        )
+        raise ConfigError(ENABLED, listener_config.text(ENABLED), listener_config.origin(ENABLED), reason=reason)
     for mechanism in listener_config.list(ENABLED):
         module = MODULES.get(mechanism)
         if module is None:
-            allowed = f"a list of supported mechanisms: {', '.join(MODULES)}"
-            if mechanism == "GSSAPI":
-                allowed += ". GSSAPI (Kerberos) is not supported"
-                allowed += "" if listener_config.is_given(ENABLED) else ", but it is the default for a SASL listener"
-            raise ConfigError(
-                ENABLED,
-                listener_config.text(ENABLED),
-                listener_config.origin(ENABLED),
-                f"{allowed} (listener {listener})",
-            )
+            label = "GSSAPI (Kerberos)" if mechanism == "GSSAPI" else mechanism
+            reason = f"{label} is not supported"
+            if not listener_config.is_given(ENABLED):
+                reason += ", but it is the default for a SASL listener"
+            reason += f". For listener {listener}, choose from the supported mechanisms: {', '.join(MODULES)}"
+            raise ConfigError(ENABLED, listener_config.text(ENABLED), listener_config.origin(ENABLED), reason=reason)
         context = SaslServerContext(
             mechanism, listener, config.for_listener(listener, mechanism), env, credential_store
         )
         handler = context.config.optional_str(HANDLER)
         if handler and mechanism != "OAUTHBEARER" and handler != _BUILT_IN_HANDLERS[module]:
-            allowed = "unset, because Java classes cannot be loaded; define users in sasl.jaas.config or as SCRAM users"
-            raise ConfigError(HANDLER, handler, context.config.origin(HANDLER), allowed)
+            reason = (
+                "Java classes cannot be loaded. Remove the property, and define users in sasl.jaas.config or "
+                "as SCRAM users"
+            )
+            raise ConfigError(HANDLER, handler, context.config.origin(HANDLER), reason=reason)
         factories[mechanism] = import_module(f"blumfeld.security.sasl.{module}").serve(context)
     return factories
 

@@ -51,12 +51,12 @@ def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
     handler = config.optional_str(HANDLER) or ""
     short = handler.rpartition(".")[2]
     if short not in ("", SECURED, UNSECURED):
-        allowed = f"{SECURED} or unset, because other Java classes cannot be loaded"
-        raise ConfigError(HANDLER, handler, config.origin(HANDLER), allowed)
+        reason = f"Custom Java classes cannot be loaded. Use {SECURED}, or remove the property"
+        raise ConfigError(HANDLER, handler, config.origin(HANDLER), reason=reason)
     validator = config.str(VALIDATOR)
     if validator.rpartition(".")[2] not in VALIDATORS:
-        allowed = f"{' or '.join(VALIDATORS)}, because other Java classes cannot be loaded"
-        raise ConfigError(VALIDATOR, validator, config.origin(VALIDATOR), allowed)
+        reason = f"Custom Java classes cannot be loaded. Use {' or '.join(VALIDATORS)}"
+        raise ConfigError(VALIDATOR, validator, config.origin(VALIDATOR), reason=reason)
     options = module.options if module is not None else {}
     is_secured = short == SECURED or (not short and config.is_given(KEYS_URL))
     if is_secured:
@@ -64,7 +64,12 @@ def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
     elif short == UNSECURED or any(name.startswith("unsecured") for name in options):
         validate = _unsecured_validator(context, options)
     else:
-        raise ConfigError(KEYS_URL, None, "default", f"{_KEYS_URL_HELP}, for listener {context.listener}")
+        raise ConfigError(
+            KEYS_URL,
+            None,
+            "default",
+            reason=f"Listener {context.listener} needs keys to verify tokens. Set the property to {_KEYS_URL_HELP}",
+        )
     return lambda: OAuthBearerServer(validate)
 
 
@@ -82,7 +87,7 @@ def _jwks_validator(context: SaslServerContext, options: Mapping[str, str]) -> T
             "sasl.enabled.mechanisms",
             "OAUTHBEARER",
             config.origin("sasl.enabled.mechanisms"),
-            "a list without OAUTHBEARER, unless its dependencies are installed: pip install 'pyjwt[crypto]>=2.12'",
+            reason="OAUTHBEARER needs the PyJWT package. Install it with: pip install 'pyjwt[crypto]>=2.12'",
         ) from error
     url = (config.optional_str(KEYS_URL) or "").strip()
     keys: KeySet
@@ -91,7 +96,9 @@ def _jwks_validator(context: SaslServerContext, options: Mapping[str, str]) -> T
         try:
             keys = FileKeySet(path)
         except (OSError, ValueError) as error:
-            raise ConfigError(KEYS_URL, url, config.origin(KEYS_URL), f"a readable key set: {error}") from error
+            raise ConfigError(
+                KEYS_URL, url, config.origin(KEYS_URL), reason=f"Cannot read the key set: {error}"
+            ) from error
     elif url.lower().startswith(("https://", "http://")):
         keys = HttpKeySet(url, clock, config, issuer_tls_context(options))
     else:

@@ -39,7 +39,7 @@ def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
             name,
             None,
             context.config.origin("sasl.jaas.config"),
-            f"set when PLAIN is enabled, with a password for each user: {example}",
+            reason=f"The PLAIN mechanism needs a JAAS entry with a password for each user, for example: {example}",
         )
     users = {
         option.removeprefix(USER_PREFIX): _digest(password)

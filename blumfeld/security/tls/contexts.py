@@ -37,8 +37,11 @@ def require_key_store(config: Config) -> KeyStore:
     """Return the listener's key store. Raise ConfigError if none is configured."""
     keys = read_key_store(config)
     if keys is None:
-        allowed = "set for an SSL or SASL_SSL listener, to the key store with its certificate and private key"
-        raise config_error(config, "ssl.keystore.location", allowed)
+        reason = (
+            "An SSL or SASL_SSL listener needs a key store. Set the property to the file that contains "
+            "the listener's certificate and private key"
+        )
+        raise config_error(config, "ssl.keystore.location", reason=reason)
     return keys
 
 
@@ -84,7 +87,9 @@ def _check_factory(config: Config) -> None:
     name = "ssl.engine.factory.class"
     factory = config.optional_str(name)
     if factory and factory.rpartition(".")[2] not in _BUILT_IN_FACTORIES:
-        raise config_error(config, name, "unset, because Java classes cannot be loaded; TLS is provided by OpenSSL")
+        raise config_error(
+            config, name, reason="Java classes cannot be loaded, and TLS is provided by OpenSSL. Remove the property"
+        )
 
 
 def _set_versions(context: ssl.SSLContext, config: Config, *, ceiling: str | None) -> None:
@@ -93,7 +98,13 @@ def _set_versions(context: ssl.SSLContext, config: Config, *, ceiling: str | Non
     if not names:
         names = ["TLSv1.2", "TLSv1.3"]
     if any(item not in known for item in names):
-        raise config_error(config, name, f"a subset of {', '.join(known)}; older protocols are insecure")
+        raise config_error(
+            config,
+            name,
+            reason=(
+                f"Only {', '.join(known)} are supported, because older protocols are insecure. Remove the other entries"
+            ),
+        )
     indexes = sorted(
         known.index(item) for item in names if ceiling is None or known.index(item) <= known.index(ceiling)
     )
@@ -116,7 +127,7 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
             context.set_ciphers(old)
         except ssl.SSLError as error:
             raise config_error(
-                config, name, f"a list of Java or OpenSSL cipher suite names; {old} is not one"
+                config, name, reason=f"{old} is not a known cipher suite. Use Java or OpenSSL cipher suite names"
             ) from error
     if suites.legacy:
         context.set_ciphers(":".join(suites.legacy))
@@ -143,10 +154,14 @@ def _load_key_store(context: ssl.SSLContext, config: Config, keys: KeyStore) -> 
                 ) from error
             if keys.password is not None:
                 raise config_error(
-                    config, "ssl.key.password", "the password of the private key; the configured password is wrong"
+                    config,
+                    "ssl.key.password",
+                    reason=(
+                        "The password does not decrypt the private key. Set the property to the password of the key"
+                    ),
                 ) from error
             raise config_error(
-                config, name, f"a key and certificates that OpenSSL accepts: {error.reason or error}"
+                config, name, reason=f"OpenSSL rejected the private key or its certificates: {error.reason or error}"
             ) from error
 
 
@@ -161,5 +176,5 @@ def _load_trust_store(context: ssl.SSLContext, config: Config, purpose: ssl.Purp
     except ssl.SSLError as error:
         given = "location" if config.is_given("ssl.truststore.location") else "certificates"
         raise config_error(
-            config, f"ssl.truststore.{given}", f"certificates that OpenSSL accepts: {error.reason}"
+            config, f"ssl.truststore.{given}", reason=f"OpenSSL rejected the trusted certificates: {error.reason}"
         ) from error

@@ -86,7 +86,10 @@ def _rules(config: Config) -> list[_Rule]:
             raise config_error(
                 config,
                 _OPTION,
-                f"a comma-separated list of RULE:pattern/replacement/[LU] or DEFAULT entries, not {text!r}",
+                reason=(
+                    f"The rule {text!r} is malformed. Write each rule as RULE:pattern/replacement/[LU] or "
+                    "DEFAULT, and separate the rules with commas"
+                ),
             )
         if match[1] is not None:
             rules.append(_Rule(None, "", str))
@@ -95,14 +98,17 @@ def _rules(config: Config) -> list[_Rule]:
                 pattern = compile_java_pattern(match[2])
             except re.error as error:
                 raise config_error(
-                    config, _OPTION, f"a list of rules with valid patterns; {match[2]!r}: {error}"
+                    config, _OPTION, reason=f"The pattern {match[2]!r} is not a valid regular expression: {error}"
                 ) from error
             for _, group, _ in _REFERENCE.findall(match[3]):
                 if group and group not in pattern.groupindex:
                     raise config_error(
                         config,
                         _OPTION,
-                        f"a list of rules with valid group references; {text!r} does not define the group {group}",
+                        reason=(
+                            f"The rule {text!r} refers to the group {group}, which its pattern does not define. "
+                            "Correct the pattern or the replacement"
+                        ),
                     )
             rules.append(_Rule(pattern, match[3], {"L": str.lower, "U": str.upper}.get(match[4], str)))
     return rules

@@ -71,7 +71,10 @@ def read_key_store(config: Config) -> KeyStore | None:
             raise config_error(
                 config,
                 missing,
-                "set, because ssl.keystore.key and ssl.keystore.certificate.chain are required together",
+                reason=(
+                    "An inline key store needs both ssl.keystore.key and ssl.keystore.certificate.chain. Set the "
+                    "missing property"
+                ),
             )
         _check_inline(config, _KEYS, path, password)
         return KeyStore(
@@ -89,7 +92,11 @@ def read_key_store(config: Config) -> KeyStore | None:
             raise _password_of_pem(config, _KEYS.password)
         return KeyStore(_private_key(config, name, data, key_password), key_password, _certificates(config, name, data))
     if password is None:
-        raise config_error(config, _KEYS.password, f"set, because {path} is an encrypted JKS or PKCS12 store")
+        raise config_error(
+            config,
+            _KEYS.password,
+            reason=f"{path} is an encrypted JKS or PKCS12 store. Set the property to the password of the store",
+        )
     if data.startswith(MAGIC):
         return _read_store(config, _KEYS, lambda: _jks_keys(data, password, key_password or password))
     return _read_store(config, _KEYS, lambda: _pkcs12_keys(data, password))
@@ -124,9 +131,9 @@ def store_fingerprints(config: Config) -> Fingerprints:
     return tuple(file_fingerprint(path) for path in paths if path is not None)
 
 
-def config_error(config: Config, name: str, allowed: str) -> ConfigError:
-    """Build a ConfigError for a property. `allowed` describes its valid values."""
-    return ConfigError(name, config.text(name), config.origin(name), allowed)
+def config_error(config: Config, name: str, allowed: str = "", *, reason: str = "") -> ConfigError:
+    """Build a ConfigError for a property. `allowed` describes its valid values, or `reason` explains the error."""
+    return ConfigError(name, config.text(name), config.origin(name), allowed, reason=reason)
 
 
 def as_pem(label: str, data: bytes) -> str:
@@ -150,7 +157,14 @@ def _check_inline(config: Config, store: _Store, path: str | None, password: str
 
 
 def _password_of_pem(config: Config, name: str) -> ConfigError:
-    return config_error(config, name, "unset for PEM; use ssl.key.password for an encrypted private key")
+    return config_error(
+        config,
+        name,
+        reason=(
+            "A PEM store has no store password. Remove the property, and use ssl.key.password for an "
+            "encrypted private key"
+        ),
+    )
 
 
 def _content(config: Config, store: _Store, path: str) -> str | bytes:
@@ -162,17 +176,21 @@ def _content(config: Config, store: _Store, path: str) -> str | bytes:
     try:
         data = read_key_file(path)
     except OSError as error:
-        raise config_error(config, name, f"a readable file ({error.strerror or error})") from error
+        raise config_error(
+            config, name, reason=f"Cannot read the file ({error.strerror or error}). Check its path and permissions"
+        ) from error
     is_binary = data.startswith(MAGIC) or data[:1] == bytes([_DER])
     if kind == PEM:
         if is_binary:
-            raise config_error(config, store.type, f"PKCS12 or JKS, because {path} is not a PEM file")
+            raise config_error(
+                config, store.type, reason=f"{path} is not a PEM file. Set the store type to PKCS12 or JKS"
+            )
         return decode(data)
     if is_binary:
         return data
     if "-BEGIN " in decode(data):
-        raise config_error(config, store.type, f"PEM, because {path} is a PEM file")
-    raise config_error(config, name, "a PEM, PKCS12 or JKS file; this file is in none of those formats")
+        raise config_error(config, store.type, reason=f"{path} is a PEM file. Set the store type to PEM")
+    raise config_error(config, name, reason="The file is not in a supported format. Use a PEM, PKCS12 or JKS file")
 
 
 def _blocks(text: str) -> list[tuple[str, str]]:
@@ -190,11 +208,17 @@ def _certificates(config: Config, name: str, text: str) -> tuple[bytes, ...]:
             except ValueError as error:
                 number = len(found) + 1
                 raise config_error(
-                    config, name, f"valid PEM certificates; certificate {number} is corrupt ({error})"
+                    config,
+                    name,
+                    reason=f"PEM certificate {number} is corrupt ({error}). Replace it with a valid certificate",
                 ) from error
             found.append(certificate)
     if not found:
-        raise config_error(config, name, "PEM with a certificate (-----BEGIN CERTIFICATE-----); none was found")
+        raise config_error(
+            config,
+            name,
+            reason="The PEM data contains no certificate. Add a block that starts with -----BEGIN CERTIFICATE-----",
+        )
     return tuple(found)
 
 
@@ -204,17 +228,28 @@ def _private_key(config: Config, name: str, text: str, password: str | None) -> 
     if len(keys) != 1:
         count = "several" if keys else "none"
         raise config_error(
-            config, name, f"PEM with exactly one private key (-----BEGIN PRIVATE KEY-----); found {count}"
+            config,
+            name,
+            reason=(
+                "The PEM data must contain exactly one private key (-----BEGIN PRIVATE KEY-----), but it "
+                f"contains {count}"
+            ),
         )
     label, body = " ".join(keys[0][1].split()), keys[0][2]
     if password is None and ("ENCRYPTED" in label or "ENCRYPTED" in body):
-        raise config_error(config, "ssl.key.password", "set, because the private key is encrypted")
+        raise config_error(
+            config,
+            "ssl.key.password",
+            reason="The private key is encrypted. Set the property to the password of the key",
+        )
     if "Proc-Type:" in body:  # legacy OpenSSL encryption, whose headers must be kept
         return keys[0][0] + "\n"
     try:
         return as_pem(label, b64decode("".join(body.split()), validate=True))
     except ValueError as error:
-        raise config_error(config, name, f"valid PEM; the private key is corrupt ({error})") from error
+        raise config_error(
+            config, name, reason=f"The private key is corrupt ({error}). Replace it with a valid PEM key"
+        ) from error
 
 
 def _read_store(config: Config, store: _Store, read: Callable[[], _T]) -> _T:
@@ -222,14 +257,25 @@ def _read_store(config: Config, store: _Store, read: Callable[[], _T]) -> _T:
     try:
         return read()
     except WrongKeyPassword as error:
-        raise config_error(config, "ssl.key.password", f"the password of the private key: {error}") from error
+        raise config_error(
+            config,
+            "ssl.key.password",
+            reason=f"Cannot decrypt the private key: {error}. Set the property to the password of the key",
+        ) from error
     except WrongPassword as error:
-        raise config_error(config, store.password, f"the password of the store: {error}") from error
+        raise config_error(
+            config,
+            store.password,
+            reason=f"Cannot open the store: {error}. Set the property to the password of the store",
+        ) from error
     except ImportError as error:
-        allowed = f"a PEM or JKS file, unless the cryptography package is installed to read PKCS12: {INSTALL}"
-        raise config_error(config, store.location, allowed) from error
+        reason = (
+            "Reading a PKCS12 store requires the cryptography package. Use a PEM or JKS file, or install "
+            f"the package with: {INSTALL}"
+        )
+        raise config_error(config, store.location, reason=reason) from error
     except ValueError as error:
-        raise config_error(config, store.location, f"a valid store: {error}") from error
+        raise config_error(config, store.location, reason=f"Cannot load the store: {error}") from error
 
 
 def _jks_keys(data: bytes, password: str, key_password: str) -> KeyStore:

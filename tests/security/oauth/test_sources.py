@@ -110,9 +110,9 @@ async def test_generated_unsecured_token_passes_unsecured_validation() -> None:
 @pytest.mark.parametrize(
     ("properties", "says"),
     [
-        ({}, f"{URL}: no value"),
+        ({}, f"{URL} has no value"),
         ({URL: "ftp://x"}, "the URL of a token endpoint"),
-        ({URL: "https://127.0.0.1/"}, "client.credentials.client.id: no value"),
+        ({URL: "https://127.0.0.1/"}, "client.credentials.client.id has no value"),
     ],
 )
 def test_incomplete_token_source_config_is_rejected(properties: dict[str, str], says: str) -> None:

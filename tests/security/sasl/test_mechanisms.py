@@ -25,8 +25,8 @@ def served(properties: dict[str, str]):
     ("properties", "says"),
     [
         ({}, "GSSAPI (Kerberos) is not supported, but it is the default for a SASL listener"),
-        ({"sasl.enabled.mechanisms": ""}, "or no client can authenticate (listener IN)"),
-        ({"sasl.enabled.mechanisms": "PLAIN,GSSAPI"}, "listener.name.in.plain.sasl.jaas.config: no value"),
+        ({"sasl.enabled.mechanisms": ""}, "No client can authenticate on listener IN"),
+        ({"sasl.enabled.mechanisms": "PLAIN,GSSAPI"}, "listener.name.in.plain.sasl.jaas.config has no value"),
         ({**PLAIN, "listener.name.in.sasl.enabled.mechanisms": "DIGEST-MD5"}, "supported mechanisms: PLAIN"),
         (
             {**PLAIN, "listener.name.in.plain.sasl.server.callback.handler.class": "a.B"},

@@ -159,10 +159,10 @@ async def test_key_set_is_fetched_over_http_and_refreshed(caplog: pytest.LogCapt
     server = await asyncio.get_running_loop().create_server(issuer, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     listener = Listener({URL: f"http://127.0.0.1:{port}/keys?of=all", **EXPECTED})
-    assert "no keys are available" in (await listener.authenticate(token()))[0]
+    assert "fetching the keys" in (await listener.authenticate(token()))[0]
     assert "the document is not a JSON Web Key Set" in caplog.text
     issuer.document = key_set("rsa")
-    assert "no keys are available" in (await listener.authenticate(token()))[0], "no retry during the backoff"
+    assert "fetching the keys" in (await listener.authenticate(token()))[0], "no retry during the backoff"
     listener.clock.advance(1)
     steps = await asyncio.gather(*(listener.authenticate(token()) for _ in range(5)))
     assert all(step.principal for step in steps)
@@ -184,14 +184,14 @@ async def test_key_set_is_fetched_over_http_and_refreshed(caplog: pytest.LogCapt
 @pytest.mark.parametrize(
     ("properties", "says"),
     [
-        ({}, f"{URL}: no value"),
-        ({JAAS: f"{MODULE};"}, f"{URL}: no value"),
+        ({}, f"{URL} has no value"),
+        ({JAAS: f"{MODULE};"}, f"{URL} has no value"),
         ({JAAS: "a.PlainLoginModule required;"}, "an entry for OAuthBearerLoginModule"),
         ({URL: "ftp://host/keys"}, "file:///path/to/keys.json or the URL"),
-        ({URL: "file:///no/such/keys.json"}, "a readable key set: [Errno 2]"),
+        ({URL: "file:///no/such/keys.json"}, "Cannot read the key set: [Errno 2]"),
         ({"sasl.server.callback.handler.class": f"{PACKAGE}.secured.OAuthBearerValidatorCallbackHandler"}, "no value"),
-        ({"sasl.server.callback.handler.class": "io.strimzi.X"}, "other Java classes cannot be loaded"),
-        ({"sasl.oauthbearer.jwt.validator.class": "a.B"}, "other Java classes cannot be loaded"),
+        ({"sasl.server.callback.handler.class": "io.strimzi.X"}, "Custom Java classes cannot be loaded"),
+        ({"sasl.oauthbearer.jwt.validator.class": "a.B"}, "Custom Java classes cannot be loaded"),
         ({JAAS: f'{MODULE} unsecuredValidatorAllowableClockSkewMs="x";'}, "a non-negative integer"),
     ],
 )

@@ -55,7 +55,7 @@ def test_only_configured_cipher_suites_are_enabled_before_tls_1_3() -> None:
     [
         ("enabled.protocols=SSLv3", "older protocols are insecure"),
         ("enabled.protocols=TLSv1.1,TLSv1.3", "a contiguous range"),
-        ("cipher.suites=TLS_UNHEARD_OF", "TLS_UNHEARD_OF is not one"),
+        ("cipher.suites=TLS_UNHEARD_OF", "TLS_UNHEARD_OF is not a known cipher suite"),
         ("cipher.suites=TLS_X_WITH_Y", "at least one suite for"),
         ("engine.factory.class=com.example.Mine", "Java classes cannot be loaded"),
     ],
