@@ -127,10 +127,10 @@ class Log:
         self.found_epoch = -1
         """The last entry of the leader epoch file when the log was opened, even if that epoch has no records."""
         self.found_start_offset = 0
-        """The log start offset that the checkpoint files implied at startup. A higher actual one reveals missing
-        segments.
+        """The log start offset that the checkpoint files implied at startup.
 
-        It is derived from the log start offset checkpoint and the leader epoch checkpoint.
+        It is derived from the log start offset checkpoint and the leader epoch checkpoint. If the log actually starts
+        later, segments are missing.
         """
         self.producers = ProducerStates()
         self.snapshots = Snapshots(log_dir.disk, directory, [])
