@@ -171,7 +171,7 @@ class ReassignmentPlan:
         await elect_leaders(self._cluster, list(self.moves))
 
     async def cancel(self) -> None:
-        """Cancel the reassignments, which are in progress. Raises ClickException if the controller rejects that."""
+        """Cancel reassignments that are in progress. Raises ClickException if the controller rejects the request."""
         errors = await alter_reassignments(self._cluster, dict.fromkeys(self.moves))
         if errors:
             raise click.ClickException(

@@ -1,4 +1,7 @@
-"""URLs, responses and errors of the control port, for the blocking client and the console's asynchronous client."""
+"""The URLs, response decoding and errors of the control port.
+
+The blocking control port client and the console's asynchronous one share this code.
+"""
 
 from __future__ import annotations
 

@@ -62,7 +62,10 @@ class Rebalanced(RequestFailed):
 
 
 class CorruptRecords(ClientError):
-    """A fetched batch is damaged. `offset` is its first unread offset and `next_offset` follows it."""
+    """A fetched record batch is damaged.
+
+    `offset` is the first unread offset in the batch, and `next_offset` is the offset after the batch.
+    """
 
     def __init__(self, topic: str, partition: int, offset: int, next_offset: int, cause: str) -> None:
         self.topic = topic

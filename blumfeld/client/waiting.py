@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 class Observation(NamedTuple):
-    """Whether a condition is met, and a description of the observed state for the timeout message."""
+    """The result of checking a condition: whether it is met, and a description of the observed state.
+
+    The description appears in the error message if the wait times out.
+    """
 
     is_met: bool
     observed: str

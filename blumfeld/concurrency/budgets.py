@@ -71,7 +71,7 @@ COORDINATOR_LOAD_RECORDS: Final = 64
 COORDINATOR_TIMEOUTS: Final = 500
 """The maximum number of expired timeouts that a coordinator handles without yielding."""
 DEADLINE_HEAP_ENTRIES: Final = 1_000
-"""The maximum number of outdated heap entries that are requeued while searching for the next deadline."""
+"""The maximum number of outdated timer entries that a coordinator reschedules while it looks up its next deadline."""
 EXPIRY_TOMBSTONES: Final = 1_000
 """The maximum number of tombstones written at a time when offsets or transactional IDs expire."""
 EXPIRY_CHECKS: Final = 10_000
@@ -79,9 +79,9 @@ EXPIRY_CHECKS: Final = 10_000
 REGEX_CHARACTERS: Final = 4_000
 """The number of topic name characters to match against a group's regular expressions without yielding."""
 INLINE_ASSIGNMENT_MEMBERS: Final = 100
-"""The maximum group size for which the target assignment is computed during the heartbeat request."""
+"""The largest group whose target assignment is computed directly, while a heartbeat request is being handled."""
 INLINE_ASSIGNMENT_PARTITIONS: Final = 1_000
-"""The maximum partition count for which the target assignment is computed during the heartbeat request."""
+"""The largest number of partitions that are assigned directly, while a heartbeat request is being handled."""
 ASSIGNMENT_MEMBERS: Final = 500
 """The number of group members to read without yielding when a large target assignment is computed."""
 ASSIGNMENT_RECORDS: Final = 100

@@ -28,7 +28,7 @@ BURST_S: Final = 0.001
 SAMPLE_INTERVAL_S: Final = 0.01
 LATENESS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000)
 FREQUENT_LAG_COUNT: Final = 10
-"""The number of lag samples of at least 2 ms after which the event loop is considered overloaded.
+"""The number of event loop delays of at least 2 ms after which the loop is considered overloaded.
 
 A few such delays are normal, because modules are imported on first use.
 """
@@ -44,7 +44,7 @@ class Worker(Protocol):
 
     @property
     def queue_class(self) -> int:
-        """The scheduler queue in which this worker waits to run: `RECORDS`, `OTHERS` or `LONG`."""
+        """The scheduler queue of this worker: Produce and Fetch requests, other requests, or slow requests."""
         ...
 
     def take_turn(self) -> None:
@@ -134,7 +134,7 @@ class Scheduler:
 
 
 class LoopLagHistogram:
-    """A histogram of event loop lag, with the buckets in `LATENESS_MS`.
+    """A histogram of how late the event loop runs its timers. `LATENESS_MS` lists the bucket boundaries.
 
     Lag is sampled every 10 ms, but only while the loop is busy, so that an almost idle loop gets no extra wake-ups.
     """

@@ -104,7 +104,7 @@ class TimeSlicer:
         return future
 
     async def done(self, work: Generator[None, None, T]) -> T:
-        """Queue a generator like `do`, wait for it, and return its result or raise its exception."""
+        """Run a generator after the work that is already queued, and return its result or raise its exception."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self.do(_run_into_future(work, future))
         return await future

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 MAX_CHANGES: Final = 1_000
-"""The maximum number of changes that are kept, and that are taken from one metadata delta."""
+"""The maximum number of metadata changes in the history, and the maximum that one metadata delta adds to it."""
 
 
 class ChangeRecorder:

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 MAX_RECORDED: Final = 1_000
-"""The number of most recent faults that a broker keeps for the report."""
+"""The number of most recently injected faults that a broker remembers and lists in the chaos report."""
 MOVE_TIMEOUT_S: Final = 2.0
 _FAULTS: Final[dict[Effect, tuple[dict[str, Any], str]]] = {
     Effect.LOST_RESPONSE: ({"close": REPLY}, "written, but the connection closed before the response"),
@@ -56,7 +56,7 @@ _FAULTS: Final[dict[Effect, tuple[dict[str, Any], str]]] = {
         "rejected with COORDINATOR_LOAD_IN_PROGRESS",
     ),
 }
-"""For each kind of chaos fault, the request fault settings that cause it and its text in the report."""
+"""The definition of each kind of chaos fault: the fault injection settings that cause it, and its description."""
 
 
 class Chaos:
@@ -178,7 +178,7 @@ async def _remove_member(broker: Broker, commit: Any) -> bool:
 
 
 def _safe_for_produce(effect: Effect, request: Any) -> Effect:
-    """Return the fault to inject into a Produce request in place of the scheduled fault `effect`.
+    """Return the fault to inject into a Produce request, which may differ from the scheduled fault `effect`.
 
     Rejecting a producer's first batch could make its retry fail as out of order, so that batch gets a timeout after the
     write instead.

@@ -56,7 +56,7 @@ EFFECTS: Final[Mapping[ApiKey, tuple[Effect | None, ...]]] = {
     ApiKey.TXN_OFFSET_COMMIT: _COMMIT_EFFECTS,
     ApiKey.END_TXN: (None, Effect.COORDINATOR_LOADING, None, None, None),
 }
-"""For each API, five equally likely faults to inject. None means that no fault is injected."""
+"""The five equally likely outcomes of each API's requests in chaos mode. Each is a fault, or None for no fault."""
 
 
 @dataclass(slots=True)

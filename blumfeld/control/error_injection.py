@@ -202,7 +202,7 @@ def _fetch_partitions(broker: Broker, request: Any) -> Iterable[tuple[str, tuple
 
 
 class _DenyAll:
-    """An authorization stub that denies every operation."""
+    """A replacement for the authorizer that denies every operation. It makes the ACL checks build an error response."""
 
     def __init__(self) -> None:
         self.rules = self

@@ -55,9 +55,9 @@ class Fault:
     """Whether the request is applied even though the response carries the error."""
     delay_s: float = 0.0
     drop: str | None = None
-    """The message to drop while the connection stays open: `REQUEST` or `REPLY`."""
+    """The message that this fault drops while the connection stays open: the request or the response."""
     close: str | None = None
-    """The message to drop by closing the connection: `REQUEST` or `REPLY`."""
+    """The message that this fault drops by closing the connection: the request or the response."""
     throttle_s: float = 0.0
     after: int = 0
     times: int | None = None
@@ -66,7 +66,7 @@ class Fault:
     matched: int = 0
     fired: int = 0
     removed: Event = field(default_factory=Event)
-    """Set when the fault is removed."""
+    """The event that is set when the fault is removed."""
 
     def should_fire(
         self,

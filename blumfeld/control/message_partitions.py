@@ -50,7 +50,10 @@ def _struct_partitions(struct: Struct, name_of: NameOf) -> Iterator[PartitionRef
 
 
 def split_request(request: Request, is_selected: Selector, name_of: NameOf) -> tuple[Request | None, Request | None]:
-    """Split a request into one for the selected partitions and one for the rest. An empty half is None."""
+    """Split a request into two: one with the selected partitions, and one with all others.
+
+    A request that would have no partitions is returned as None.
+    """
     selected, rest = copy(request), copy(request)
     has_selected = has_rest = False
     for field, entries in _array_fields(request):

@@ -40,9 +40,9 @@ class Node:
     listeners: Sequence[Listener]
     """The listeners for clients and other brokers."""
     set_middleware: Callable[[Layer, Middleware | None], None] | None
-    """Installs or removes middleware on all broker listeners. None on a node without the broker role."""
+    """A function that installs or removes middleware on all broker listeners. None without the broker role."""
     add_publisher: Callable[[Publisher], None]
-    """Registers a publisher that receives every metadata change until the node stops."""
+    """A function that registers a publisher, which then receives every metadata change until the node stops."""
     clock_moved: Callable[[], None] | None
     """Notifies the broker that its clock was frozen, resumed or advanced. None on a controller-only node."""
     inter_broker: tuple[str, ClientSecurityProvider] | None = None

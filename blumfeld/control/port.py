@@ -139,5 +139,5 @@ def _parse_arguments(body: bytes) -> dict[str, Any]:
 
 
 def encode_json(result: object) -> bytes:
-    """Return a response body for JSON data."""
+    """Encode JSON data as the body of an HTTP response."""
     return json.dumps(result).encode() + b"\n"

@@ -127,7 +127,10 @@ class RequestLog:
         return entry
 
     def record_response(self, entry: RequestEntry, response: Any, version: int) -> Any:
-        """Complete a log entry when its response is ready, and pass the response or its awaitable through."""
+        """Record a request's outcome in its log entry once the response is ready.
+
+        Return the response, or an awaitable of it if it is still pending.
+        """
         if not isinstance(response, Awaitable):
             self._end(entry, response, version)
             return response

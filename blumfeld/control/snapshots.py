@@ -189,7 +189,7 @@ def _restore_records(saved: MetadataImage, epoch: int) -> Iterator[Record]:
 
 
 class _LogView:
-    """A view of a log's segments and their sizes at one instant."""
+    """A record of the segments that a log had at one instant, and of their sizes at that time."""
 
     def __init__(self, log: Log) -> None:
         assert log.topic_id is not None, "the log belongs to a topic"

@@ -11,7 +11,10 @@ from __future__ import annotations
 from typing import Final
 
 MMAP_THRESHOLD_BYTES: Final = 4 << 20
-"""The mmap threshold. A mapped block costs one page fault per page, so requests of normal size stay below it."""
+"""The size from which glibc allocates a memory block with mmap.
+
+A mapped block costs one page fault per page, so the threshold is above the size of normal requests.
+"""
 _M_MMAP_THRESHOLD: Final = -3
 """The value of M_MMAP_THRESHOLD in <malloc.h>."""
 

@@ -312,7 +312,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         self.handles: set[FaultyFile] = set()
         self.max_free_bytes = _UNLIMITED
         self.calls = 0
-        """The number of disk operations so far at which a fault could have been injected."""
+        """The number of disk operations that have run so far. Each is a point at which a test can inject a fault."""
         self._power_until: int | None = None
 
     # Test controls.
@@ -361,7 +361,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
             self._power_until = None if power is None else max(power, self.calls)
 
     calm = faults_suspended
-    """The former name of `faults_suspended`, kept because tests reach it through the public `Host.disk`."""
+    """An alias of `faults_suspended`. It is the method's former name, which users' tests may still call."""
 
     def kill(self) -> None:
         """Simulate a process crash: drop all handles and locks, but keep all written data."""

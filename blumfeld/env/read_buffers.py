@@ -65,7 +65,10 @@ def _reference_counts(buffers: list[bytearray]) -> list[int]:
 
 
 def _count_when_free() -> int | None:
-    """Return the reference count of a buffer without views, or None if counts cannot detect views here."""
+    """Return the reference count that a buffer has when no memoryview refers to it.
+
+    Return None if this interpreter's reference counts do not reveal such views.
+    """
     has_global_lock = getattr(sys, "_is_gil_enabled", lambda: True)()
     if not has_global_lock or not hasattr(sys, "getrefcount"):
         return None

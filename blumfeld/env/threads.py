@@ -32,7 +32,7 @@ class Threads(Protocol):
         ...
 
     def tune_for_load(self) -> None:
-        """Prepare for heavy load: return large freed memory blocks to the OS, where it supports that."""
+        """Prepare the process for heavy load by making it return large freed memory blocks to the OS, if it can."""
         ...
 
 

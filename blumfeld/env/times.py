@@ -17,5 +17,5 @@ def parse_timestamp_ms(text: str) -> int:
 
 
 def compact_utc(time_ms: int) -> str:
-    """Format milliseconds since 1970 for a file name, as in `20260131T180000Z`."""
+    """Format a Unix time in milliseconds as compact UTC text that can be part of a file name: `20260131T180000Z`."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y%m%dT%H%M%SZ")

@@ -17,9 +17,15 @@ from collections.abc import Iterable
 READY_FILE = "BLUMFELD_READY_FILE"
 """The environment variable with the path of the local node's ready file. The container image sets it."""
 READY_MESSAGE = "BLUMFELD_READY_MESSAGE"
-"""The variable with extra lines that a node prints when it is ready. `{node_id}` in them is replaced."""
+"""The environment variable that holds extra lines which a node prints when it is ready.
+
+The placeholder `{node_id}` in these lines is replaced with the node's ID.
+"""
 REGISTRY_SUFFIX = ".registry"
-"""In a container that runs only a schema registry, its URL is in the ready file's path with this suffix."""
+"""The suffix that is added to the ready file's path to name the file that holds a schema registry's URL.
+
+It is used in a container that runs only a schema registry.
+"""
 TIMEOUT_S = 2.5
 WILDCARD_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104  compared, not bound
 _CLIENT = b"blumfeld-health"

@@ -104,12 +104,12 @@ class SavedSettings(NamedTuple):
     """The settings files to write, as (path, settings) pairs."""
     warnings: Sequence[str] = ()
     are_copies: bool = False
-    """Whether all files have the same contents, so that a write to a failed log directory can be skipped."""
+    """Whether all settings files have the same contents. If so, a failed write to one log directory can be ignored."""
     lists_nodes: bool = False
-    """Whether `files` holds per-node overrides, which `settings` does not include."""
+    """Whether the files to write hold per-node overrides, which the cluster's settings do not include."""
 
     def describe(self) -> list[str]:
-        """Return the lines to print at start-up, with the overrides of single nodes."""
+        """Return the lines that show the saved settings at start-up, including the overrides of individual nodes."""
         lines = self.settings.describe()
         for path, settings in self.files if self.lists_nodes else ():
             node = os.path.basename(path).removesuffix(NODE_SUFFIX)

@@ -14,7 +14,7 @@ from typing import Final
 INTERVAL_S: Final = 10.0
 BURST: Final = 20
 _MAX_STATEMENTS: Final = 1000
-"""The maximum number of tracked logging statements, which is more than the program has."""
+"""The maximum number of logging statements whose rates are tracked. The program has fewer statements than this."""
 
 
 class LogRateLimiter(logging.Filter):

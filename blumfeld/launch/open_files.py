@@ -25,7 +25,10 @@ def raise_open_files() -> int | None:
 
 
 def bound_open_files(config: Config, limit: int | None) -> Config:
-    """Return `config` with open segment files capped at half of `limit`, or at 64 if that is more."""
+    """Return the configuration with a cap on the number of open segment files.
+
+    The cap is half of the process's open file limit `limit`, but at least 64.
+    """
     if limit is None or config.int(_OPTION) <= limit // 2:
         return config
     capped = str(max(limit // 2, _MIN_SEGMENT_FILES))

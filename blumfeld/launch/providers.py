@@ -106,7 +106,7 @@ def _undeclared(placeholder: Placeholder) -> str:
 
 
 def _check_resolved(name: str, text: str, resolved: str, origin: str) -> None:
-    """Validate the value now, because a later error would quote it or a part of it."""
+    """Validate a value right after its placeholders are resolved, because a later error could reveal the secret."""
     option = find_option(name)
     if option is None:
         return

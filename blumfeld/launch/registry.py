@@ -28,7 +28,10 @@ _WITHHELD_VARIABLES: Final = (
     *(f"SCHEMA_REGISTRY_KAFKASTORE_{name}" for name in ("BOOTSTRAP_", "SECURITY_", "SSL_", "SASL_")),
     *(USER_INFO, CA_FILE, CERT_FILE, "BLUMFELD_CONSOLE_"),
 )
-"""The prefixes of the variables that the parent has already applied, or that are meant for other programs."""
+"""The prefixes of the environment variables that are not passed on to the registry process.
+
+The parent process has already applied them, or they are meant for other programs.
+"""
 
 
 class RegistryProcess(ServerProcess):

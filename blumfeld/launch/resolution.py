@@ -129,7 +129,10 @@ class _Sources(NamedTuple):
         return cls(request, environment, inputs, [*layers, *inputs.layers], inherited)
 
     def inheriting(self, kept: Settings, directory: str) -> _Sources:
-        """Return these sources combined with the settings saved in `directory`. Raises the same errors as `resolve`."""
+        """Return these configuration sources combined with the settings that are saved in `directory`.
+
+        Raises the same errors as `resolve`.
+        """
         request = self.request
         if request.data is not None:  # `resolve` has read them already
             return self

@@ -66,7 +66,7 @@ class BrokerListeners:
             await self._add(endpoint, self._static)
 
     async def follow(self) -> None:
-        """Apply the dynamic listeners now, and from now on whenever they change."""
+        """Open and close listeners to match the dynamic `listeners` config, now and whenever that config changes."""
         self._follows = True
         self._schedule()
         if self._task is not None:

@@ -188,7 +188,10 @@ def _runtime_directory() -> Path:
 
 
 class PortRegistration:
-    """A context manager that publishes a running cluster's security directory by port, for `blumfeld token`."""
+    """A context manager that records which security directory belongs to the ports of a running cluster.
+
+    `blumfeld token` uses this record to find the directory.
+    """
 
     def __init__(self, directory: str, ports: list[int]) -> None:
         self._directory = directory
@@ -205,7 +208,10 @@ class PortRegistration:
 
 
 def security_directory_for_port(port: int) -> str | None:
-    """Return the security directory of the local cluster that has a broker on `port`, or None. Raises OSError."""
+    """Return the directory with the security files of the local cluster that has a broker on `port`, or None.
+
+    Raises OSError.
+    """
     try:
         return (_runtime_directory() / str(port)).read_text()
     except FileNotFoundError:

@@ -41,9 +41,9 @@ if TYPE_CHECKING:
 
 METADATA_DIRECTORY = "__cluster_metadata-0"
 VOTER_DIRECTORY_ID_KEY = "voter.directory.id"
-"""The `meta.properties` key for the former directory ID that a replaced directory uses as a voter.
+"""The `meta.properties` key that stores the ID of the lost directory that this directory replaces.
 
-The key is specific to Blumfeld, and Apache Kafka ignores it.
+The node votes with that ID. The key is specific to Blumfeld, and Apache Kafka ignores it.
 """
 
 

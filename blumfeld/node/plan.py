@@ -81,7 +81,8 @@ class Plan:
     """Whether the data is temporary and is therefore not fsynced. It survives a killed process but not a power failure.
     """
     address_settings: tuple[str, ...] = ()
-    """The `--set` settings from which the nodes' `addresses` were derived, kept for the next start."""
+    """The `--set` settings from which the nodes' listener addresses were derived. They are saved for the next start.
+    """
     allows_control: bool = True
     """Whether a saved profile or properties file may open the control port.
 

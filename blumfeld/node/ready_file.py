@@ -29,7 +29,10 @@ from typing import Any
 from blumfeld.env.platform import system
 
 DATA_READY_FILE = "ready.json"
-"""The name of the ready file that a node with a control port writes in its log directory, for `--data` lookups."""
+"""The name of the ready file that a node with a control port writes in its log directory.
+
+Commands that are given `--data` read this file to find the control port.
+"""
 BANNER_MARKER = "  ready in "
 """A substring of the startup banner, which a node prints before it writes the ready file."""
 
@@ -95,7 +98,7 @@ class Ready:
         return f"\n  schema registry  {self.registry}{credentials}" if self.registry else ""
 
     def with_restarted(self, node: Ready) -> Ready:
-        """Return a cluster's ready file with the process ID and the URLs from a restarted node's own ready file."""
+        """Return a cluster's ready file content, updated with the process ID and URLs of a node that has restarted."""
         restarted = {broker.id: broker for broker in node.brokers}
         return replace(
             self,

@@ -131,7 +131,7 @@ class Node:
 
     @property
     def advertised(self) -> list[str]:
-        """The advertised address of each broker listener, for display."""
+        """The advertised address of each broker listener, formatted as text that is shown to the user."""
         advertised = self._listeners.advertised
         return [
             str(advertised[end.name]) if end.name in advertised else f"{end.name} (the address that the client used)"

@@ -20,7 +20,10 @@ from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import Buffer
 
 HEADER: Final = Struct(">qiibIhiqqqhii")
-"""The struct of the whole batch header, for code that scans many batches without creating `RecordBatch` objects."""
+"""The struct that unpacks a whole batch header.
+
+Code that scans many batches uses it to avoid creating `RecordBatch` objects.
+"""
 _PREFIX: Final = Struct(">qi")
 
 # Indexes into the tuple that `HEADER` unpacks. A named tuple would cost an extra object for every batch.

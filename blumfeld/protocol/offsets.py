@@ -1,4 +1,4 @@
-"""Consumer lag, and the ListOffsets request that finds the end offsets for it.
+"""Compute consumer lag, and build the ListOffsets request that fetches the end offsets on which lag depends.
 
 The command line, the console, the metrics and the test kit all compute lag here, so that they show the same values.
 """

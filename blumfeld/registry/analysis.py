@@ -98,7 +98,7 @@ class Job(ABC, Generic[T]):
 
     @abstractmethod
     def run(self, parser: Parser) -> T:
-        """Compute the result. Raises InvalidSchemaError if `source` is invalid."""
+        """Compute the job's result. Raises InvalidSchemaError if the submitted schema is invalid."""
 
 
 @dataclass(frozen=True)
@@ -183,7 +183,7 @@ class Results:
         return result
 
     def compute(self, job: Job[Any], parser: Parser) -> None:
-        """Run a job and keep its result."""
+        """Run a schema parsing job and store its result, so that the request can be tried again."""
         try:
             self._results[job] = job.run(parser)
         except InvalidSchemaError as error:

@@ -10,7 +10,7 @@ from uuid import UUID
 
 LATEST: Final = -1
 MAX_INT: Final = 2**31 - 1
-"""The highest ID and version. Records carry the ID in four bytes."""
+"""The highest allowed schema ID and schema version. Kafka records store the schema ID in four bytes."""
 COMPATIBILITY_LEVELS: Final = (
     "NONE",
     "BACKWARD",
@@ -66,7 +66,7 @@ class Content(NamedTuple):
 
     @property
     def properties(self) -> Mapping[str, Any]:
-        """The `properties` of the metadata."""
+        """The `properties` object in the schema's metadata."""
         return json.loads(self.metadata).get("properties", {}) if self.metadata else {}
 
     def guid(self) -> str:
@@ -82,7 +82,7 @@ class Content(NamedTuple):
 
 
 class Version(NamedTuple):
-    """One version of a subject."""
+    """One version of a schema under a subject."""
 
     subject: str
     version: int

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Candidate(NamedTuple):
-    """A schema that a client submits for a subject. `normalize` is the query parameter."""
+    """A schema that a client submits under a subject, with the request's `normalize` parameter."""
 
     subject: str
     content: Content
@@ -39,7 +39,7 @@ def contexts(state: State) -> list[str]:
 
 
 def versions(state: State, subject: str, *, deleted: bool = False) -> list[Version]:
-    """Return the versions of a subject that must exist."""
+    """Return the schema versions of a subject. Raises RegistryError if the subject does not exist."""
     found = state.versions(subject, deleted=deleted)
     if not found:
         raise RegistryError(Code.SUBJECT_NOT_FOUND, f"Subject '{subject}' not found.")
@@ -58,7 +58,7 @@ def version(state: State, subject: str, number: int, *, deleted: bool = False) -
 
 
 def by_id(state: State, schema_id: int, hint: str) -> Version:
-    """Return a version with this ID in the context of the subject `hint`.
+    """Return a schema version that has this schema ID, searching the context of the subject `hint`.
 
     If the default context lacks the ID, an unqualified hint also matches a subject of that name in another context.
     """
@@ -75,13 +75,13 @@ def by_id(state: State, schema_id: int, hint: str) -> Version:
 
 
 def users_of_id(state: State, schema_id: int, hint: str, *, deleted: bool) -> list[Version]:
-    """Return all versions with this ID, sorted by subject and version."""
+    """Return all schema versions that have this schema ID, sorted by subject and version."""
     context = context_of(by_id(state, schema_id, hint).subject)
     return sorted(user for user in state.by_id.get((context, schema_id)) if deleted or not user.deleted)
 
 
 def by_guid(state: State, guid: str) -> Version:
-    """Return a version with this GUID in any context."""
+    """Return a schema version that has this GUID, from any context."""
     found = state.by_guid.first(guid.lower())
     if found is None:
         raise RegistryError(Code.SCHEMA_NOT_FOUND, f"Schema {guid} not found.")
@@ -102,7 +102,7 @@ def referrers(state: State, target: Version) -> list[Version]:
 
 
 def formatted(state: State, results: Results, found: Sequence[Version], format_name: str) -> Sequence[Version]:
-    """Return versions with their texts in the requested format. Only Protobuf has a second format."""
+    """Return schema versions with their texts converted to the requested format. Only Protobuf has a second format."""
     if format_name.lower() != "serialized":
         return found
     sources = tuple(
@@ -177,7 +177,7 @@ def check_compatibility(state: State, results: Results, candidate: Candidate, nu
 def incompatibilities(
     state: State, results: Results, subject: str, content: Content, earlier: Sequence[Version]
 ) -> list[str]:
-    """Return the violations of a subject's compatibility level by a new schema, given its earlier versions."""
+    """Return the ways in which a new schema violates a subject's compatibility level, given the earlier versions."""
     config = state.config(subject)
     level = config["compatibilityLevel"]
     if group := config.get("compatibilityGroup"):

@@ -70,12 +70,12 @@ def decode_object(data: bytes) -> dict[str, Any]:
 
 
 def key_of(version: Version) -> Key:
-    """Return the key of a version."""
+    """Return the key of the `_schemas` record that stores a schema version."""
     return Key(SCHEMA, version.subject, version.version)
 
 
 def schema_record(version: Version) -> Record:
-    """Return the record that stores a version."""
+    """Return the `_schemas` record that stores a schema version."""
     fields: dict[str, Any] = {"subject": version.subject, "version": version.version, "id": version.id}
     if version.guid != version.content.guid():  # another registry assigned it, and consumers may look it up
         fields["guid"] = version.guid

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def pin(state: State, subject: str, content: Content) -> Content:
-    """Replace the version -1 in references with the latest version. Raises InvalidSchemaError."""
+    """Replace the version -1 in schema references with the subject's latest version. Raises InvalidSchemaError."""
     if len(content.references) > MAX_REFERENCES:
         raise _too_many()
     pinned = []
@@ -39,7 +39,7 @@ def resolve(state: State, subject: str, content: Content) -> Source:
     depths: dict[str, int] = {}
 
     def visit(referrer: str, references: tuple[Reference, ...], depth: int) -> int:
-        """Add the references and return the length of the longest chain among them."""
+        """Collect the given schema references recursively, and return the length of the longest reference chain."""
         longest = 0
         for reference in references:
             target = _target(state, referrer, reference)

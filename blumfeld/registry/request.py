@@ -115,7 +115,7 @@ class ApiRequest:
         return value
 
     def candidate(self, state: State) -> Candidate:
-        """Return the schema in the body."""
+        """Return the schema that the request body submits."""
         try:
             return Candidate(self.target(state), Content.from_json(self.body), self.flag("normalize"))
         except ValueError as error:

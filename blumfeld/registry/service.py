@@ -91,7 +91,7 @@ class Registry:
 
     @asynccontextmanager
     async def _request(self) -> AsyncIterator[None]:
-        """Limit a request's duration and convert its exceptions."""
+        """Limit the duration of a registry request, and convert its exceptions to RegistryError."""
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 yield

@@ -47,7 +47,7 @@ TOPIC: Final = "_schemas"
 REPLICATION_FACTOR: Final = 3
 MAX_BATCH_BYTES: Final = 8 << 20
 WRITE_ID_HEADER: Final = "blumfeld.write.id"
-"""The record header by which an instance recognizes its own batch."""
+"""The name of the record header by which a registry instance recognizes the batches that it wrote."""
 _LOST_RACE: Final = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.DUPLICATE_SEQUENCE_NUMBER)
 
 
@@ -61,7 +61,10 @@ class _Leader(NamedTuple):
 
 @dataclass(slots=True)
 class _Write:
-    """An append in progress. `offset` is set when its batch is read from the topic."""
+    """An append to the schemas topic that is in progress.
+
+    `offset` is set once the appended batch has been read back from the topic.
+    """
 
     header: batches.Header
     offset: int | None = None

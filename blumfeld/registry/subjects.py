@@ -32,14 +32,20 @@ def context_of(subject: str) -> str:
 
 
 def qualify(subject: str, context: str = DEFAULT_CONTEXT) -> str:
-    """Return the stored name of a subject. `context` applies unless the subject names its own."""
+    """Return a subject's name as it is stored, qualified with its context.
+
+    `context` is used unless the subject's name already contains a context.
+    """
     if subject.startswith(":."):
         context, subject = split(subject)
     return subject if context == DEFAULT_CONTEXT else f":{context}:{subject}"
 
 
 def scopes_of(subject: str) -> list[str]:
-    """Return the names whose config and mode apply to a subject, most specific first."""
+    """Return the scopes whose config and mode apply to a subject, most specific first.
+
+    A scope is the subject itself, its context, or the whole registry.
+    """
     return list(dict.fromkeys([subject, qualify("", context_of(subject)), GLOBAL]))
 
 

@@ -70,7 +70,10 @@ INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 5.0
 REAUTHENTICATION_FRACTION = 0.85
 """The fraction of a SASL session's lifetime after which it is renewed, as in Apache Kafka's clients."""
 CONNECT_ERRORS = (OSError, ValueError, OverflowError)
-"""The exceptions of a failed connection attempt. ValueError and OverflowError mean an invalid host or port."""
+"""The exception types that a failed connection attempt can raise.
+
+ValueError and OverflowError mean that the host or port is invalid.
+"""
 
 
 class NodeClient:

@@ -1,4 +1,4 @@
-"""The check for the libraries of the `schemas` extra."""
+"""Check that the optional libraries of the `schemas` extra are installed."""
 
 from importlib.util import find_spec
 

@@ -35,6 +35,6 @@ def dump(value: Any, *, sort_keys: bool = False) -> str:
 
 
 def excerpt(value: Any) -> str:
-    """Return the start of a value's JSON, for an error message."""
+    """Return the first characters of a value's JSON text. Error messages quote this excerpt."""
     text = dump(value)
     return text if len(text) <= 100 else f"{text[:100]}..."

@@ -17,7 +17,10 @@ MAX_MESSAGE_DEPTH: Final = 31
 MAX_NAME_CHARS: Final = 512
 """The maximum length of a fully qualified Avro or Protobuf name, and of a JSON Schema `$id`."""
 MAX_COMPARISON_STEPS: Final = 500_000
-"""The maximum work of one compatibility check. Schemas that need more are reported as incompatible."""
+"""The maximum number of comparison steps in one compatibility check.
+
+Schemas that need more steps are reported as incompatible.
+"""
 MAX_COMPARISON_DEPTH: Final = 100
 """The maximum number of nested JSON subschemas that one compatibility check follows."""
 MAX_MESSAGES: Final = 50

@@ -35,7 +35,7 @@ class LoadedSchema(NamedTuple):
 
     @property
     def title(self) -> str:
-        """The format and the ID, such as `Avro schema 7`."""
+        """A label with the schema's format and ID, such as `Avro schema 7`."""
         name = FORMAT_NAMES[self.schema.schema_type].removesuffix(" Schema")
         return f"{name} schema {self.schema.id or self.schema.guid}"
 

@@ -48,7 +48,7 @@ class _Search:
         return len(self.found)
 
     def check_blocked(self) -> None:
-        """Raise AssertionError if an open transaction hides further matching records that are already committed."""
+        """Raise AssertionError if more records match but are invisible behind an earlier open transaction."""
         __tracebackhide__ = True
         if not self._read_committed or self.missing_topic is not None:
             return

@@ -69,7 +69,10 @@ class ChaosRun:
         return self.report()
 
     def report(self) -> dict[str, Any]:
-        """Return the seed, the number of faults, the faults in order, and the brokers whose faults are `missing`."""
+        """Return the chaos report: the seed, the number of injected faults, and the faults in order.
+
+        The report also lists the brokers whose faults could not be collected.
+        """
         with self._lock:
             parts = [*self._finished, *((node_id, _ask(port, "chaos")) for node_id, port in self._active.values())]
         faults = [{"broker": node_id, **fault} for node_id, part in parts if part for fault in part["faults"]]

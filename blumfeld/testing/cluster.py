@@ -407,7 +407,10 @@ class Cluster:
         )
 
     def _own_registry(self) -> SchemaRegistry | None:
-        """Return the registry that the cluster was created with. One that was started later is not used implicitly."""
+        """Return the schema registry that this cluster was created with.
+
+        A registry that was started later is not returned, because `kafka` must not use it implicitly.
+        """
         return self._registry if self._uses_registry else None
 
     def start_registry(self) -> SchemaRegistry:

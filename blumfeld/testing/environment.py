@@ -77,4 +77,4 @@ def _warn(text: str) -> None:
 
 
 _CALLER_STACK_LEVEL = 7
-"""The stack level of the `with Cluster()` statement, as seen from `_warn`."""
+"""The `stacklevel` that makes a warning point at the test's `with Cluster()` statement."""

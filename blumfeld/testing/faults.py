@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle, Cluster
 
 _unchecked: deque[Fault] = deque(maxlen=1000)
-"""The injected faults that `take_unfired` has not checked yet.
+"""The injected faults that have not yet been checked for whether they affected any request.
 
 The pytest plugin drains this queue, so its size limit matters only when pytest is not used.
 """

@@ -829,7 +829,10 @@ class Kafka:
 
 
 def _blocked_loop_hint() -> str:
-    """Return a hint if the caller is a coroutine whose event loop was blocked by the wait, or an empty string."""
+    """Return advice to add to a timeout message if the wait blocked the calling coroutine's event loop.
+
+    Return an empty string otherwise.
+    """
     try:
         asyncio.get_running_loop()
     except RuntimeError:

@@ -10,7 +10,7 @@ import pytest
 MARKS: Final = ("kafka", "blumfeld")
 ISOLATION: Final = "isolation"
 POSITIONAL: Final = "*"
-"""The key under which `cluster_arguments` returns positional arguments, which are invalid."""
+"""The dictionary key that holds the positional arguments of a `kafka` mark, which are invalid."""
 TOPICS: Final = "topics"
 RESET: Final = "reset"
 

@@ -78,7 +78,7 @@ class SchemaRegistry:
         )
         self._serde = Serde(self._client)
         self._created: list[str] | None = None
-        """If it is a list, the subjects that `register` creates are appended to it."""
+        """An optional list that collects the names of the subjects that `register` creates."""
 
     def __repr__(self) -> str:
         return f"SchemaRegistry({self._client.url!r})"
@@ -172,7 +172,10 @@ class SchemaRegistry:
 
     @contextmanager
     def _deleting_new_subjects(self) -> Iterator[None]:
-        """Delete the subjects that `register` creates during the block. Referrers are newer, so they go first."""
+        """Delete the subjects that `register` creates during the `with` block, when the block ends.
+
+        The newest are deleted first, because they may reference older ones.
+        """
         self._created = []
         try:
             yield

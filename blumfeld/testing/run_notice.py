@@ -1,4 +1,4 @@
-"""The notice under `blumfeld run -- pytest` that the fixtures and $KAFKA_BOOTSTRAP_SERVERS name different brokers.
+"""Print a notice if, under `blumfeld run -- pytest`, the fixtures do not use $KAFKA_BOOTSTRAP_SERVERS.
 
 The fixtures never use that variable, because it may point at production. The notice is not a warning, so that suites
 with `-W error` keep passing.

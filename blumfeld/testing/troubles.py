@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle, Cluster
 
 ControlCall = tuple["BrokerHandle", str, dict[str, Any]]
-"""A broker, a control endpoint and the endpoint's arguments."""
+"""One control port call: a broker, an endpoint and the endpoint's arguments."""
 
 
 def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:

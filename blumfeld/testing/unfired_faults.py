@@ -68,7 +68,7 @@ class UnfiredFaults:
             self._unreported = []
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Collect the faults that never fired from a test report, for the terminal summary."""
+        """Collect the faults that never fired from a test report. The terminal summary lists them later."""
         self._summary += getattr(report, _REPORT_ATTRIBUTE, ())
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:

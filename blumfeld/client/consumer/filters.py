@@ -43,7 +43,11 @@ _ORDERS: Final = {"<": (-1,), "<=": (-1, 0), ">": (1,), ">=": (0, 1)}
 
 
 class Field(NamedTuple):
-    """A part of a record: "key", "value" or "header", and a JSON path or header name. No part means all of them."""
+    """The part of a record that a filter term examines.
+
+    It consists of "key", "value" or "header", and a JSON path or header name. If no part is given, the term examines
+    all three.
+    """
 
     part: str
     path: tuple[str, ...] = ()
@@ -57,7 +61,9 @@ class Field(NamedTuple):
         return _field(matched)
 
     def values(self, content: Content) -> list[Any]:
-        """Return the field's values in a record. A path through a list, or a repeated header, has several."""
+        """Return this field's values in a record. There are several if the path crosses a list or the header is
+        repeated.
+        """
         if self.part == "header":
             name = ".".join(self.path)
             found = [value for key, value in content.record.headers if not name or key == name]

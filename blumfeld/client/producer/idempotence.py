@@ -32,7 +32,10 @@ WRITTEN: Final = frozenset({ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER}
 SEQUENCE_ERRORS: Final = frozenset(
     {ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID, ErrorCode.INVALID_PRODUCER_EPOCH}
 )
-"""Errors for an unexpected sequence number or epoch. A retry may succeed once an earlier batch has arrived."""
+"""The error codes that report an unexpected sequence number or producer epoch.
+
+A retry may succeed once an earlier batch has arrived.
+"""
 NOT_WRITTEN: Final = frozenset({ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.CORRUPT_MESSAGE, *SEQUENCE_ERRORS})
 """The retriable errors that guarantee that the batch was not written."""
 
@@ -44,7 +47,7 @@ class DeliveryStatus(Enum):
     REJECTED = auto()
     """The batch is not in the log and never will be."""
     UNKNOWN = auto()
-    """The batch may or may not be in the log, at most once."""
+    """The batch may or may not have been written to the log. It was not written more than once."""
 
 
 class ProducerIdAndEpoch(NamedTuple):
@@ -96,7 +99,7 @@ class PartitionQueue(Generic[B]):
         self._has_acknowledgement = False
         """Whether the broker has acknowledged a batch with the current producer ID and epoch."""
         self._gap = -1
-        """The `order` of the latest batch that was dropped without an acknowledgement, or -1.
+        """The send position of the latest batch that was dropped without an acknowledgement, or -1.
 
         Such a batch may leave a gap in the sequence numbers. The value is reset when a later batch is acknowledged.
         """

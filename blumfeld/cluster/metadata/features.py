@@ -35,7 +35,7 @@ LATEST_METADATA_VERSION: Final = 30
 """The highest supported metadata.version, 4.3-IV0, which is the default for new clusters."""
 
 FORMAT_CHANGE_VERSIONS: Final = (17, 23, 30)
-"""The supported metadata versions that changed a record format. A downgrade cannot cross these versions."""
+"""The supported metadata versions that changed a record format. A downgrade to below one of them is rejected."""
 
 LEVELS: Final[Mapping[str, tuple[int, ...]]] = {
     ELIGIBLE_LEADER_REPLICAS_VERSION: (26,),

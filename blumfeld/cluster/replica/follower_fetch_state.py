@@ -195,7 +195,7 @@ class FollowerFetchState:
 
     @property
     def request_number(self) -> int:
-        """The sequence number of the most recently built request, to be passed to `handle_response`."""
+        """The sequence number of the most recently built fetch request. The caller passes it to `handle_response`."""
         return self._session.request_number
 
     def next_ready(self) -> float | None:

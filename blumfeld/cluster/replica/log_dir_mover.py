@@ -32,7 +32,7 @@ _log = logging.getLogger("blumfeld.cluster.moves")
 
 RATE_CONFIG: Final = "replica.alter.log.dirs.io.max.bytes.per.second"
 MAX_SLEEP_S: Final = 1.0
-"""The longest time that a move sleeps, so that it soon notices a cancellation or a changed throttle."""
+"""The longest time that a log directory move sleeps. The limit lets it notice a cancellation or a new throttle."""
 
 
 class CopyThrottle(Throttle):
@@ -63,14 +63,14 @@ class _RunningMove:
         """The directory to which the replica must be moved after the current move ends, or None."""
 
     def on_append(self, partition: Partition) -> None:
-        """Wake the move's task to copy the new records."""
+        """Wake the task of the log directory move, so that it copies the new records."""
         self.wakeup.set()
 
     def on_commit(self, partition: Partition) -> None:
-        """Do nothing, because a move does not depend on the high watermark."""
+        """Do nothing, because a move between log directories does not depend on the high watermark."""
 
     def on_leadership(self, partition: Partition) -> None:
-        """Do nothing, because leaders and followers move in the same way."""
+        """Do nothing, because a move between log directories works the same way on leaders and followers."""
 
 
 class LogDirMover:
@@ -127,13 +127,13 @@ class LogDirMover:
             self._start_move(partition, future)
 
     def wake(self, partition: Partition) -> None:
-        """Wake a partition's move because the partition's metadata has changed."""
+        """Wake the task that moves a partition to another log directory, because its metadata has changed."""
         running = self._running.get(partition)
         if running is not None:
             running.wakeup.set()
 
     def directory_failed(self) -> None:
-        """Wake all moves, so that those from or to a failed directory end."""
+        """Wake all log directory moves, so that any move whose source or destination has failed can end."""
         for running in self._running.values():
             running.wakeup.set()
 
@@ -173,7 +173,7 @@ class LogDirMover:
         task.add_done_callback(self._tasks.pop)
 
     def _unregister(self, running: _RunningMove) -> None:
-        """Remove a move from the running moves. Its task exits after finishing its current work."""
+        """Stop tracking a log directory move. Its task exits after finishing its current work."""
         partition = running.move.partition
         self._replicas.unwatch(partition, running)
         if self._running.get(partition) is running:

@@ -34,7 +34,7 @@ UNCLEAN_ELECTION: Final = "blumfeld elect-leaders --unclean --topic {topic} --pa
 
 
 def recovery_advice(topic: str, index: int, registration: PartitionRegistration) -> str:
-    """Return instructions for recovering an unusable replica, to be included in an error message."""
+    """Return text that tells the operator how to recover an unusable replica. Error messages include this text."""
     command = UNCLEAN_ELECTION.format(topic=topic, index=index)
     accept = f"restore the files and restart this broker, or accept the loss with an unclean election: `{command}`"
     if len(registration.replicas) == 1:

@@ -45,7 +45,7 @@ remove = os.remove
 
 
 def native_path(path: str) -> str:
-    """Return `path` in the form that the functions of `os` need."""
+    """Return `path` in the form that must be passed to the file functions of the `os` module on this platform."""
     return path
 
 

@@ -28,7 +28,7 @@ _Properties = Mapping[str, str | list[str]]
 def bitnami_users_layer(
     environment: Mapping[str, str], given: _Properties, listeners: Sequence[str], jaas: Layer | None
 ) -> Layer:
-    """Return the properties that the variables stand for.
+    """Return the broker properties that correspond to the SASL user variables of Bitnami's image.
 
     Args:
         environment: The variables, with those ending in `_FILE` already read.

@@ -36,7 +36,10 @@ _TLS_LIMITS: Final = {
     "jdk.tls.server.protocols": "set ssl.enabled.protocols instead",
     "jdk.tls.disabledAlgorithms": "set ssl.enabled.protocols and ssl.cipher.suites instead",
 }
-"""Java system and security properties that make a TLS listener reject clients, each with the alternative."""
+"""The Java system and security properties that make a TLS listener reject clients.
+
+Each maps to the advice on what to use instead.
+"""
 _CERTIFICATE_LIMITS: Final = {
     "jdk.certpath.disabledAlgorithms": "OpenSSL's security level decides which certificates are too weak",
     "com.sun.net.ssl.checkRevocation": "certificate revocation is not checked",
@@ -46,7 +49,7 @@ _CERTIFICATE_LIMITS: Final = {
 
 
 def check_variables(config: Config, environment: Mapping[str, str]) -> None:
-    """Raise ConfigError for a restriction in the environment that the listeners of this node would not enforce."""
+    """Raise ConfigError if an environment variable restricts access in a way that this node would not enforce."""
     listeners = parse_listeners(config)
     endpoints = (*listeners.broker, *listeners.controller)
     allowed = environment.get(ALLOW_PLAINTEXT, "")

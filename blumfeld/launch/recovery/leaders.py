@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from blumfeld.launch.recovery.nodes import StoppedNode
 
 EPOCH_MARGIN = 1_000
-"""The increment of leader and partition epochs. It must exceed the changes that only the lost voters had recorded."""
+"""The amount by which a repair increases leader epochs and partition epochs.
+
+It must exceed the number of changes that only the lost voters had recorded.
+"""
 
 
 def choose_leaders(

@@ -11,11 +11,11 @@ class Repair:
     """The findings and steps of a repair. Planning only reads files; nothing is written before `apply`."""
 
     findings: list[str] = field(default_factory=list)
-    """The state of the nodes, and warnings."""
+    """The lines of the repair report that describe the state of the nodes or give warnings."""
     changes: list[str] = field(default_factory=list)
-    """A description of the steps."""
+    """The lines of the repair report that describe the planned steps."""
     next_steps: list[str] = field(default_factory=list)
-    """Instructions for the operator."""
+    """The lines of the repair report that tell the operator what to do next."""
     steps: list[Callable[[], object]] = field(default_factory=list)
     backups: list[str] = field(default_factory=list)
     """The metadata backups that `apply` has made."""

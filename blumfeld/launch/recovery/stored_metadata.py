@@ -39,7 +39,10 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 OFFSET_MARGIN = 1_000_000
-"""The offset increment of the new snapshot. It must exceed the number of records that only the lost voters had."""
+"""The amount by which a repair advances the metadata log's offset when it writes the new snapshot.
+
+It must exceed the number of records that only the lost voters had.
+"""
 
 
 class StoredMetadata(NamedTuple):
@@ -50,7 +53,9 @@ class StoredMetadata(NamedTuple):
 
     @property
     def rank(self) -> tuple[int, int, bool]:
-        """The sort key for copies of the metadata. Newer copies rank higher, and an undamaged copy wins a tie."""
+        """The sort key that orders the nodes' copies of the metadata. Newer ones rank higher, and undamaged ones win
+        ties.
+        """
         return (*marks.in_log_order(self.found.end), not self.found.losses)
 
 

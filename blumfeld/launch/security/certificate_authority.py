@@ -59,7 +59,7 @@ class Authority:
 
     @property
     def certificate(self) -> str:
-        """The CA's certificate in PEM format, for trust stores."""
+        """The CA's certificate in PEM format. Trust stores contain this certificate."""
         return str(self._certificate.public_bytes(Encoding.PEM), "ascii")
 
     def issue(self, name: str, hosts: Iterable[str] = (), *, valid: timedelta = VALID) -> Issued:

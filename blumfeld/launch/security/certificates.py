@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from blumfeld.node.cluster_security import ClusterSecurity
 
 Fault: TypeAlias = Literal["expired", "wrong host"]
-"""A deliberate defect in the server certificate, for testing how clients react."""
+"""A deliberate defect in the server certificate, with which a test checks how clients react."""
 
 CA: Final = "ca.pem"
 CA_KEY: Final = "ca-key.pem"

@@ -24,10 +24,13 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 SCHEMAS_TOPIC: Final = "_schemas"
-"""The topic of a schema registry. It is copied only by name, because its latest records alone are not a valid state."""
+"""The name of the topic in which a schema registry stores its schemas.
+
+It is copied only if the user names it, because its latest records alone are not a valid state.
+"""
 TOPICS_PER_REQUEST: Final = 200
 DYNAMIC_TOPIC_CONFIG: Final = 1
-"""The DescribeConfigs source code DYNAMIC_TOPIC_CONFIG."""
+"""The value with which DescribeConfigs marks a config that is set on the topic (DYNAMIC_TOPIC_CONFIG)."""
 CLUSTER_SPECIFIC_CONFIGS: Final = (
     "min.insync.replicas",
     "leader.replication.",

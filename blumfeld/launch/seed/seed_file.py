@@ -52,7 +52,10 @@ class SeedTopic:
     config: dict[str, str] = field(default_factory=dict)
     records: list[Message] = field(default_factory=list)
     binary_parts: set[tuple[int, str]] = field(default_factory=set)
-    """The record index and "key" or "value" of the data that was given in base64, which no schema encodes."""
+    """The keys and values that the seed gives in base64, which are never encoded with a schema.
+
+    Each is identified by the record's index and the word "key" or "value".
+    """
 
 
 @dataclass(slots=True)
@@ -76,11 +79,14 @@ class Seed:
     users: dict[str, str] = field(default_factory=dict)
     acls: list[str] = field(default_factory=list)
     refresh_timestamps: bool = False
-    """Whether a topic's records get the current time if their own timestamps would make them expire soon."""
+    """Whether to replace the timestamps of a topic's records with the current time if they would expire soon."""
     schemas: list[SeedSchema] = field(default_factory=list)
 
     def users_with(self, security: ClusterSecurity, users: dict[str, str], *, is_new: bool) -> dict[str, str]:
-        """Return `users` plus the seed's users and, for a new cluster, the superuser that loads the seed."""
+        """Return the given users together with the seed's users.
+
+        For a new cluster, the result also includes the superuser that loads the seed.
+        """
         from blumfeld.node.cluster_security import NODES, NODES_SECRET
 
         return {**users, **self.users, **({NODES: security.files[NODES_SECRET]} if is_new else {})}
@@ -214,7 +220,7 @@ def _dotted_topics(pairs: Iterable[tuple[Any, Any]], depth: int = 0) -> Iterator
 
 
 def _is_topic(table: Any, depth: int = 0) -> bool:
-    """Return whether a table describes topics, as opposed to a misspelled `config`."""
+    """Return whether a nested table in a seed file defines more topics, rather than being a misspelled `config` key."""
     if not isinstance(table, Mapping) or depth > MAX_NAME_PARTS:
         return False
     return all(key in _TOPIC_KEYS or _is_topic(value, depth + 1) for key, value in table.items())

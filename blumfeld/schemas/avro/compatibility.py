@@ -45,7 +45,10 @@ def compare(reader: Type, writer: Type) -> Iterator[str]:
 
 
 def _candidates(reader: Type, budget: Budget) -> dict[tuple[str, str], Type]:
-    """Index the reader's Avro type, or each branch if it is a union, by the lookup keys that `_keys` returns."""
+    """Build a lookup table of the types that an Avro reader accepts.
+
+    It contains the reader's type, or each branch if that type is a union. `_keys` returns the keys to look up.
+    """
     found: dict[tuple[str, str], Type] = {}
     for branch in reader.children if reader.kind == "union" else [reader]:
         budget.spend(1 + len(branch.aliases))

@@ -45,7 +45,7 @@ class Type:
 
     @property
     def name(self) -> str:
-        """The name without its namespace."""
+        """The name of this Avro type without its namespace."""
         return self.full_name.rpartition(".")[2]
 
     @property
@@ -54,5 +54,5 @@ class Type:
 
     @property
     def label(self) -> str:
-        """The kind and the name, which identify a branch within a union."""
+        """The kind and the name of this Avro type, which together identify a branch within a union."""
         return f"{self.kind} {self.full_name}" if self.full_name else self.kind

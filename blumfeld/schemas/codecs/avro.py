@@ -92,7 +92,7 @@ def _to_json(value: Any) -> Any:
 
 
 def _check_expansion(named: Mapping[str, Any], sizes: Mapping[str, int | None]) -> None:
-    """Raise ValueError if nested records would expand a few bytes into a huge value."""
+    """Raise ValueError if the schema's nested records would let a few bytes decode to a huge value."""
 
     @cache
     def count_values(name: str) -> int:

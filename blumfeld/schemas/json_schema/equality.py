@@ -7,7 +7,7 @@ from blumfeld.schemas.schema import Budget
 
 
 class Equality:
-    """A test for equality that follows cycles and caches its results."""
+    """A structural equality test of JSON subschemas, which handles cycles and caches its results."""
 
     def __init__(self, budget: Budget) -> None:
         self._budget = budget

@@ -17,7 +17,7 @@ _DRAFT: Final = re.compile(r"https?://json-schema\.org/(?:draft-0([467])|draft/(
 
 
 class Shape(NamedTuple):
-    """The values that a keyword accepts."""
+    """The kinds of value that a JSON Schema keyword can accept."""
 
     description: str
     accepts: Callable[[Any], bool]
@@ -84,7 +84,7 @@ KEYWORDS: Final = {4: _DRAFT_4 | {"id": _STRING}, 6: _DRAFT_6, 7: _DRAFT_7, 2019
 
 
 def draft_of(schema: Any, default: int) -> int:
-    """Return the key in `KEYWORDS` of the draft that a schema declares, or `default` if it declares no known draft."""
+    """Return the JSON Schema draft that a schema declares, or `default` if it declares no known draft."""
     declared = schema.get("$schema") if isinstance(schema, dict) else None
     match = _DRAFT.fullmatch(declared) if isinstance(declared, str) else None
     return int(match[1] or match[2]) if match else default

@@ -9,7 +9,7 @@ from typing import Any, Final
 from blumfeld.schemas.json_text import dump
 
 ALL_TYPES: Final = frozenset({"null", "boolean", "integer", "number", "string", "array", "object"})
-"""The JSON types. Within a node, `number` stands for the numbers that are not integers."""
+"""The JSON types. In a parsed subschema, `number` stands only for numbers that are not integers."""
 
 
 @dataclass(eq=False, repr=False)
@@ -20,9 +20,12 @@ class Node:
     """
 
     values: dict[str, Any] = field(default_factory=dict)
-    """The keywords whose values are not schemas. `enum` maps the `value_key` of each value to the value."""
+    """The keywords of this subschema whose values are not schemas themselves.
+
+    The `enum` keyword is stored as a mapping from each value's canonical string to the value.
+    """
     single: dict[str, Node] = field(default_factory=dict)
-    """The keywords whose value is one schema."""
+    """The keywords of this subschema whose value is a single nested schema."""
     lists: dict[str, list[Node]] = field(default_factory=dict)
     maps: dict[str, dict[str, Node]] = field(default_factory=dict)
     has_default: bool = False
@@ -49,7 +52,7 @@ NOTHING: Final = Node({"type": frozenset()})
 
 
 def type_of(value: Any) -> str:
-    """Return the member of `ALL_TYPES` that a JSON value belongs to."""
+    """Return the name of the JSON type that a value belongs to."""
     if isinstance(value, float):
         return "integer" if value.is_integer() else "number"
     return {bool: "boolean", int: "integer", str: "string", list: "array", dict: "object"}.get(type(value), "null")

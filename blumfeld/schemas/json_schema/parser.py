@@ -43,7 +43,7 @@ def parse_document(document: Any, references: Mapping[str, Any]) -> Node:
 class _Parser:
     def __init__(self) -> None:
         self._nodes: dict[int, Node] = {}
-        """The nodes by the identity of their JSON object."""
+        """The parsed subschemas, keyed by the Python `id()` of the JSON object that each was parsed from."""
         self._named: dict[str, _Scope] = {}
         self._resources: dict[str, _Scope] = {}
         self._anchors: dict[tuple[int, str], Node] = {}
@@ -156,7 +156,7 @@ def _join(base: str, uri: str) -> str:
 
 
 def _modernize(node: Node) -> None:
-    """Convert a subschema's keywords to their draft 2020-12 form, which `Node` uses."""
+    """Convert a subschema's keywords to their form in JSON Schema draft 2020-12."""
     values = node.values
     if "type" in values:
         types = frozenset([values["type"]] if isinstance(values["type"], str) else values["type"])

@@ -13,7 +13,10 @@ _ESCAPE: Final = r"\\[dwDW.\-_/$^*+?()\[\]{}|\\]"
 _ATOM: Final = rf"(?:[\w .:/@#,=-]|{_ESCAPE}|\[\^?(?:[\w .:/@#,=+]-?|{_ESCAPE})++\])"
 _QUANTIFIER: Final = r"[*+?]|\{\d{1,3}(?:,\d{0,3})?\}"
 _SIMPLE: Final = rf"\^?(?:{_ATOM}(?:{_QUANTIFIER})?)*+\$?"
-"""The patterns without groups and alternatives that mean the same in Python and in ECMAScript."""
+"""The syntax of the simple regular expressions that mean the same in Python and in ECMAScript.
+
+They have no groups and no alternatives.
+"""
 
 
 def matches(pattern: str, text: str, budget: Budget) -> bool | None:

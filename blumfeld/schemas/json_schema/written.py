@@ -33,7 +33,10 @@ class Written:
         self.types: frozenset[str] = ALL_TYPES.intersection(*self.values("type"))
         self.required = {name for names in self.values("required") for name in names}
         self.enum: dict[str, Any] | None = None
-        """The values that the writer's `enum` or `const` allows, by `value_key`, or None if it has neither."""
+        """The values that the writer's schema allows through `enum` or `const`, or None if it has neither.
+
+        They are keyed by their canonical string.
+        """
         if enums := self.values("enum"):
             shared = set(enums[0]).intersection(*enums)
             self.enum = {key: item for key, item in enums[0].items() if key in shared and type_of(item) in self.types}
@@ -74,7 +77,7 @@ class Written:
         return []
 
     def property(self, name: str) -> list[Node]:
-        """Return the schemas that the value of a property satisfies."""
+        """Return the subschemas that the writer's schema applies to the value of an object property."""
         found = self.named_schemas("properties", name)
         for node in self.nodes:
             patterns = node.maps.get("patternProperties", {})
@@ -99,7 +102,7 @@ class Written:
         return [[node.single["additionalProperties"]], *([patterns[key]] for key in patterns if key not in excluded)]
 
     def item(self, index: int) -> list[Node]:
-        """Return the schemas that an array's item satisfies."""
+        """Return the subschemas that the writer's schema applies to an array item."""
         self._budget.spend(len(self.nodes))
         if any(index >= limit for limit in self.values("maxItems")):
             return [NOTHING]

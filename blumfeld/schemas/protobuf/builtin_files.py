@@ -51,7 +51,7 @@ BUILTIN_PATHS: Final = frozenset({*_MODULES, *_TEXTS})
 
 
 def builtin_file(path: str) -> str | Proto:
-    """Return the text or a new descriptor of one of `BUILTIN_PATHS`."""
+    """Return a built-in Protobuf file, either as its `.proto` text or as a new descriptor."""
     if path in _TEXTS:
         return _TEXTS[path]
     return descriptor_pb2.FileDescriptorProto.FromString(import_module(_MODULES[path]).DESCRIPTOR.serialized_pb)

@@ -36,12 +36,15 @@ _BASE64: Final = re.compile(r"[A-Za-z0-9+/]+={0,2}")
 
 @dataclass(frozen=True)
 class Compiled:
-    """A compiled file."""
+    """A compiled Protobuf file."""
 
     descriptor: Proto
     """The `FileDescriptorProto`, with fully qualified type names and custom options."""
     file: Any
-    """The `FileDescriptor`, for creating message classes. It has no custom options; its `pool` holds the imports."""
+    """The Protobuf `FileDescriptor` from which message classes are created.
+
+    It has no custom options. Its descriptor pool holds the imported files.
+    """
     messages: dict[str, Proto]
     """The messages of the file and of all its imports, by full name."""
     spellings: dict[tuple[str, str], str]
@@ -109,7 +112,10 @@ class _Compilation:
         self.messages: dict[str, Proto] = {}
 
     def add(self, parsed: ParsedFile, chain: tuple[str, ...]) -> Any:
-        """Add a file and its imports to the pool. `chain` holds the paths of the importing files, then its own."""
+        """Add a Protobuf file and its imports to the descriptor pool.
+
+        `chain` holds the paths of the files that import this file, followed by the file's own path.
+        """
         file = parsed.descriptor
         file.name = chain[-1]
         if len(set(file.dependency)) < len(file.dependency):

@@ -100,7 +100,10 @@ def _print_value(field: Any, value: Any, pool: Any) -> str:
 
 
 def _empty_options(owner: Proto, pool: Any) -> Any:
-    """Return an empty options message for a descriptor, of a class that knows the extensions in `pool`."""
+    """Create an empty options message of the type that a Protobuf descriptor uses.
+
+    The message's class supports the extensions that are defined in `pool`.
+    """
     try:
         return message_factory.GetMessageClass(pool.FindMessageTypeByName(owner.options.DESCRIPTOR.full_name))()
     except KeyError:  # no file in the pool imports descriptor.proto, so there are no custom options

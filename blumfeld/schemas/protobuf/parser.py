@@ -88,7 +88,7 @@ class _Parser:
         tokens.expect(";")
 
     def _block(self) -> Iterator[None]:
-        """Consume a pair of braces, and yield before each statement between them."""
+        """Parse a block in braces. The generator yields before each statement, so the caller can parse it."""
         self._tokens.expect("{")
         while not self._tokens.accept("}"):
             if self._tokens.peek().kind == "end":
@@ -202,7 +202,10 @@ class _Parser:
                 self._options.append(read_option(tokens, field, scope))
 
     def _brackets(self) -> Iterator[None]:
-        """Consume a list of options in brackets if one follows, and yield before each option."""
+        """Parse a bracketed list of Protobuf options if one follows.
+
+        The generator yields before each option, so that the caller can parse it.
+        """
         if self._tokens.accept("["):
             yield
             while self._tokens.accept(","):

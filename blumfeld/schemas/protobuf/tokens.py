@@ -46,7 +46,7 @@ class Tokens:
         self._tokens += [Token("end", "", len(text))] * 2
 
     def error(self, message: str, position: int | None = None) -> InvalidSchemaError:
-        """Return an error that names the line of a position, by default that of the next token."""
+        """Return a syntax error that names the line of a given position, or else of the next token."""
         line = self._text.count("\n", 0, self.peek().start if position is None else position) + 1
         return InvalidSchemaError(f"Invalid Protobuf file: line {line}: {message}")
 

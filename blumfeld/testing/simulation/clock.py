@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.universe import Universe
 
 EPOCH_MS = 1_700_000_000_000
-"""The time of an accurate wall clock when the monotonic clock reads 0."""
+"""The time that an accurate simulated wall clock shows when the simulation's monotonic clock reads 0."""
 
 
 class SimulatedClock:

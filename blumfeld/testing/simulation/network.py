@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.universe import Universe
 
 LATENCY_S = 0.0004
-"""The maximum network latency of 99 % of the TCP segments."""
+"""The network latency within which 99 % of the simulated TCP segments arrive."""
 TAIL_LATENCY_S = 0.02
 """The maximum network latency of the slowest 1 % of the TCP segments."""
 LOOPBACK_S = 0.00005

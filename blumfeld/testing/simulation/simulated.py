@@ -21,7 +21,10 @@ T = TypeVar("T")
 
 WORLD, SEED = "world", "seed"
 RACK = "simulated"
-"""The default broker rack. Python 3.11 hashes None by address, which would reorder aiokafka's broker sets."""
+"""The rack that simulated brokers get by default.
+
+A rack of None would make runs differ, because Python 3.11 hashes None by address and aiokafka keeps brokers in sets.
+"""
 
 
 def simulated(

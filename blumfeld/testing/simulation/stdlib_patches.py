@@ -126,7 +126,7 @@ def _today(cls: type[date]) -> date:
 
 
 def _replace(pairs: list[tuple[Any, Any]]) -> None:
-    """Replace every module-level reference to the first object of each pair with the second object."""
+    """Replace functions in all imported modules. Each pair holds a function and its replacement."""
     new = {id(old): (old, replacement) for old, replacement in pairs}
     for module in list(sys.modules.values()):
         names = getattr(module, "__dict__", None)

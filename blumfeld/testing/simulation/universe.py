@@ -107,7 +107,7 @@ class Universe:
         heappush(self._queue, (when, self.random.random(), self._scheduled_count, happens, arguments))
 
     def next_number(self) -> int:
-        """Return the next sequence number, for objects that need a deterministic identity."""
+        """Return the next sequence number. Objects use it as an identity that is the same in every run."""
         self._numbers += 1
         return self._numbers
 
