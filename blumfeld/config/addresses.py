@@ -91,7 +91,7 @@ def _from_advertised(config: Config, proposed: list[_Address], advertised: list[
 
 
 def _controllers(config: Config, names: set[str], advertised: list[_Address]) -> list[_Address]:
-    """Return the controller listener, on the port by which other nodes address this controller."""
+    """Return the controller listener. Its port is the one that other nodes use to reach this controller."""
     if "controller" not in config.list("process.roles") or not names:
         return []
     ports = {address.name: address.port for address in advertised}
@@ -115,7 +115,7 @@ def _protocols(config: Config, controllers: set[str], extra_listeners: list[str]
 
 
 def _with_port(config: Config, listeners: list[_Address], advertised: list[_Address], port: int) -> Layer:
-    """Return a layer that sets the port of the first client listener to `port`.
+    """Return a configuration layer that sets the port of the first client listener to `port`.
 
     The listener's advertised port changes too, if it was equal to the old port.
     """

@@ -49,7 +49,10 @@ _EQUIVALENT_PROPERTIES = {
     if len(option.synonyms) > 1
     for name, _ in option.synonyms
 }
-"""For each broker property, all properties that set the same value, such as `log.roll.ms` and `log.roll.hours`."""
+"""The synonyms of each broker property: all properties that set the same value.
+
+An example is `log.roll.ms` and `log.roll.hours`.
+"""
 
 
 def describe_broker(config: Config) -> Iterator[ConfigEntry]:

@@ -121,7 +121,7 @@ def _allowed(option: Option) -> str:
 
 
 def describe_option(option: Option) -> str:
-    """Describe one option in a few lines of plain text, for `blumfeld config NAME`."""
+    """Return the few lines of plain text with which `blumfeld config NAME` describes one option."""
     lines = [
         f"{option.name} ({option.type.name.lower()})",
         f"  {option.text}",

@@ -195,7 +195,7 @@ def _escape(character: str) -> str:
 
 @cache
 def _category_ranges(name: str) -> str:
-    """Return the members of a Unicode general category, written for a character class."""
+    """Return the characters of a Unicode general category, formatted as the ranges of a regex character class."""
     from unicodedata import category
 
     short = name.removeprefix("Is").removeprefix("gc=").removeprefix("general_category=")

@@ -39,7 +39,10 @@ _Str: TypeAlias = str
 
 PLAN = "cluster plan"
 IMAGE = "image"
-"""`PLAN` and `IMAGE` are the origins of generated defaults, which any setting by the user overrides."""
+"""The origin names of the defaults that come from the cluster plan and from the container image.
+
+Any setting by the user overrides these defaults.
+"""
 _PROFILE = "profile "
 
 
@@ -215,7 +218,7 @@ class Config(Mapping[str, Value]):
         return max((index for index, layer in enumerate(self._layers) if name in layer.properties), default=-1)
 
     def text(self, name: _Str) -> _Str | None:
-        """Return an option's effective value as property text, or `HIDDEN` if it is sensitive."""
+        """Return an option's effective value as text, or a placeholder if the value is sensitive."""
         option, value = BROKER_OPTIONS[name], self._values[name]
         return HIDDEN if option.sensitive and value is not None else format_value(option, value)
 

@@ -120,7 +120,7 @@ class Option(NamedTuple):
 
     @property
     def allowed(self) -> str:
-        """A description of the allowed values, for error messages."""
+        """A description of the values that this option allows. Error messages include it."""
         if isinstance(self.valid, OneOf):
             return str(self.valid)
         kind = _KINDS[self.type]

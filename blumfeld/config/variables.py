@@ -17,7 +17,7 @@ DEFAULT_PREFIX = "BLUMFELD_DEFAULT_"
 MOUNTED_CONFIG = "BLUMFELD_MOUNTED_CONFIG"
 """The variable that names a properties file to read if it exists and no other file is specified."""
 MOUNTED_DATA = "BLUMFELD_MOUNTED_DATA"
-"""The variable that lists candidate directories, one of which becomes log.dirs if that is not configured."""
+"""The environment variable that lists candidate data directories. One of them is used if log.dirs is not set."""
 CLUSTER_ID = "CLUSTER_ID"
 CLUSTER_ID_SYNONYMS = ("KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID")
 """Alternative environment variables for the cluster ID. They apply only when a node is first formatted."""
@@ -44,7 +44,10 @@ OLD_USERS = ("KAFKA_BROKER_USER", "KAFKA_BROKER_PASSWORD")
 INITIAL_CONTROLLERS = "KAFKA_INITIAL_CONTROLLERS"
 INITIAL_CONTROLLERS_PROPERTY = "blumfeld.initial.controllers"
 MOUNTED_CONF_DIR = "KAFKA_MOUNTED_CONF_DIR"
-"""The variable of Bitnami's image for the directory with server.properties, kafka_jaas.conf and certs/."""
+"""The environment variable of Bitnami's image that names the configuration directory.
+
+The directory holds server.properties, kafka_jaas.conf and certs/.
+"""
 ALLOW_PLAINTEXT = "ALLOW_PLAINTEXT_LISTENER"
 """The variable of Bitnami's image that, if set to `no`, requires a listener with SASL or TLS."""
 _BITNAMI_ONLY = ("KAFKA_TLS_", "KAFKA_CERTIFICATE_PASSWORD", MOUNTED_CONF_DIR, ALLOW_PLAINTEXT)

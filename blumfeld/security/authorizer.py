@@ -33,7 +33,10 @@ MAX_CACHE_ENTRIES: Final = 10_000
 MAX_CACHED_NAME_LENGTH: Final = 249
 """The longest resource name whose decisions are cached, so that clients cannot fill memory with long names."""
 PLACEHOLDER_RESOURCE: Final = "hardcode"
-"""A resource name that stands for any resource without an ACL of its own, as in Apache Kafka."""
+"""A placeholder resource name, used to check access to any resource that has no ACL of its own.
+
+Apache Kafka uses the same technique.
+"""
 
 OperationMasks = tuple[int, int]
 """The bit masks of allowed and denied operations."""
@@ -167,7 +170,10 @@ class Permissions:
 
     def __init__(self, rules: AclIndex, principal: Principal, host: str, log_denial: Callable[[str], None]) -> None:
         self.rules = rules
-        """The ACL index, for checks that must not log denials, such as filtering a list."""
+        """The index of the ACLs that apply to this principal.
+
+        Checks that must not log denials, such as the filtering of a list, use it directly.
+        """
         self._principal = principal
         self._host = host
         self._log_denial = log_denial

@@ -23,14 +23,14 @@ class ClientSecurity(NamedTuple):
     login: ClientLogin | None = None
 
     def current(self) -> ClientSecurity:
-        """Return these settings, which never change. See `ClientSecurityProvider`."""
+        """Return these security settings themselves, because they never change."""
         return self
 
     def on_authentication_failure(self, reason: str) -> None:
-        """Ignore an authentication failure, which is raised to the caller. See `ClientSecurityProvider`."""
+        """Do nothing, because the authentication failure is already raised to the caller."""
 
     def configure(self, config: Config) -> None:
-        """Ignore a configuration change. See `ClientSecurityProvider`."""
+        """Do nothing, because these security settings do not follow configuration changes."""
 
 
 class ClientSecurityProvider(Protocol):

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 MAX_LOGGED_CHARS = 100
-"""The maximum number of characters of a claim to include in a log message."""
+"""The maximum number of characters of a token claim that a log message includes."""
 
 
 class ValidatedToken(NamedTuple):

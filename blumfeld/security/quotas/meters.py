@@ -18,7 +18,7 @@ It is greater than 1 so that idle meters are removed faster than new ones are ad
 
 
 class Meter(Protocol):
-    """A `Rate` or a `TokenBucket`."""
+    """The interface of a quota usage meter, which is either a rate or a token bucket."""
 
     def is_idle(self, now_ms: int) -> bool:
         """Return whether the meter is equivalent to a new one and can be evicted."""

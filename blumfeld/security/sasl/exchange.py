@@ -135,7 +135,13 @@ class ClientLogin(NamedTuple):
 
 
 Serve: TypeAlias = Callable[[SaslServerContext], Callable[[], ServerExchange]]
-"""The type of a mechanism's `serve`, which validates the configuration and returns a server exchange factory."""
+"""The type of the function that sets up the server side of a SASL mechanism.
+
+The function validates the configuration and returns a factory that creates one exchange per authentication.
+"""
 
 Connect: TypeAlias = Callable[[SaslClientContext], Callable[[], ClientExchange]]
-"""The type of a mechanism's `connect`, which validates the configuration and returns a client exchange factory."""
+"""The type of the function that sets up the client side of a SASL mechanism.
+
+The function validates the configuration and returns a factory that creates one exchange per authentication.
+"""

@@ -188,7 +188,10 @@ class _Parser:
 
 
 def _describe_option(word: str, options: dict[str, str]) -> str:
-    """Describe an option for an error message without printing text that may be part of an unquoted secret."""
+    """Return the words by which an error message refers to a JAAS option.
+
+    They never include text that may be part of an unquoted secret.
+    """
     return f"the option after {list(options)[-1]} (is its value quoted?)" if options else f"option {word}"
 
 

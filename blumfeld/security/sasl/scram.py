@@ -248,7 +248,10 @@ def _decoded(text: str) -> bytes:
 
 
 def connect(context: SaslClientContext) -> Callable[[], ClientExchange]:
-    """Return a factory for client exchanges for the user in `sasl.jaas.config`. They share the salted password."""
+    """Return a factory of SCRAM client exchanges that authenticate as the user in `sasl.jaas.config`.
+
+    The exchanges share one cache of the salted password.
+    """
     user, password, options = client_credentials(context, MODULE)
     kind, salted = SCRAM_MECHANISMS[context.mechanism], dict[tuple[bytes, int], bytes]()
     extensions = {"tokenauth": "true"} if options.get("tokenauth", "").lower() == "true" else {}

@@ -64,7 +64,7 @@ HANDSHAKE_ABORTED = (
 
 
 def client_failure(error: BaseException) -> str:
-    """Explain a client's failed handshake for the broker log."""
+    """Return a broker log message that explains why a client's TLS handshake failed."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return (
             f"the client's certificate was rejected ({error.verify_message}); it must be valid, and its CA "

@@ -61,7 +61,7 @@ def _content(element: Element) -> Element:
 
 
 def _decrypt(algorithm: Element, data: bytes, password: str) -> bytes:
-    """Return the plaintext with its padding, which the DER reader ignores."""
+    """Decrypt part of a PKCS12 store. The result keeps its padding, which the DER parser ignores."""
     kind, parameters = _kind(algorithm), children(children(algorithm.whole)[1].whole)
     if kind == _PBES2:
         derivation, cipher = parameters

@@ -253,7 +253,7 @@ def _private_key(config: Config, name: str, text: str, password: str | None) -> 
 
 
 def _read_store(config: Config, store: _Store, read: Callable[[], _T]) -> _T:
-    """Call `read` and convert its errors into a ConfigError for the responsible property."""
+    """Call `read` to load a store, and convert its errors to a ConfigError that names the property at fault."""
     try:
         return read()
     except WrongKeyPassword as error:
