@@ -21,7 +21,7 @@ from blumfeld.broker.middleware.chain import Layer
 from blumfeld.broker.middleware.request_metrics import RequestMetrics, RequestStats
 from blumfeld.broker.middleware.topic_metrics import Meter
 from blumfeld.broker.network.connection import Connection
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.launch import interpreter
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node

@@ -22,7 +22,7 @@ from typing import Any
 from bench import compaction, lines
 from bench.figures import Goal, at_least, at_most
 from bench.lines import print_result, timed
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import Disk, RealDisk
 from blumfeld.env.entropy import SystemEntropy

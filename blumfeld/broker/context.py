@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.purgatory import Purgatory
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
     from blumfeld.coordinator.txn.partition_verifier import TransactionVerifier
     from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator

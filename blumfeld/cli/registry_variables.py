@@ -132,7 +132,7 @@ def _property_name(variable: str) -> str:
 
 def listener_context(properties: Mapping[str, str], origin: str) -> SSLContext:
     """Build the listener's TLS context from a broker's `ssl.*` properties. Raises ValueError."""
-    from blumfeld.config.sources import Config, Layer
+    from blumfeld.config.kafka_config import Config, Layer
     from blumfeld.security.tls.contexts import require_key_store, server_context
 
     config = Config([Layer(origin, dict(properties))])

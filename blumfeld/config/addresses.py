@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from blumfeld.config.kafka_config import IMAGE, PLAN, Config, Layer
 from blumfeld.config.listeners import (
     Endpoint,
     is_loopback,
@@ -20,7 +21,6 @@ from blumfeld.config.listeners import (
     parse_voters,
     split_address,
 )
-from blumfeld.config.sources import IMAGE, PLAN, Config, Layer
 from blumfeld.config.values import ConfigError
 
 DEFAULT_CONTROLLER_PORT = 9093

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.config.values import ConfigError, split_list
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 AUTHORIZER: Final = "authorizer.class.name"
 SUPER_USERS: Final = "super.users"

@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import dropwhile
 from typing import NamedTuple
 
+from blumfeld.config.kafka_config import Config, Source
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS, find_option
-from blumfeld.config.sources import Config, Source
 from blumfeld.config.topics import topic_default
 from blumfeld.config.values import ConfigError, Dynamic, Option, Type, format_value, parse
 

@@ -10,14 +10,14 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.config.kafka_config import is_implicit_origin
 from blumfeld.config.options import LISTENER_PREFIX, find_option, is_standard_plugin
 from blumfeld.config.restrictions import CLIENT_AUTH, bound_endpoints, declared_listeners
-from blumfeld.config.sources import is_implicit_origin
 from blumfeld.config.tables.reasons import NO_JAVA, REASONS
 from blumfeld.config.values import format_value
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.values import Option
 
 _SHELL_VARIABLE: Final = r"""(?:^|["'])\$\{[A-Za-z_][\w.]*\}(?:$|["'])"""

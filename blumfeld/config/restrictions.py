@@ -13,8 +13,8 @@ from blumfeld.config.options import LISTENER_PREFIX, is_standard_plugin
 from blumfeld.config.values import ConfigError
 
 if TYPE_CHECKING:
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Endpoint
-    from blumfeld.config.sources import Config
 
 POLICIES: Final = ("create.topic.policy.class.name", "alter.config.policy.class.name", "broker.interceptor.class")
 """The properties that name Java classes which can reject requests. The last is specific to Confluent."""

@@ -16,7 +16,7 @@ from blumfeld.config.placeholders import find_placeholders, is_intended
 from blumfeld.config.values import HIDDEN, ConfigError
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 _AT_MOST = (
     ("replica.fetch.wait.max.ms", "replica.socket.timeout.ms"),

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from blumfeld.config.kafka_config import Config
 from blumfeld.config.options import TOPIC_OPTIONS
-from blumfeld.config.sources import Config
 from blumfeld.config.values import ConfigError, Option, Value, parse
 
 _TOPIC_CONFIG = "topic config"

@@ -9,15 +9,15 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from blumfeld.config.ineffective import ineffective_settings
+from blumfeld.config.kafka_config import is_implicit_origin
 from blumfeld.config.options import AUTHORIZER_PROPERTIES
 from blumfeld.config.restrictions import check_restrictions
-from blumfeld.config.sources import is_implicit_origin
 from blumfeld.config.topics import INTERNAL_TOPIC_SEGMENT_PROPERTIES, MIN_SEGMENT_BYTES
 from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import variable_of
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config, Setting
+    from blumfeld.config.kafka_config import Config, Setting
 
 _ZOOKEEPER = "zookeeper.connect"
 _ROLES = "process.roles"

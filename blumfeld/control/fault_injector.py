@@ -15,7 +15,7 @@ from blumfeld.broker.api.fetch import FetchOperation
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.metadata.response_cache import maybe_await
 from blumfeld.broker.middleware.chain import Layer, Middleware
-from blumfeld.broker.middleware.quotas import throttle_response
+from blumfeld.broker.middleware.client_quota_manager import throttle_response
 from blumfeld.control.error_injection import affected_partitions, inject_error
 from blumfeld.control.fault import REPLY, REQUEST
 from blumfeld.control.message_groups import request_groups

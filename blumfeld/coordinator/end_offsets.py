@@ -19,7 +19,7 @@ from blumfeld.rpc.errors import LinkError
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.environment import Env
 
 _TopicIdPartition: TypeAlias = tuple[bytes, int]

@@ -10,9 +10,9 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
+from blumfeld.config.kafka_config import IMAGE, Config, Layer, parse_settings
 from blumfeld.config.placeholders import PROVIDERS
 from blumfeld.config.properties import parse_properties
-from blumfeld.config.sources import IMAGE, Config, Layer, parse_settings
 from blumfeld.config.values import split_list
 from blumfeld.config.variables import (
     ALLOW_PLAINTEXT,

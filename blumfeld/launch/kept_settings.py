@@ -19,9 +19,9 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
+from blumfeld.config.kafka_config import parse_settings
 from blumfeld.config.options import find_option
 from blumfeld.config.profiles import PROFILES
-from blumfeld.config.sources import parse_settings
 from blumfeld.config.values import HIDDEN
 from blumfeld.node.plan import PLAN_FILE, NodePlan, Plan, PlanError, is_cluster_directory
 

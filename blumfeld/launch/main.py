@@ -30,7 +30,7 @@ from blumfeld.node.errors import StartError, explain_os_error, explain_start_err
 from blumfeld.node.ready_file import BANNER_MARKER, DATA_READY_FILE, Ready, ReadyBroker
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.launch.console import ConsoleProcess
     from blumfeld.launch.kept_settings import SavedSettings
     from blumfeld.launch.registry import RegistryProcess

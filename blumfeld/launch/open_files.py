@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.config.sources import Layer
+from blumfeld.config.kafka_config import Layer
 from blumfeld.env.platform import system
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 _OPTION = "blumfeld.max.open.files"
 _MIN_SEGMENT_FILES = 64

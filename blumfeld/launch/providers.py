@@ -15,10 +15,10 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.config.java_patterns import compile_java_pattern
+from blumfeld.config.kafka_config import Layer
 from blumfeld.config.options import find_option, redact_value
 from blumfeld.config.placeholders import DIRECTORY, ENV, FILE, PROVIDERS, USUAL_NAMES, find_placeholders, is_intended
 from blumfeld.config.properties import parse_properties
-from blumfeld.config.sources import Layer
 from blumfeld.config.values import ConfigError, parse, split_list
 from blumfeld.launch.container.java_options import system_properties
 from blumfeld.launch.text_files import read_text_file

@@ -16,9 +16,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.config.addresses import derive_addresses, metrics_address, per_broker_listeners, shift_metrics
+from blumfeld.config.kafka_config import IMAGE, Config, Layer, load, parse_settings
 from blumfeld.config.listeners import check_roles, parse_bootstrap, parse_listeners, parse_voters
 from blumfeld.config.rules import check_rules
-from blumfeld.config.sources import IMAGE, Config, Layer, load, parse_settings
 from blumfeld.config.unsupported import check_supported
 from blumfeld.config.values import ConfigError, split_list
 from blumfeld.config.variables import CLUSTER_ID, CLUSTER_ID_SYNONYMS, default_properties

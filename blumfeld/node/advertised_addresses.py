@@ -22,8 +22,8 @@ from blumfeld.node.errors import StartError
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
     from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Listeners
-    from blumfeld.config.sources import Config
     from blumfeld.env.resolver import Resolver
 
 _log = logging.getLogger("blumfeld")

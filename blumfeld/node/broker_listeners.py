@@ -13,14 +13,14 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from blumfeld.config.sources import Source
+from blumfeld.config.kafka_config import Source
 from blumfeld.config.values import ConfigError
 from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
     from blumfeld.broker.network.listener import Listener
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Endpoint
-    from blumfeld.config.sources import Config
 
 _log = logging.getLogger("blumfeld")
 

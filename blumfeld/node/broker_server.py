@@ -39,10 +39,10 @@ from blumfeld.security.client_security import PLAINTEXT_SECURITY
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import ReplicaSelector
-    from blumfeld.broker.middleware.quotas import QuotaEnforcement
+    from blumfeld.broker.middleware.client_quota_manager import QuotaEnforcement
     from blumfeld.cluster.metadata.delta import MetadataDelta
     from blumfeld.cluster.metadata.image import MetadataImage
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
     from blumfeld.security.authorizer import Authorizer
     from blumfeld.security.client_security import ClientSecurityProvider
@@ -275,7 +275,7 @@ class BrokerRole:
         if self._throttling is None:
             if not quotas:
                 return
-            from blumfeld.broker.middleware.quotas import QuotaEnforcement
+            from blumfeld.broker.middleware.client_quota_manager import QuotaEnforcement
 
             self._throttling = QuotaEnforcement(self.broker.env.clock.elapsed, self.broker.config)
         before = self._throttling.kinds

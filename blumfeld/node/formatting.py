@@ -33,7 +33,7 @@ from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_prop
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.disk import Disk
     from blumfeld.env.environment import Env
     from blumfeld.node.plan import Plan

@@ -20,8 +20,8 @@ from blumfeld.config.values import ConfigError
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, ClientSecurity, build_client_security
 
 if TYPE_CHECKING:
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Listeners
-    from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
     from blumfeld.security.client_security import ClientSecurityProvider
 

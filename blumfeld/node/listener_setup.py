@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from blumfeld.broker.middleware.topic_metrics import Meter
     from blumfeld.broker.network.connection_limits import ConnectionLimits
     from blumfeld.broker.network.tls_listener import TlsListener
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Endpoint, Listeners
-    from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
     from blumfeld.security.sasl.exchange import CredentialStore
 

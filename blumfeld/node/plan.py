@@ -23,7 +23,7 @@ from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.directories.checkpoint import LOCK, META_PROPERTIES, decode_properties
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 PLAN_FILE = "cluster.json"
 FORMATTED_MARKER_SUFFIX = ".begun"

@@ -28,8 +28,8 @@ from blumfeld.node.formatting import (
 )
 
 if TYPE_CHECKING:
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Endpoint as ListenerEndpoint
-    from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
     from blumfeld.node.plan import Plan
     from blumfeld.storage.log_manager import LogManager

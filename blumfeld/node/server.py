@@ -56,8 +56,8 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.delta import MetadataDelta
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.raft.driver import RaftDriver
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Endpoint
-    from blumfeld.config.sources import Config
     from blumfeld.control.node import Node as ControlledNode
     from blumfeld.control.port import Port
     from blumfeld.node.plan import Plan

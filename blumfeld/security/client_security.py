@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.environment import Env
     from blumfeld.security.sasl.exchange import ClientLogin
 
@@ -85,8 +85,8 @@ def build_client_security(
 
 def client_security_from_properties(properties: dict[str, str], origin: str, env: Env) -> ClientSecurity:
     """Build client security settings from Kafka client properties. Raise ConfigError if they are invalid."""
+    from blumfeld.config.kafka_config import Config, Layer
     from blumfeld.config.listeners import SECURITY_PROTOCOLS
-    from blumfeld.config.sources import Config, Layer
     from blumfeld.config.values import ConfigError
 
     config = Config([Layer(origin, properties)])

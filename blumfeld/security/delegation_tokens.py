@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.security.principal import Principal
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 
 def token_hmac(secret: str, token_id: str) -> bytes:

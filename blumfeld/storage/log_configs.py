@@ -13,7 +13,7 @@ from blumfeld.config.topics import topic_config
 from blumfeld.storage.log.log_config import LogConfig
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 MAX_CACHED_CONFIGS = 256
 """The maximum number of cached log configurations."""

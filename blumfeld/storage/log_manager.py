@@ -47,7 +47,7 @@ from blumfeld.storage.schedule import Schedule
 if TYPE_CHECKING:
     from concurrent.futures import Executor, Future
 
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.clock import Clock
     from blumfeld.env.disk import Disk
     from blumfeld.env.entropy import Entropy

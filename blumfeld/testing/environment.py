@@ -12,8 +12,8 @@ import os
 import warnings
 from typing import TYPE_CHECKING
 
+from blumfeld.config.kafka_config import load
 from blumfeld.config.placeholders import PROVIDERS
-from blumfeld.config.sources import load
 from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import (
     CREATE_TOPICS,

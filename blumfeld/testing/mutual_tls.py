@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.config.sources import parse_settings
+from blumfeld.config.kafka_config import parse_settings
 from blumfeld.config.variables import environment_properties
 from blumfeld.launch.security.certificates import CA, enable_client_certificate
 

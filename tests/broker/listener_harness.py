@@ -12,7 +12,7 @@ from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Api, Dispatcher, Peer
 from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.broker.network.listener import Listener
-from blumfeld.config.sources import Config, load
+from blumfeld.config.kafka_config import Config, load
 from blumfeld.env.environment import Env
 from blumfeld.protocol.frame import encode_request
 from blumfeld.protocol.keys import ApiKey

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from blumfeld.protocol.frame import encode_request

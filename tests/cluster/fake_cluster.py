@@ -25,7 +25,7 @@ from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.partition_listeners import Signal
 from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.cluster.replica.replica_manager import ReplicaManager
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
 from blumfeld.env.entropy import SeededEntropy

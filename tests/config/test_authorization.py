@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.config.authorization import STANDARD, Authorization, authorization
-from blumfeld.config.sources import Config, load
+from blumfeld.config.kafka_config import Config, load
 from blumfeld.config.unsupported import check_supported, config_warnings
 from blumfeld.config.values import ConfigError
 

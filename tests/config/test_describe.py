@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from blumfeld.config.describe import ConfigEntry, Synonym, describe_broker, describe_topic
+from blumfeld.config.kafka_config import Config, Source, load
 from blumfeld.config.options import BROKER_OPTIONS
-from blumfeld.config.sources import Config, Source, load
 from blumfeld.config.values import Type
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.config.ineffective import ineffective_settings
+from blumfeld.config.kafka_config import load
 from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.config.profiles import PROFILES
-from blumfeld.config.sources import load
 from blumfeld.config.values import Type, format_value
 
 ONE_VALUE = "group.share.assignors"

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from blumfeld.config.java_patterns import compile_java_pattern
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.config.values import ConfigError
 from blumfeld.security.tls.principal_mapper import PrincipalMapper
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import (
     Endpoint,
     Listeners,
@@ -14,7 +15,6 @@ from blumfeld.config.listeners import (
     parse_voters,
     split_address,
 )
-from blumfeld.config.sources import load
 from blumfeld.config.values import ConfigError
 
 _MAP = "listener.security.protocol.map=EXTERNAL:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:SSL"

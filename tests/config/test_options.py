@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.config.kafka_config import is_blumfeld_option
 from blumfeld.config.options import BROKER_OPTIONS, SECTIONS, TOPIC_OPTIONS, is_known
-from blumfeld.config.sources import is_blumfeld_option
 from blumfeld.config.values import Dynamic, Type, format_value
 
 _RECORDED = {

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from blumfeld.config.kafka_config import Config, Layer, load
 from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.config.profiles import PROFILES
 from blumfeld.config.rules import check_rules, config_warnings, rule_violations
-from blumfeld.config.sources import Config, Layer, load
 from blumfeld.config.values import ConfigError
 
 REJECTED: list[tuple[dict[str, str], str]] = [

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from blumfeld.config.kafka_config import Config, load
 from blumfeld.config.options import TOPIC_OPTIONS
-from blumfeld.config.sources import Config, load
 from blumfeld.config.topics import NewTopic, parse_create_topics, topic_config, topic_name_error
 from blumfeld.config.values import ConfigError
 

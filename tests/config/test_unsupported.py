@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.config.topics import internal_segment_bytes
 from blumfeld.config.unsupported import check_supported, config_warnings
 from blumfeld.config.values import ConfigError

@@ -17,7 +17,7 @@ from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Peer
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.image import MetadataImage
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC, GroupCoordinator
 from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
 from blumfeld.protocol.errors import ErrorCode

@@ -18,7 +18,7 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.entropy import SystemEntropy

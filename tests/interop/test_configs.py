@@ -10,10 +10,10 @@ from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.cluster.controller.config_rules import ConfigRules
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.cluster.metadata.image import MetadataImage
+from blumfeld.config.kafka_config import Config, Layer, is_blumfeld_option
 from blumfeld.config.listeners import check_roles, parse_bootstrap, parse_listeners
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.rules import check_rules
-from blumfeld.config.sources import Config, Layer, is_blumfeld_option
 from blumfeld.config.values import ConfigError, Option, Type
 from tests.config.test_properties import LINES
 from tests.config.test_rules import ACCEPTED, NODE, REJECTED

@@ -23,7 +23,7 @@ from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.driver import RaftDriver
 from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
-from blumfeld.config.sources import Config
+from blumfeld.config.kafka_config import Config
 from blumfeld.env.environment import Env
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.keys import ApiKey

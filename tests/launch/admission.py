@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from blumfeld.cluster.metadata.security import SecurityImage
+from blumfeld.config.kafka_config import Config
 from blumfeld.config.restrictions import bound_endpoints
-from blumfeld.config.sources import Config
 from blumfeld.config.unsupported import config_warnings
 from blumfeld.config.variables import variable_of
 from blumfeld.env.environment import Env

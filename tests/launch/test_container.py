@@ -21,9 +21,9 @@ import pytest
 import yaml
 
 from blumfeld.cli.container import ENTRY_POINT, install
+from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import parse_listeners, parse_voters
 from blumfeld.config.options import BROKER_OPTIONS
-from blumfeld.config.sources import load
 from blumfeld.config.variables import environment_properties
 from blumfeld.node.ports import free_port
 from blumfeld.node.ready_file import Ready

@@ -17,7 +17,7 @@ from urllib.request import urlopen
 import pytest
 
 from bench.company import GROUP, next_generation
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.launch import interpreter
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node

@@ -12,8 +12,8 @@ from click.testing import CliRunner
 
 from blumfeld.cli.main import cli
 from blumfeld.cluster.raft.io.checkpoint import scan_snapshots
+from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import parse_listeners
-from blumfeld.config.sources import load
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.resolver import Resolver
 from blumfeld.launch.process import BrokerProcess

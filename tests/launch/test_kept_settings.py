@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.config.sources import Config
+from blumfeld.config.kafka_config import Config
 from blumfeld.launch.kept_settings import CONTROL_PORT, LOG_DIRECTORY_FILE, NO_FILE
 from blumfeld.launch.process import StartFailed
 from blumfeld.launch.resolution import StartOptions, resolve, resolve_planned

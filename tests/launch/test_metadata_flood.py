@@ -11,7 +11,7 @@ import pytest
 from bench.company import ALL_TOPICS
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.concurrency.scheduler import LATENESS_MS
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.env.environment import Env
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.broker.dynamic_config.config_changes import validate_broker_configs
+from blumfeld.broker.dynamic_config.validation import validate_broker_configs
 from blumfeld.config.describe import describe_broker, describe_others
+from blumfeld.config.kafka_config import Config
 from blumfeld.config.placeholders import DIRECTORY, ENV, FILE
-from blumfeld.config.sources import Config
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.container.java_options import system_properties
 from blumfeld.launch.providers import resolve_providers

@@ -12,7 +12,7 @@ from secrets import token_hex
 
 import pytest
 
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.create_delegation_token import CreateDelegationTokenRequest

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.config.kafka_config import Config
 from blumfeld.config.options import AUTHORIZER_PROPERTIES, BROKER_OPTIONS
-from blumfeld.config.sources import Config
 from blumfeld.config.tables import oauth, sasl, tls, tokens
 from blumfeld.config.values import ConfigError, format_value
 from blumfeld.config.variables import FILE_VARIABLES, JAVA_OPTIONS, USERS, variable_of

@@ -6,8 +6,8 @@ import pytest
 
 from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage, ControllerRegistration
 from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
+from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import Endpoint, parse_listeners
-from blumfeld.config.sources import load
 from blumfeld.node.advertised_addresses import (
     check_broker_reachable,
     check_controller_reachable,

@@ -8,7 +8,7 @@ import pytest
 
 from blumfeld.cluster.controller.activation import feature_records
 from blumfeld.cluster.metadata.features import default_levels
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.environment import Env
 from blumfeld.node.bootstrap_metadata import (

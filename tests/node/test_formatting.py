@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from blumfeld.cluster.raft.io.checkpoint import scan_snapshots
+from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import parse_listeners
-from blumfeld.config.sources import load
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.environment import Env

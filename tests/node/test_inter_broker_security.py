@@ -12,8 +12,8 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import parse_listeners
-from blumfeld.config.sources import load
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
 from blumfeld.node.inter_broker_security import access_to_brokers, access_to_controllers

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.config.values import ConfigError
 from blumfeld.env.disk import RealDisk
 from blumfeld.node import ports

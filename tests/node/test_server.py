@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from blumfeld.cluster.replica.data_plane import DataPlane
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.launch.main import start_node, stop_node
 from blumfeld.node import server as launch
 from blumfeld.node.plan import Plan

@@ -27,9 +27,9 @@ import click
 from blumfeld import testing
 from blumfeld.cli.main import cli
 from blumfeld.config.document import variable_of
+from blumfeld.config.kafka_config import environment_properties
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.profiles import PROFILES
-from blumfeld.config.sources import environment_properties
 from blumfeld.config.values import Members, OneOf
 from tests.promise.cluster_surface import cluster_surface, json_documents, json_keys
 

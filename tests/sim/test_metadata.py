@@ -22,7 +22,7 @@ from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.offset_commit import offset_commit
 from blumfeld.broker.api.produce import produce
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC, GroupCoordinator
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.protocol.errors import ErrorCode

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.concurrency import budgets
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
 from blumfeld.env.entropy import SeededEntropy

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.dynamic_config.certificate_changes import changes_certificates, validate_certificates
-from blumfeld.broker.dynamic_config.config_changes import ConfigChanges, validate_broker_configs, validate_resource
 from blumfeld.broker.dynamic_config.listener_changes import validate_listeners
+from blumfeld.broker.dynamic_config.validation import ConfigChanges, validate_broker_configs, validate_resource
 from blumfeld.broker.forwarding import forward
 from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType

@@ -20,7 +20,7 @@ from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.config.describe import ConfigEntry, describe_broker, describe_others, describe_topic
-from blumfeld.config.sources import Config, Source
+from blumfeld.config.kafka_config import Config, Source
 from blumfeld.config.values import Type
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse

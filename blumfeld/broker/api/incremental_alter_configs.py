@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.dynamic_config.certificate_changes import changes_certificates, validate_certificates
-from blumfeld.broker.dynamic_config.config_changes import ConfigChanges, validate_broker_configs, validate_resource
 from blumfeld.broker.dynamic_config.listener_changes import validate_listeners
 from blumfeld.broker.dynamic_config.loggers import change_levels
+from blumfeld.broker.dynamic_config.validation import ConfigChanges, validate_broker_configs, validate_resource
 from blumfeld.broker.forwarding import forward
 from blumfeld.cluster.controller.api.alter_configs import Operation, incremental_changes
 from blumfeld.cluster.controller.config_rules import is_list

@@ -19,7 +19,7 @@ from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 
 def changes_certificates(context: Context, resource: ConfigResource, names: Iterable[str]) -> bool:

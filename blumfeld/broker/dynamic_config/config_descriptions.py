@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.config.describe import ConfigEntry, Synonym
 from blumfeld.config.group_options import GROUP_OPTIONS
+from blumfeld.config.kafka_config import Source
 from blumfeld.config.options import BROKER_OPTIONS
-from blumfeld.config.sources import Source
 from blumfeld.config.values import Type, format_value
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 
 class _Row(NamedTuple):

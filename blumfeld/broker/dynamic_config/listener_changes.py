@@ -24,7 +24,7 @@ from blumfeld.protocol.errors import ErrorCode
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.cluster.metadata.configs import ConfigResource
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 LISTENERS: Final = "listeners"
 PROTOCOL_MAP: Final = "listener.security.protocol.map"

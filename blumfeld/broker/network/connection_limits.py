@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.network.connection_rates import ConnectionRates
     from blumfeld.broker.network.tls_transport import TlsTransport
     from blumfeld.cluster.metadata.security import QuotaEntity
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.net import Network
 
 _log = logging.getLogger("blumfeld.broker.admission")

@@ -19,7 +19,7 @@ from blumfeld.security.quotas.meters import Meters
 from blumfeld.security.quotas.rates import MS, Rate, Window
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 BROKER_RATE: Final = "max.connection.creation.rate"
 IP_RATE: Final = "connection_creation_rate"

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.network.heartbeat_poller import HeartbeatPoller
     from blumfeld.broker.network.tls_listener import TlsListener
     from blumfeld.broker.network.tls_transport import TlsTransport
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.environment import Env
     from blumfeld.env.net import Listener as Socket
 

@@ -18,8 +18,8 @@ from blumfeld.security.sasl.mechanisms import serve_mechanisms
 
 if TYPE_CHECKING:
     from blumfeld.broker.network.connection import Connection
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Endpoint
-    from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
     from blumfeld.security.sasl.exchange import CredentialStore, ServerExchange
 

@@ -26,7 +26,7 @@ from blumfeld.security.tls.principal_mapper import NoMatchingRuleError
 if TYPE_CHECKING:
     from blumfeld.broker.network.connection import Connection
     from blumfeld.broker.network.listener import Listener
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.environment import Env
     from blumfeld.security.principal import Principal
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.delta import MetadataDelta
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.coordinator.end_offsets import PartitionOffsets
     from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
     from blumfeld.coordinator.group.share_group_service import ShareGroupCoordinator

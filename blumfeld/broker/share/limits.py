@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 MIN_HALVING_DELIVERIES: Final = 2
 """The lowest delivery count at which records are redelivered in smaller groups, which isolates a poison record."""

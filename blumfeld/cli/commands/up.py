@@ -311,7 +311,7 @@ def _set_up_security(
     from blumfeld.node.cluster_security import ClusterSecurity
 
     def advertised() -> list[str]:
-        from blumfeld.config.sources import load
+        from blumfeld.config.kafka_config import load
         from blumfeld.launch.kept_settings import of_data
 
         settings = of_data(data).updated_with(request.changes).values

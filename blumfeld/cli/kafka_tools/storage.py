@@ -14,7 +14,7 @@ from blumfeld.cli.container import config_file_of, normalize_listeners
 from blumfeld.cli.kafka_tools.common import ToolParser, kafka_release, run_blumfeld
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 _FORMAT_FLAGS = {"--ignore-formatted": "-g", "--standalone": "-s", "--no-initial-controllers": "-N"}
 

@@ -15,8 +15,8 @@ from blumfeld.cluster.controller.other_configs import validate_client_metrics, v
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.config.describe import ConfigEntry, describe_topic
+from blumfeld.config.kafka_config import Config
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
-from blumfeld.config.sources import Config
 from blumfeld.config.topics import topic_config, topic_default
 from blumfeld.config.values import Option, Type, format_value
 from blumfeld.protocol.errors import ErrorCode

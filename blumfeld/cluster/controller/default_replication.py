@@ -16,12 +16,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.cluster.controller.placement import usable_brokers
-from blumfeld.config.sources import is_implicit_origin
+from blumfeld.cluster.controller.replica_placer import usable_brokers
+from blumfeld.config.kafka_config import is_implicit_origin
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 FULL_FACTOR: Final = 3
 FULL_MIN_ISR: Final = 2

@@ -21,7 +21,7 @@ from blumfeld.cluster.controller.default_replication import (
     TARGETS,
 )
 from blumfeld.cluster.controller.min_isr import clear_elr_records
-from blumfeld.cluster.controller.partition_change import Election, Target
+from blumfeld.cluster.controller.partition_change_builder import Election, Target
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 

@@ -12,7 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.controller.api.elections import PartitionChangeBuilder, partitions_where
-from blumfeld.cluster.controller.partition_change import Target
+from blumfeld.cluster.controller.partition_change_builder import Target
 
 if TYPE_CHECKING:
     from collections.abc import Collection

@@ -14,7 +14,7 @@ from blumfeld.config.values import Option, Type, split_list
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 INTERVAL: Final = "interval.ms"
 MATCH: Final = "match"

@@ -17,7 +17,7 @@ from blumfeld.cluster.metadata.features import (
 )
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.protocol.schema import Record
     from blumfeld.security.delegation_tokens import DelegationTokens
 

@@ -43,7 +43,7 @@ from blumfeld.protocol.messages.broker_registration import BrokerRegistrationReq
 if TYPE_CHECKING:
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
     from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage, Endpoint, VersionRange
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.environment import Env
 
 _log = logging.getLogger("blumfeld.cluster.lifecycle")

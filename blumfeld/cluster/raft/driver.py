@@ -40,8 +40,8 @@ from blumfeld.cluster.raft.core.events import (
 from blumfeld.cluster.raft.core.log_outline import FetchPosition
 from blumfeld.cluster.raft.core.messages import sender_of
 from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.raft_client import RaftCore
 from blumfeld.cluster.raft.core.roles import Follower, Leader
-from blumfeld.cluster.raft.core.state_machine import RaftCore
 from blumfeld.cluster.raft.core.voter_changes import voters_for_upgrade
 from blumfeld.cluster.raft.core.voters import NO_VOTERS, Endpoint, ReplicaKey
 from blumfeld.cluster.raft.io.checkpoint import SnapshotContents

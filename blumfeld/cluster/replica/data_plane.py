@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.purgatory import Purgatory
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.environment import Env
     from blumfeld.security.client_security import ClientSecurityProvider
     from blumfeld.storage.log_manager import LogManager

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.follower_state import Membership
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.environment import Env
     from blumfeld.protocol.messages.fetch import FetchResponse
 

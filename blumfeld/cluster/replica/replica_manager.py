@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.isr import IsrProposal
     from blumfeld.cluster.replica.log_dir_mover import LogDirMover
     from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.clock import Clock
     from blumfeld.storage.log_manager import LogManager
 

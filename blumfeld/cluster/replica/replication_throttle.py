@@ -15,7 +15,7 @@ from blumfeld.security.quotas.rates import MS, SimpleRate, Window
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.replica.partition import Partition
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 LEADER_RATE: Final = "leader.replication.throttled.rate"
 FOLLOWER_RATE: Final = "follower.replication.throttled.rate"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.coordinator.group.causes import RebalanceHistory
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 NEW_MEMBER_JOIN_TIMEOUT_MS = 5 * 60 * 1000
 """How long a new member may wait for its first JoinGroup response. Kafka has no config for this."""

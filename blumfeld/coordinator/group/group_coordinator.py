@@ -16,8 +16,8 @@ from blumfeld.config.topics import internal_segment_bytes
 from blumfeld.coordinator.group.causes import RebalanceHistory
 from blumfeld.coordinator.group.cluster_metadata import ImageMetadata, changed_topics
 from blumfeld.coordinator.group.config import GroupConfig, GroupsResetFlag, settings_of
+from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
 from blumfeld.coordinator.group.heartbeat_tracker import HeartbeatTracker
-from blumfeld.coordinator.group.machine import GroupMachine
 from blumfeld.coordinator.group.offsets import commit_response
 from blumfeld.coordinator.group.overview import describe_error
 from blumfeld.coordinator.group.rebalance import join_error, sync_error
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.coordinator.group.member import Client
     from blumfeld.coordinator.runtime.decision import Decision, Timers
     from blumfeld.coordinator.runtime.shard import RequestTicket

@@ -31,7 +31,7 @@ from blumfeld.protocol.messages.delete_share_group_offsets import DeleteShareGro
 if TYPE_CHECKING:
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
     from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
-    from blumfeld.coordinator.group.machine import GroupMachine
+    from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
     from blumfeld.coordinator.group.member import Client
     from blumfeld.coordinator.runtime.shard import RequestTicket
     from blumfeld.coordinator.share.machine import SummaryResult

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.membership.controller_channel import ControllerChannel
     from blumfeld.cluster.metadata.cluster import ClusterImage
     from blumfeld.cluster.metadata.topics import TopicsImage
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.protocol.messages.create_topics import CreateTopicsResponse
 
 _log = logging.getLogger("blumfeld.coordinator.internal_topic")

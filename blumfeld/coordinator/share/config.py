@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 
 class ShareStateConfig(NamedTuple):

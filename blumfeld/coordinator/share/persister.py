@@ -38,7 +38,7 @@ from blumfeld.rpc.errors import LinkError
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.delta import MetadataDelta
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.environment import Env
 
 _log = logging.getLogger("blumfeld.coordinator.share_states")

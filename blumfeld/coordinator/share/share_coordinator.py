@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.coordinator.runtime.decision import Decision, Timers
     from blumfeld.coordinator.runtime.shard import RequestTicket
     from blumfeld.coordinator.runtime.shard_log import ShardLog

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 UNLIMITED_TIMEOUT_MS = 2**31 - 1
 """The special timeout value of a two-phase commit transaction (KIP-939). Such a transaction never times out."""

@@ -30,7 +30,7 @@ from blumfeld.rpc.errors import LinkError
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.delta import MetadataDelta
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.coordinator.txn.marker_writer import Errors, MarkerWriter
     from blumfeld.coordinator.txn.markers import Markers, TopicPartition
     from blumfeld.env.environment import Env

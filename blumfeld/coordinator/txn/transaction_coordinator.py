@@ -19,13 +19,13 @@ from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replicati
 from blumfeld.coordinator.runtime.lazy_response import LazyResponse
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.coordinator.txn.config import TransactionConfig
-from blumfeld.coordinator.txn.machine import TransactionMachine
 from blumfeld.coordinator.txn.marker_sender import MarkerSender
 from blumfeld.coordinator.txn.marker_writer import MarkerWriter
 from blumfeld.coordinator.txn.overview import STATES, Filters, describe, describe_error, list_transactions
 from blumfeld.coordinator.txn.partition_verifier import TransactionVerifier
 from blumfeld.coordinator.txn.producer_ids import SpareProducerId
 from blumfeld.coordinator.txn.state import EPOCH_BUMP_VERSION
+from blumfeld.coordinator.txn.transaction_state_manager import TransactionMachine
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_transactions import DescribeTransactionsResponse
 from blumfeld.protocol.messages.end_txn import EndTxnResponse
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
     from blumfeld.cluster.replica.purgatory import Purgatory
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
     from blumfeld.coordinator.runtime.decision import Decision, Timers
     from blumfeld.coordinator.runtime.shard import RequestTicket

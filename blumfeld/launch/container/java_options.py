@@ -11,7 +11,7 @@ import os
 import re
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.config.sources import Layer
+from blumfeld.config.kafka_config import Layer
 from blumfeld.config.values import HIDDEN, ConfigError
 from blumfeld.config.variables import JAVA_OPTIONS
 from blumfeld.launch.container.mounted import bitnami_file, copied_path

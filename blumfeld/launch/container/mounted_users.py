@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from blumfeld.config.sources import Layer
+from blumfeld.config.kafka_config import Layer
 from blumfeld.config.values import HIDDEN, ConfigError, split_list
 from blumfeld.config.variables import OLD_USERS, USERS
 from blumfeld.launch.container.mounted import bitnami_file

@@ -17,7 +17,7 @@ from blumfeld.launch.container.mounted import bitnami_mount
 from blumfeld.launch.text_files import read_text_file
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 _SECURITY: Final = ("ssl.", "sasl.", "listener.", "security.", "authorizer.", "principal.", *AUTHORIZER_PROPERTIES)
 _SECURED: Final = ("SSL", "SASL_SSL", "SASL_PLAINTEXT")

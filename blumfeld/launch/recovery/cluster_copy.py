@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
 from blumfeld.config.addresses import metrics_address
+from blumfeld.config.kafka_config import PLAN
 from blumfeld.config.listeners import parse_listeners
-from blumfeld.config.sources import PLAN
 from blumfeld.launch import kept_settings
 from blumfeld.launch.recovery.rebuild import compensate_for_lost_metadata, require_controller, survey
 from blumfeld.launch.recovery.repair import Repair
@@ -28,8 +28,8 @@ from blumfeld.protocol.primitives import uuid_to_text
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Endpoint
-    from blumfeld.config.sources import Config
     from blumfeld.launch.recovery.nodes import StoppedNode
     from blumfeld.node.plan import Plan
 

@@ -23,7 +23,7 @@ from blumfeld.storage.log_manager import LogManager
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.disk import Lock
     from blumfeld.env.environment import Env
 

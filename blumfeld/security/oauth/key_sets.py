@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from jwt import PyJWK
 
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.clock import Clock
 
 _log = logging.getLogger(__name__)

@@ -14,7 +14,7 @@ def issuer_tls_context(options: Mapping[str, str]) -> SSLContext | None:
     ssl_options = {name: value for name, value in options.items() if name.startswith("ssl.")}
     if not ssl_options:
         return None
-    from blumfeld.config.sources import Config, Layer
+    from blumfeld.config.kafka_config import Config, Layer
     from blumfeld.security.tls.contexts import client_context
 
     return client_context(Config([Layer("sasl.jaas.config", ssl_options)]))

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.config.values import HIDDEN, ConfigError
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.security.sasl.exchange import SaslClientContext
 
 _TOKEN = re.compile(

@@ -13,7 +13,7 @@ from blumfeld.config.values import ConfigError
 from blumfeld.security.sasl.exchange import ClientLogin, CredentialStore, SaslClientContext, SaslServerContext
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.environment import Env
     from blumfeld.security.sasl.exchange import ServerExchange
 

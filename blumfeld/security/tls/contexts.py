@@ -17,7 +17,7 @@ from blumfeld.security.tls.suites import to_openssl_suites
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 _VERSIONS = {
     "TLSv1": ssl.TLSVersion.TLSv1,

@@ -17,7 +17,7 @@ from blumfeld.security.tls.principal_mapper import PrincipalMapper
 from blumfeld.security.tls.stores import Fingerprints, store_fingerprints
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 _CLIENT_AUTH = "ssl.client.auth"
 _DYNAMIC_PROPERTIES = tuple(option.name for option in OPTIONS if option.dynamic is Dynamic.PER_BROKER)

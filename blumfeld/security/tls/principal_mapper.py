@@ -17,7 +17,7 @@ from blumfeld.security.tls.stores import config_error
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 _OPTION = "ssl.principal.mapping.rules"
 _RULE = r"(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?).*?|.*?"

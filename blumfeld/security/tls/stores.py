@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 _T = TypeVar("_T")
 

@@ -29,7 +29,7 @@ from blumfeld.storage.cleaner.compaction import (
 )
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.clock import Clock
     from blumfeld.storage.directories.log_directory import LogDirectory
     from blumfeld.storage.log.unified_log import Log

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.launch.main import start_node, stop_node
 from blumfeld.node.errors import start_failures
@@ -20,7 +20,7 @@ from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.testing.simulation.running import ProcessEnded
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.testing.simulation.host import Host
     from blumfeld.testing.simulation.loop import SimulatedLoop
     from blumfeld.testing.simulation.running import RemoteTask

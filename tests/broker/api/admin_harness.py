@@ -18,7 +18,7 @@ from blumfeld.cluster.metadata.cluster import ClusterImage
 from blumfeld.cluster.metadata.delta import difference
 from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.cluster.replica.purgatory import Purgatory
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import ManualClock, SystemClock
 from blumfeld.env.environment import Env
 from blumfeld.protocol.messages.header import RequestHeader

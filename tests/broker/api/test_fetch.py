@@ -307,7 +307,7 @@ def test_zero_or_negative_limit_still_returns_the_first_batch(
 def test_fetch_max_bytes_caps_the_response(world: FakeCluster) -> None:
     world.create_topic([1])
     world[1].broker.config = world[1].broker.config.with_dynamic({}, {})
-    from blumfeld.config.sources import Layer
+    from blumfeld.config.kafka_config import Layer
 
     world[1].broker.config = world[1].broker.config.with_layer(Layer("test", {"fetch.max.bytes": "1024"}))
     for _ in range(20):

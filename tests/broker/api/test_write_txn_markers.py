@@ -6,7 +6,7 @@ import asyncio
 from typing import Any, cast
 
 from blumfeld.broker.api.write_txn_markers import write_txn_markers
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse

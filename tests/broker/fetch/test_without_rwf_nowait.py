@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest

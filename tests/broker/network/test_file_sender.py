@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.broker.network import file_sender
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.env.disk import RealFile
 from blumfeld.node.plan import Plan
 from blumfeld.node.server import Node

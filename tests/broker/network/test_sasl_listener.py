@@ -24,8 +24,8 @@ from blumfeld.broker.network.listener import Listener
 from blumfeld.broker.network.sasl_connection import SaslConnection
 from blumfeld.broker.network.sasl_listener import SaslListener
 from blumfeld.cluster.metadata.security import SecurityImage
+from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import Endpoint
-from blumfeld.config.sources import load
 from blumfeld.env.environment import Env
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest

@@ -18,7 +18,7 @@ import pytest
 
 from blumfeld.broker.network import tls_listener
 from blumfeld.broker.network import tls_transport as encrypted
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 from tests.broker.listener_harness import TIMEOUT_S, ListenerHarness, correlation_ids, is_closed, list_groups, produce
 from tests.certificates import LOCAL_HOSTS, Certificates

@@ -10,7 +10,7 @@ from blumfeld.broker.api.share_fetch import ShareFetchOperation, run_to_completi
 from blumfeld.broker.share.share_partition import SharePartition
 from blumfeld.broker.share.share_partition_manager import SharePartitionManager
 from blumfeld.broker.share.share_session_cache import MemberKey, ShareSession
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.coordinator.share.machine import ReadResult, WriteResult
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey

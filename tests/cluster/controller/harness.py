@@ -23,7 +23,7 @@ from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.cluster.metadata.topics import PartitionRegistration
 from blumfeld.cluster.metadata.versions import encode_record
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey

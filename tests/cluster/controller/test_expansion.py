@@ -12,7 +12,7 @@ from blumfeld.cluster.controller.default_replication import (
     TARGET_MIN_ISR,
     ReplicationDefaults,
 )
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.coordinator.runtime.internal_topic import replication_of
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest

@@ -11,7 +11,7 @@ import pytest
 from blumfeld.cluster.controller import precompute
 from blumfeld.cluster.metadata import loader
 from blumfeld.cluster.metadata.loader import MetadataLoader
-from blumfeld.config.sources import Config
+from blumfeld.config.kafka_config import Config
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord

@@ -20,7 +20,7 @@ from blumfeld.cluster.metadata.cluster import BrokerRegistration, Endpoint
 from blumfeld.cluster.metadata.loader import MetadataLoader
 from blumfeld.cluster.raft.core.voters import ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.listener import BatchTooLargeError, CommittedBatch, LeaderAndEpoch
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.environment import Env

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.controller.placement import ReplicaPlacer
+from blumfeld.cluster.controller.replica_placer import ReplicaPlacer
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest

@@ -16,7 +16,7 @@ from blumfeld.cluster.membership.broker_lifecycle import (
 )
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable, NoController
 from blumfeld.cluster.metadata.cluster import Endpoint, VersionRange
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse

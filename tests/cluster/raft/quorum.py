@@ -48,8 +48,8 @@ from blumfeld.cluster.raft.core.events import (
 )
 from blumfeld.cluster.raft.core.messages import BatchInfo, Request, Response, VersionsRequest, VersionsResponse
 from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.raft_client import RaftCore
 from blumfeld.cluster.raft.core.roles import Follower, Leader, Role
-from blumfeld.cluster.raft.core.state_machine import RaftCore
 from blumfeld.cluster.raft.core.voters import NO_VOTERS, Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.io.recovery import SnapshotInfo, recover
 from blumfeld.cluster.raft.listener import LeaderAndEpoch, OffsetAndEpoch

@@ -10,7 +10,7 @@ import pytest
 
 from blumfeld.cluster.replica.data_plane import DataPlane
 from blumfeld.cluster.replica.purgatory import Purgatory
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.environment import Env
 
 

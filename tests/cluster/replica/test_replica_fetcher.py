@@ -15,7 +15,7 @@ from blumfeld.broker.api.list_offsets import list_offsets
 from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.replica_fetcher import ReplicaFetcherManager
 from blumfeld.concurrency import budgets
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.environment import Env

@@ -17,7 +17,7 @@ from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.cluster.replica.follower_state import Membership
 from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.replica_manager import ReplicaManager
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk, RealDisk
 from blumfeld.env.memory_disk import MemoryDisk

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.cluster.replica.replication_throttle import build_throttles
-from blumfeld.config.sources import Config
+from blumfeld.config.kafka_config import Config
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from tests.cluster.fake_cluster import TOPIC, FakeCluster
 

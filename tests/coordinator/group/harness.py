@@ -14,7 +14,7 @@ from typing import Any
 
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.config import GroupConfig
-from blumfeld.coordinator.group.machine import GroupMachine
+from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
 from blumfeld.coordinator.group.member import Client
 from blumfeld.coordinator.group.modern.metadata import Topic
 from blumfeld.coordinator.runtime.deadlines import DeadlineQueue

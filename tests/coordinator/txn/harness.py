@@ -13,9 +13,9 @@ from typing import Any, Self
 
 from blumfeld.coordinator.runtime.decision import Decision, LogRecord
 from blumfeld.coordinator.txn.config import TransactionConfig
-from blumfeld.coordinator.txn.machine import TransactionMachine
 from blumfeld.coordinator.txn.markers import Markers, TopicPartition
 from blumfeld.coordinator.txn.state import Transaction, TransactionState
+from blumfeld.coordinator.txn.transaction_state_manager import TransactionMachine
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest

@@ -9,7 +9,7 @@ from typing import Any, Self
 
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.image import MetadataImage
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.coordinator.txn.marker_sender import MarkerSender
 from blumfeld.coordinator.txn.marker_writer import MarkerWriter
 from blumfeld.coordinator.txn.markers import Markers, TopicPartition

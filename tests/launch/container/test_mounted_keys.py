@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.launch.container import mounted_keys
 from blumfeld.launch.container.mounted_keys import with_mounted_keys
 

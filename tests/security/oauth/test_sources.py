@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
 from blumfeld.security.oauth.sources import token_source

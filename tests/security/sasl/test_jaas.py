@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.config.values import ConfigError
 from blumfeld.security.sasl.jaas import JaasError, format_login_module, login_module, parse_jaas, parse_jaas_file
 

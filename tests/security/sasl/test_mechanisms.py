@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.cluster.metadata.security import SecurityImage
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env
 from blumfeld.security.principal import Principal

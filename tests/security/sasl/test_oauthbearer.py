@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from blumfeld.cluster.metadata.security import SecurityImage
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.config.values import ConfigError
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.environment import Env

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from blumfeld.cluster.metadata.security import SecurityImage
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.environment import Env
 from blumfeld.security.principal import Principal
 from blumfeld.security.sasl.exchange import AuthenticationError, SaslClientContext, SaslServerContext

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from blumfeld.cluster.metadata.security import SecurityImage
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.environment import Env
 from blumfeld.protocol.messages.metadata_log import DelegationTokenRecord
 from blumfeld.security.delegation_tokens import token_hmac

@@ -6,7 +6,7 @@ import ssl
 
 import pytest
 
-from blumfeld.config.sources import Config, load
+from blumfeld.config.kafka_config import Config, load
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.security.certificate_authority import Authority
 from blumfeld.security.tls.contexts import client_context, require_key_store, server_context

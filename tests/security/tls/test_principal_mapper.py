@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.x509.oid import NameOID
 
-from blumfeld.config.sources import load
+from blumfeld.config.kafka_config import load
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.security.certificate_authority import Authority
 from blumfeld.security.principal import ANONYMOUS, Principal

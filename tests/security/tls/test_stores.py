@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 from cryptography.x509 import load_pem_x509_certificate
 
-from blumfeld.config.sources import Config, load
+from blumfeld.config.kafka_config import Config, load
 from blumfeld.config.values import ConfigError
 from blumfeld.launch.security.certificate_authority import Authority
 from blumfeld.security.tls.certificates import read_certificate

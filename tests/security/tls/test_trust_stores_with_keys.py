@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 from cryptography.x509 import load_pem_x509_certificate
 
-from blumfeld.config.sources import Config
+from blumfeld.config.kafka_config import Config
 from blumfeld.security.tls.stores import as_pem, read_key_store
 from tests.certificates import Certificates
 from tests.launch.admission import node, principal_by_tls, started, variables

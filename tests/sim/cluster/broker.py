@@ -28,7 +28,7 @@ from blumfeld.cluster.replica.log_end_reporter import LogEndReporter
 from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.partition_listeners import Signal
 from blumfeld.cluster.replica.replica_manager import ReplicaManager
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk

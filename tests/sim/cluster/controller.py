@@ -23,7 +23,7 @@ from blumfeld.cluster.controller.settings import ControllerSettings
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
-from blumfeld.config.sources import Config
+from blumfeld.config.kafka_config import Config
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol, cast
 
-from blumfeld.cluster.controller import partition_change
+from blumfeld.cluster.controller import partition_change_builder
 from blumfeld.cluster.controller.api import brokers
 from blumfeld.cluster.controller.decision import ControllerState
 from blumfeld.cluster.replica.follower_fetch_state import FollowerFetchState
@@ -216,7 +216,7 @@ def commit_below_min_isr(patch: Patcher) -> None:
 
 def never_clear_elr(patch: Patcher) -> None:
     """Keep the eligible leader replicas after the ISR has recovered to min.insync.replicas."""
-    patch.setattr(partition_change, "_may_commit", lambda *_: False)
+    patch.setattr(partition_change_builder, "_may_commit", lambda *_: False)
 
 
 PLANTS: dict[Callable[[Patcher], None], int] = {

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from blumfeld.coordinator.group.machine import GroupMachine
+from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
 from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
 from blumfeld.coordinator.runtime.shard import Shard, ShardTimers, State
 from blumfeld.coordinator.runtime.shard_log import AppendResult

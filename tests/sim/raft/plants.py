@@ -16,8 +16,8 @@ from blumfeld.cluster.raft.core.events import (
 )
 from blumfeld.cluster.raft.core.log_outline import FetchPosition, LogOutline
 from blumfeld.cluster.raft.core.messages import BatchInfo, VoteRequest
+from blumfeld.cluster.raft.core.raft_client import RaftCore
 from blumfeld.cluster.raft.core.roles import Leader, Prospective, Unattached, VoteTally
-from blumfeld.cluster.raft.core.state_machine import RaftCore
 from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.quorum_state import ElectionState

@@ -42,8 +42,8 @@ from blumfeld.cluster.raft.core.events import (
 )
 from blumfeld.cluster.raft.core.messages import VoteRequest, VoteResponse
 from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.raft_client import RaftCore
 from blumfeld.cluster.raft.core.roles import Leader
-from blumfeld.cluster.raft.core.state_machine import RaftCore
 from blumfeld.cluster.raft.core.voter_changes import voters_for_upgrade
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, VoterSet
 from blumfeld.cluster.raft.io.recovery import SnapshotInfo, recover

@@ -24,7 +24,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from blumfeld.cluster.replica.log_dir_move import LogDirMove, Stage, Throttle
-from blumfeld.config.sources import Config, Layer
+from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.faulty_disk import FaultyDisk, PowerCut

@@ -18,8 +18,8 @@ from tests.sim.transactions.partitions import OFFSETS, Reply, Write
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import Decision
-    from blumfeld.coordinator.txn.machine import TransactionMachine
     from blumfeld.coordinator.txn.markers import TopicPartition
+    from blumfeld.coordinator.txn.transaction_state_manager import TransactionMachine
     from tests.sim.transactions.coordinator import Asked
     from tests.sim.transactions.world import World
 

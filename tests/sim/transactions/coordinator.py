@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, cast
 
 from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
 from blumfeld.coordinator.runtime.shard import RequestTicket, Shard, ShardTimers, State
-from blumfeld.coordinator.txn.machine import TransactionMachine
 from blumfeld.coordinator.txn.state import EPOCH_BUMP_VERSION
+from blumfeld.coordinator.txn.transaction_state_manager import TransactionMachine
 from blumfeld.protocol.errors import ErrorCode
 from tests.sim.transactions.checks import require
 from tests.sim.transactions.log import Log, Written

@@ -17,8 +17,8 @@ from blumfeld.protocol.records import read_records
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import LogRecord
-    from blumfeld.coordinator.txn.machine import TransactionMachine
     from blumfeld.coordinator.txn.state import Transaction
+    from blumfeld.coordinator.txn.transaction_state_manager import TransactionMachine
     from tests.sim.transactions.world import World
 
 

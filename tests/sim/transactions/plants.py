@@ -10,8 +10,8 @@ from typing import Any, Protocol
 
 from blumfeld.coordinator.group.offset_store import OffsetStore
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
-from blumfeld.coordinator.txn.machine import TransactionMachine
 from blumfeld.coordinator.txn.state import Transaction
+from blumfeld.coordinator.txn.transaction_state_manager import TransactionMachine
 from blumfeld.storage.log import append
 
 

@@ -26,8 +26,8 @@ from tests.sim.transactions.partitions import OFFSETS, DataPartition, OffsetsPar
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import Decision
-    from blumfeld.coordinator.txn.machine import TransactionMachine
     from blumfeld.coordinator.txn.markers import TopicPartition
+    from blumfeld.coordinator.txn.transaction_state_manager import TransactionMachine
 
 BUSY_MS = 20_000
 """The duration of the fault injection phase."""

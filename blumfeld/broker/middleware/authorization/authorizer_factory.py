@@ -9,7 +9,7 @@ from blumfeld.config.authorization import authorization
 from blumfeld.security.authorizer import Authorizer
 
 if TYPE_CHECKING:
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.env.clock import Clock
 
 

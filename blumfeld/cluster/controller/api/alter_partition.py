@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.controller.api.brokers import check_broker_epoch
 from blumfeld.cluster.controller.api.elections import PartitionChangeBuilder, PartitionEntry
 from blumfeld.cluster.controller.decision import ControllerState, Decision
-from blumfeld.cluster.controller.partition_change import Target
+from blumfeld.cluster.controller.partition_change_builder import Target
 from blumfeld.cluster.metadata.topics import NO_LEADER_CHANGE, RECOVERED, RECOVERING
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse

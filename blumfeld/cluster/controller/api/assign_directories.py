@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.controller.api.brokers import check_broker_epoch
 from blumfeld.cluster.controller.api.elections import PartitionChangeBuilder, PartitionEntry
 from blumfeld.cluster.controller.decision import ControllerState, Decision
-from blumfeld.cluster.controller.partition_change import Election, Target
+from blumfeld.cluster.controller.partition_change_builder import Election, Target
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import (
     AssignReplicasToDirsRequest,

@@ -21,7 +21,7 @@ from blumfeld.cluster.controller.decision import (
     ControllerState,
     Decision,
 )
-from blumfeld.cluster.controller.placement import ReplicaPlacer, usable_brokers
+from blumfeld.cluster.controller.replica_placer import ReplicaPlacer, usable_brokers
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 

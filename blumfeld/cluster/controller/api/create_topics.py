@@ -1,6 +1,6 @@
 """Handles CreateTopics (19).
 
-`placement.py` chooses the replicas and `config_rules.py` validates the configs.
+`cluster/controller/replica_placer.py` chooses the replicas and `config_rules.py` validates the configs.
 
 Invariants:
 - Topic creation is atomic. All topics of a request are written in one batch, each as a TopicRecord followed by its
@@ -25,7 +25,7 @@ from blumfeld.cluster.controller.assignments import (
     validate_manual_assignment,
 )
 from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, ApiError, ControllerState, Decision
-from blumfeld.cluster.controller.placement import ReplicaPlacer, usable_brokers
+from blumfeld.cluster.controller.replica_placer import ReplicaPlacer, usable_brokers
 from blumfeld.cluster.controller.topic_names import CLUSTER_METADATA_TOPIC, CollisionIndex, invalid_topic_name
 from blumfeld.cluster.metadata.configs import ConfigResource
 from blumfeld.cluster.metadata.topics import PartitionRegistration

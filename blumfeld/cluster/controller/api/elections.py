@@ -1,6 +1,6 @@
 """Elects partition leaders after broker changes, on ElectLeaders requests, and periodically.
 
-`partition_change.py` contains the election rules for a single partition.
+`cluster/controller/partition_change_builder.py` contains the election rules for a single partition.
 
 Invariants:
 - A broker that is being removed never becomes leader, even in an unclean election.
@@ -21,7 +21,7 @@ from blumfeld.cluster.controller.decision import (
     Decision,
 )
 from blumfeld.cluster.controller.error_responses import error_response
-from blumfeld.cluster.controller.partition_change import Election, Target, change_partition
+from blumfeld.cluster.controller.partition_change_builder import Election, Target, change_partition
 from blumfeld.cluster.controller.unclean_recovery import (
     Replica,
     Status,

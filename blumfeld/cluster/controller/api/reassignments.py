@@ -1,7 +1,7 @@
 """Handles AlterPartitionReassignments (45) and ListPartitionReassignments (46), as specified by KIP-455.
 
 A reassignment is stored in the partition's state. While it is in progress, `replicas` lists the target replicas
-followed by those being removed. `partition_change.py` completes the reassignment as part of an ISR change.
+followed by those being removed. `cluster/controller/partition_change_builder.py` completes the reassignment as part of an ISR change.
 
 Invariant: cancelling a reassignment restores the original replicas. If none of them is in sync, the topic must allow
 unclean elections.
@@ -26,7 +26,7 @@ from blumfeld.cluster.controller.decision import (
     Decision,
 )
 from blumfeld.cluster.controller.expansion import after_reassignment
-from blumfeld.cluster.controller.partition_change import Election, Target
+from blumfeld.cluster.controller.partition_change_builder import Election, Target
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,

@@ -51,7 +51,7 @@ from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.peers import InFlight
-    from blumfeld.cluster.raft.core.state_machine import RaftCore
+    from blumfeld.cluster.raft.core.raft_client import RaftCore
 
 
 def _on_tick(core: RaftCore, event: Tick) -> None:

@@ -15,7 +15,7 @@ from blumfeld.protocol.errors import ErrorCode
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.messages import FetchResponse
     from blumfeld.cluster.raft.core.peers import InFlight
-    from blumfeld.cluster.raft.core.state_machine import RaftCore
+    from blumfeld.cluster.raft.core.raft_client import RaftCore
     from blumfeld.cluster.raft.listener import OffsetAndEpoch
 
 

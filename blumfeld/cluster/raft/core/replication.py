@@ -34,7 +34,7 @@ from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft.core.state_machine import RaftCore
+    from blumfeld.cluster.raft.core.raft_client import RaftCore
 
 OBSERVER_SESSION_MS = 300_000
 MAX_OBSERVERS = 1_000

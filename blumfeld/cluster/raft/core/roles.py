@@ -1,6 +1,6 @@
 """The roles of a Raft replica, each with the state that is kept while the replica has that role.
 
-The transitions are implemented in `election.py`, `replication.py` and `state_machine.py`:
+The transitions are implemented in `election.py`, `replication.py` and `raft_client.py`:
 
 - Unattached or Follower to Prospective: the election timeout or fetch timeout expires.
 - Prospective to Candidate: a majority grants pre-votes.

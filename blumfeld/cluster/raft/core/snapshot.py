@@ -33,7 +33,7 @@ from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.peers import InFlight
-    from blumfeld.cluster.raft.core.state_machine import RaftCore
+    from blumfeld.cluster.raft.core.raft_client import RaftCore
 
 
 # --- Local snapshots ---

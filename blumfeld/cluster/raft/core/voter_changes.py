@@ -1,6 +1,6 @@
 """Voter set changes: both sides of AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853).
 
-A leader whose own endpoints have changed writes them at the start of its epoch instead (`state_machine.py`).
+A leader whose own endpoints have changed writes them at the start of its epoch instead (`raft_client.py`).
 
 Invariants:
 - A voter set takes effect when it is appended, and it also decides its own commit.
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.events import UpgradeKRaftVersion
     from blumfeld.cluster.raft.core.messages import VersionsResponse
     from blumfeld.cluster.raft.core.peers import InFlight
-    from blumfeld.cluster.raft.core.state_machine import RaftCore
+    from blumfeld.cluster.raft.core.raft_client import RaftCore
     from blumfeld.cluster.raft.core.voters import ReplicaKey
 
 LATEST_KRAFT_VERSION = 1

@@ -41,7 +41,7 @@ from blumfeld.protocol.batch import CorruptBatch
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft.core.state_machine import RaftCore
+    from blumfeld.cluster.raft.core.raft_client import RaftCore
     from blumfeld.cluster.raft.io.delivery import Delivery
     from blumfeld.cluster.raft.io.network_channel import NetworkChannel
     from blumfeld.cluster.raft.io.storage import RaftStorage

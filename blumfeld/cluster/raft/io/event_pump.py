@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.core.events import Effect, Event, LoopStalled, PersistElection, Tick
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft.core.state_machine import RaftCore
+    from blumfeld.cluster.raft.core.raft_client import RaftCore
     from blumfeld.env.clock import Clock
 
 MAX_TIMER_INTERVAL_MS = 250

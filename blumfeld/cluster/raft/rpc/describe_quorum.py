@@ -15,7 +15,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft.core.state_machine import RaftCore
+    from blumfeld.cluster.raft.core.raft_client import RaftCore
     from blumfeld.cluster.raft.core.voters import ReplicaKey
 
 _Topic = DescribeQuorumResponse.Topic

@@ -30,7 +30,7 @@ from blumfeld.security.quotas.rates import MS, Rate, Window
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.broker.dispatch import AnyResponse, Handler
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
     from blumfeld.protocol.messages.fetch import FetchRequest
     from blumfeld.protocol.messages.produce import ProduceRequest
     from blumfeld.protocol.messages.share_fetch import ShareFetchRequest

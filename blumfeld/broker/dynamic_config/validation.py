@@ -18,9 +18,9 @@ from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.cluster.controller.config_messages import validate_value
 from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
+from blumfeld.config.kafka_config import Layer, Source
 from blumfeld.config.options import LISTENER_PREFIX, find_option
 from blumfeld.config.rules import rule_violations
-from blumfeld.config.sources import Layer, Source
 from blumfeld.config.tables import oauth, sasl, tls
 from blumfeld.config.values import ConfigError, Dynamic
 from blumfeld.protocol.errors import ErrorCode
@@ -33,7 +33,7 @@ from blumfeld.protocol.messages.incremental_alter_configs import (
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
     from blumfeld.cluster.metadata.image import MetadataImage
-    from blumfeld.config.sources import Config
+    from blumfeld.config.kafka_config import Config
 
 _CHANGEABLE = (
     ConfigResourceType.TOPIC,

@@ -11,7 +11,14 @@ import pytest
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer
-from blumfeld.broker.middleware.quotas import CONSUMED, EXEMPT, MUTATIONS, PRODUCED, TIME, QuotaEnforcement
+from blumfeld.broker.middleware.client_quota_manager import (
+    CONSUMED,
+    EXEMPT,
+    MUTATIONS,
+    PRODUCED,
+    TIME,
+    QuotaEnforcement,
+)
 from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.broker.network.connection_rates import ConnectionRates
 from blumfeld.env.clock import ManualClock

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from blumfeld.cluster.controller.decision import ApiError
-from blumfeld.cluster.controller.placement import ReplicaPlacer, UsableBroker
+from blumfeld.cluster.controller.replica_placer import ReplicaPlacer, UsableBroker
 from blumfeld.env.entropy import SeededEntropy
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.config.options import BROKER_OPTIONS
-from blumfeld.config.sources import (
+from blumfeld.config.kafka_config import (
     Config,
     Layer,
     load,
     parse_settings,
 )
+from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import environment_properties, variable_of
 
