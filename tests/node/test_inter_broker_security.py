@@ -128,9 +128,7 @@ def test_node_with_wrong_password_logs_which_peer_rejects_it(tmp_path: Path) -> 
         )
         trio.own[3] = {to_controllers: plain_users("node", "wrong-secret", node="n-secret")}
         trio.start()
-        wait_until(
-            lambda: "waiting for a leader of the metadata quorum (2 of" in trio.log(3), "node 3 logs that it is waiting"
-        )
+        wait_until(lambda: "(an election needs 2 of" in trio.log(3), "node 3 logs that it is waiting")
         for other in (1, 2):
             assert f"controller {other} at 127.0.0.1:{trio.ports[other, 'CONTROLLER']} {error}" in trio.log(3)
             output = [line for line in trio.log(other).splitlines() if "failed to authenticate" in line]

@@ -90,8 +90,8 @@ def _check_sasl_unchanged(remaining: Iterable[Endpoint], changed: Iterable[str])
     prefixes = tuple(f"{LISTENER_PREFIX}{endpoint.name.lower()}." for endpoint in remaining)
     for name in sorted(changed):
         if name.startswith(prefixes) and ".sasl." in name:
-            allowed = "unchanged while its listener is open; remove the listener first, or add a new one"
-            raise ConfigError(name, HIDDEN, "dynamic config of this broker", allowed)
+            reason = "The SASL settings of an open listener cannot change. Remove the listener first, or add a new one"
+            raise ConfigError(name, HIDDEN, "dynamic config of this broker", reason=reason)
 
 
 async def _try_listener(broker: Broker, endpoint: Endpoint, config: Config, *, is_bound: bool) -> None:

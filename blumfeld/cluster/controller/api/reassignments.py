@@ -1,7 +1,8 @@
 """Handles AlterPartitionReassignments (45) and ListPartitionReassignments (46), as specified by KIP-455.
 
 A reassignment is stored in the partition's state. While it is in progress, `replicas` lists the target replicas
-followed by those being removed. `cluster/controller/partition_change_builder.py` completes the reassignment as part of an ISR change.
+followed by those being removed. `cluster/controller/partition_change_builder.py` completes the reassignment as part of
+an ISR change.
 
 Invariant: cancelling a reassignment restores the original replicas. If none of them is in sync, the topic must allow
 unclean elections.
