@@ -14,17 +14,20 @@ def command(visit: Visit, *args: object) -> str:
     """Return a shell-quoted `blumfeld` command line that connects to the cluster as the console does.
 
     For example, `command(visit, "groups", "kitchen")` returns `blumfeld groups kitchen -b HOST:PORT`. If the console
-    has a client properties file, the command names the file, so that no credentials appear on the page.
+    has a client properties file, the command names the file, so that no credentials appear on the page. The same
+    applies to the schema registry's credentials file.
     """
     file = visit.console.command_config
     options: tuple[str, ...] = ("--command-config", file) if file else ()
-    serde = visit.console.schemas.serde
+    serde, prefix = visit.console.schemas.serde, ""
     if serde is not None and (args[0] == "consume" or (args[0] == "produce" and "--json" in args)):
         client = serde.client
         options += ("--registry", client.url)
         options += ("--registry-ca", os.path.abspath(client.ca_file)) if client.ca_file else ()
         options += ("--registry-cert", os.path.abspath(client.cert_file)) if client.cert_file else ()
-    return shlex.join(("blumfeld", *map(str, args), "-b", visit.servers, *options))
+        if credentials := visit.console.registry_credentials:
+            prefix = f'SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO="$(cat {shlex.quote(credentials)})" '
+    return prefix + shlex.join(("blumfeld", *map(str, args), "-b", visit.servers, *options))
 
 
 def kafka_command(visit: Visit, tool: str, *args: str) -> str:

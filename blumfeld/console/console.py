@@ -32,6 +32,7 @@ class Console:
         controls: The nodes' control ports, if they have any.
         schemas: The Avro and Protobuf schemas for decoding records.
         command_config: The client properties file that the displayed commands need to reach the cluster, if any.
+        registry_credentials: The file from which the displayed commands read the registry's `USER:PASSWORD`, if any.
     """
 
     def __init__(
@@ -43,8 +44,10 @@ class Console:
         controls: Controls | None = None,
         schemas: Schemas | None = None,
         command_config: str | None = None,
+        registry_credentials: str | None = None,
     ) -> None:
         self.command_config = reusable_path(command_config)
+        self.registry_credentials = registry_credentials
         self.cluster = connect()
         self.overview = Overview(connect())
         self.cache = ResponseCache(self.cluster.env.clock)

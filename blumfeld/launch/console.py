@@ -90,6 +90,7 @@ class ConsoleProcess(ServerProcess):
             files = [os.path.join(self._temp_dir, "ready.json")]
             ready.write(files[0])
         environment = with_registry(os.environ, ready.registry, ready.read_registry_credentials())
-        self._launch(
-            [word for file in files for word in ("--ready-file", file)], {**environment, PASSWORD: self._password}
-        )
+        arguments = [word for file in files for word in ("--ready-file", file)]
+        if ready.registry_credentials:
+            arguments += ["--registry-credentials", ready.registry_credentials]
+        self._launch(arguments, {**environment, PASSWORD: self._password})

@@ -5,13 +5,16 @@ from __future__ import annotations
 import json
 import os
 import socket
+import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from urllib.request import urlopen
 
+import httpx
 import pytest
+from bs4 import BeautifulSoup
 
 from blumfeld.launch.process import BrokerProcess, StartFailed
 from blumfeld.node.ready_file import Ready
@@ -67,6 +70,27 @@ def test_secured_cluster_gets_a_generated_password(tmp_path: Path, security: tup
         assert user_info.partition(":")[2] not in process.tail(50) + (tmp_path / "ready.json").read_text()
         assert os.name != "posix" or os.stat(ready.registry_credentials).st_mode & 0o077 == 0
     assert not os.path.exists(ready.registry_credentials)
+
+
+@pytest.mark.skipif(os.name != "posix", reason="the console shows commands for a POSIX shell")
+@pytest.mark.parametrize("brokers", ["1", pytest.param("3", marks=pytest.mark.full)])
+def test_console_command_authenticates_to_the_registry(tmp_path: Path, brokers: str) -> None:
+    seed = tmp_path / "seed.json"
+    seed.write_text(json.dumps(SEED))
+    options = ("--registry", "0", "--console", "0", "--user", "alice:secret", "--brokers", brokers, "--seed", str(seed))
+    with (
+        up(tmp_path, *options, BLUMFELD_CONSOLE_PASSWORD="x") as (ready, _),
+        httpx.Client(base_url=ready.console, trust_env=False, timeout=60) as browser,
+    ):
+        token = BeautifulSoup(browser.get("/login").text, "html.parser").select("[name=token]")[0]["value"]
+        browser.post("/login", data={"token": token, "password": "x"})
+        page = browser.get("/topics/names/messages/0/0").text
+        assert ready.read_registry_credentials().partition(":")[2] not in page
+        command = BeautifulSoup(page, "html.parser").select(".command code")[0].text
+        script = f'blumfeld() {{ "$0" -m blumfeld "$@"; }}; {command}'
+        done = subprocess.run(["sh", "-c", script, sys.executable], capture_output=True, timeout=60, check=False)
+        assert done.returncode == 0, done.stderr
+        assert json.loads(done.stdout)["value"] == "Ada"
 
 
 @pytest.mark.parametrize("security", [(), pytest.param(("--user", "alice:secret"), marks=pytest.mark.full)])

@@ -82,6 +82,7 @@ CONNECT_TIMEOUT_MS = 3_000
     help="File descriptor of a listening socket inherited from the parent process.",
 )
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
+@click.option("--registry-credentials", hidden=True, help="File with USER:PASSWORD that displayed commands read.")
 @registry_options
 @click.pass_context
 def command(
@@ -99,6 +100,7 @@ def command(
     ready_files: tuple[str, ...],
     descriptor: int | None,
     stop_with_stdin: bool,
+    registry_credentials: str | None,
     registry: RegistryOptions | None,
 ) -> None:
     """Serve a web console for a cluster's topics, groups, brokers and configs. Press Ctrl-C to stop.
@@ -141,6 +143,7 @@ def command(
             files,
             stop_with_stdin,
             command_config,
+            registry_credentials,
         )
     except (ValueError, StartError) as error:
         raise click.ClickException(str(error)) from error
@@ -191,6 +194,7 @@ def _run(
     ready_files: Sequence[str],
     stop_with_stdin: bool,
     command_config: str | None,
+    registry_credentials: str | None,
 ) -> None:
     """Serve the console until a shutdown is requested."""
     import asyncio
@@ -232,6 +236,7 @@ def _run(
             controls=controls,
             schemas=Schemas(schemas, registry),
             command_config=command_config,
+            registry_credentials=registry_credentials,
         )
         await serve(console, server_socket, stopping)
 
