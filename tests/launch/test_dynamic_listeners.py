@@ -104,7 +104,7 @@ def test_an_added_sasl_listener_authenticates_clients(broker: RunningBroker) -> 
     broker.kafka.wait_until(lambda: advertised(f"{HOST}:{port}", TIMEOUT_S, **right) == [(HOST, port)])
     with pytest.raises(KafkaException):
         advertised(f"{HOST}:{port}", 0.5, **sam, **{"sasl.password": "wrong"})
-    with pytest.raises(KafkaException, match="unchanged while its listener is open"):
+    with pytest.raises(KafkaException, match="SASL settings of an open listener cannot change"):
         alter(address, {JAAS: jaas.replace("secret", "other")})
     alter(address, {"listeners": None, JAAS: None, "listener.name.login.sasl.enabled.mechanisms": None})
 
