@@ -44,7 +44,7 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
                 for line in part:
                     lines.append(line)
                     if real_time.monotonic() > deadline:
-                        raise TimeoutError("report truncated at its time limit")
+                        raise TimeoutError("the report is incomplete because collecting it timed out")
         except (ClientError, TimeoutError) as error:
             lines.append(f"… {error}")
     if cluster is not None and cluster._logs_requests:
