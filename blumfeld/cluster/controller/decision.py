@@ -40,7 +40,7 @@ class ApiError(NamedTuple):
 
     @classmethod
     def of(cls, code: ErrorCode) -> ApiError:
-        """Return an `ApiError` that has the default message of the error code."""
+        """Return an `ApiError` with the default message for `code`."""
         return cls(code, code.text)
 
 

@@ -64,15 +64,15 @@ class ReplicationDefaults(NamedTuple):
         )
 
     def factor(self, cluster: ClusterImage, configured: int) -> int:
-        """Return the replication factor of a topic that is created without one."""
+        """Return the replication factor for a topic whose create request does not specify one."""
         return factor_for(cluster, configured) if self.follows_brokers else configured
 
     def targets(self, factor: int, voters: int) -> dict[str, str]:
         """Return the hidden topic config that makes the controller add replicas to a new topic later.
 
-        The topic was created without a replication factor and got `factor` replicas. If this controller is also a
-        broker, the other voters are probably brokers that have not registered yet, so more replicas will become
-        possible.
+        The result is empty unless the topic's default replication factor, `factor`, is expected to grow. Growth is
+        expected if this controller is also a broker, because the other voters are then probably brokers that have not
+        registered yet.
         """
         expected = min(FULL_FACTOR, voters) if self.follows_brokers and self.is_broker else 0
         return {TARGET_FACTOR: str(expected)} if factor < expected else {}

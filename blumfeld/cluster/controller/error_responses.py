@@ -27,7 +27,10 @@ def error_response(request: Request, code: ErrorCode, message: str | None = None
 
 
 def adapt_to_version(response: Response, version: int) -> Response:
-    """Adapt a response to the client's API version. ElectLeaders version 0 has no top-level error code."""
+    """Clear the top-level error code of an ElectLeaders version 0 response, which cannot encode it.
+
+    Other responses are returned unchanged.
+    """
     if version == 0 and isinstance(response, ElectLeadersResponse):
         response.error_code = ErrorCode.NONE
     return response

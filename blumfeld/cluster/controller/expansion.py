@@ -42,9 +42,9 @@ class Expansion:
         self._checked: Sequence[object] = ()
 
     def is_due(self, image: MetadataImage) -> bool:
-        """Return whether the controller must check again if any topic needs more replicas.
+        """Return whether the controller should check for topics that need more replicas.
 
-        That is the case if the brokers, or the topics that have a target replication factor, have changed since the
+        A check is due if the brokers, the configs or the topics with a target replication factor have changed since the
         last check.
         """
         if len(image.cluster.brokers) <= 1 or not self._with_targets(image.configs):
@@ -147,10 +147,10 @@ def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int,
 def after_reassignment(
     state: ControllerState, name: str, index: int, replicas: Sequence[int] | None
 ) -> dict[str, Record]:
-    """Return the metadata record that stops adding replicas to a topic automatically, keyed by topic name.
+    """Return the record that stops a topic's automatic replica expansion after a manual reassignment.
 
-    The result is empty unless the user's reassignment changes the replication factor, or changes or cancels an ongoing
-    reassignment.
+    The record is keyed by topic name. The result is empty if the topic has no target replication factor, or if the
+    reassignment is a new one that keeps the replication factor.
     """
     topic = state.image.topics.get(name)
     if topic is None or TARGET_FACTOR not in state.image.configs.of_topic(name):

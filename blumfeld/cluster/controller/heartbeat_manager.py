@@ -98,7 +98,7 @@ class BrokerSessions:
         """A counter that increases when a heartbeat or session change may make a leader election possible."""
 
     def start(self, cluster: ClusterImage, now: float) -> None:
-        """Start a session for every unfenced broker except the local one. Called when the controller becomes active."""
+        """Start a heartbeat session for every unfenced remote broker when the controller becomes active."""
         self._sessions = {
             broker.id: BrokerSession(broker.epoch, now + self._timeout_s)
             for broker in cluster.brokers.values()
@@ -154,7 +154,7 @@ class BrokerSessions:
         return incarnation_id in self._incarnations.get(broker_id, ())[:-1]
 
     def is_new(self, broker_id: int) -> bool:
-        """Return whether the broker has been sending heartbeats to this controller for less than a session timeout."""
+        """Return whether the broker's heartbeat session is missing or younger than one session timeout."""
         session = self._sessions.get(broker_id)
         return session is None or session.new_until is not None
 
@@ -201,7 +201,7 @@ class BrokerSessions:
         )
 
     def mark_unreachable(self, broker_id: int, now: float) -> bool:
-        """Shorten a broker's session to at most 100 ms, because the broker refuses connections.
+        """Mark a broker as unreachable and shorten its remaining session time to at most 100 ms.
 
         Return False if the broker has no session.
         """

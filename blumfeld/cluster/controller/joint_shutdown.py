@@ -27,10 +27,10 @@ PARTNER_TIMEOUT_S: Final = 0.5
 
 
 def last_partner(state: ControllerState, broker: BrokerRegistration) -> BrokerRegistration | None:
-    """Return the other active broker if `broker` is one of the last two active brokers.
+    """Return the other active broker if `broker` is one of exactly two, and None otherwise.
 
-    Return None for an Apache Kafka broker, which would repeat its shutdown request only after a whole heartbeat
-    interval.
+    The result is also None if `broker` is an Apache Kafka broker, which would repeat its shutdown request only after a
+    whole heartbeat interval.
     """
     if not broker.active or state.sessions.log_ends(broker.id, broker.epoch) is None:
         return None
@@ -45,7 +45,10 @@ def is_stopping(state: ControllerState, broker: BrokerRegistration) -> bool:
 
 
 def should_wait_for_partner(state: ControllerState, session: BrokerSession) -> bool:
-    """Return whether a stopping broker should keep waiting until the only other active broker also asks to stop."""
+    """Return whether a stopping broker should keep waiting for the other active broker to stop too.
+
+    The wait ends `PARTNER_TIMEOUT_S` after the broker's first shutdown request.
+    """
     return session.stop_requested_at is not None and state.now < session.stop_requested_at + PARTNER_TIMEOUT_S
 
 

@@ -54,7 +54,7 @@ class LivenessProbe:
         self._connections[connection_id] = broker_id
 
     def on_connection_lost(self, connection_id: int) -> None:
-        """Probe the broker if the closed connection was its last heartbeat connection."""
+        """Handle a closed connection: if it was a broker's last heartbeat connection, probe the broker."""
         broker_id = self._connections.pop(connection_id, None)
         if broker_id is not None and broker_id not in self._connections.values():
             self._disconnected(broker_id)

@@ -24,7 +24,10 @@ MIN_IN_SYNC = "min.insync.replicas"
 
 
 def _min_isr_record(broker: str, value: str | None) -> ConfigRecord:
-    """Return the record that sets min.insync.replicas for one broker, or cluster-wide if `broker` is empty."""
+    """Return the record that sets min.insync.replicas for one broker, or cluster-wide.
+
+    An empty `broker` selects the cluster-wide config. A `value` of None deletes the config.
+    """
     return ConfigRecord(resource_type=ConfigResourceType.BROKER, resource_name=broker, name=MIN_IN_SYNC, value=value)
 
 
@@ -44,10 +47,10 @@ def records_to_enable_elr(state: ControllerState) -> Iterator[Record]:
 
 
 def records_for_second_broker(state: ControllerState) -> list[Record]:
-    """Return the metadata record that raises the cluster-wide min.insync.replicas when a second broker joins.
+    """Return the records that raise the cluster-wide min.insync.replicas when a second broker joins.
 
-    The new value is the one in the static configuration. The lower value was set automatically at the first start, and
-    had no effect while every partition had one replica.
+    The list is empty unless ELR is enabled and the current value is below the one in the static configuration. The
+    lower value was set automatically at the first start, and had no effect while every partition had one replica.
     """
     current = state.image.configs.cluster_defaults.get(MIN_IN_SYNC)
     static_value = state.settings.configs.static_min_in_sync

@@ -42,7 +42,11 @@ class MutationQuota:
         """The throttle time to return to the client."""
 
     def record(self, partitions: int) -> ApiError | None:
-        """Charge the partitions to the quota, or return an error if the quota is already exceeded."""
+        """Charge created or deleted partitions to the client's mutation quota.
+
+        If the quota is already exceeded and the request version supports THROTTLING_QUOTA_EXCEEDED, return that error
+        instead.
+        """
         if self._strict:
             self.throttle_ms = self._bucket.throttle_ms(self._rate, self._now_ms)
             if self.throttle_ms:

@@ -170,7 +170,7 @@ def _elect(
     acceptable: Callable[[int, bytes], bool],
     election: Election,
 ) -> int:
-    """Return the leader among the ISR or ELR members in `candidates`, or NO_LEADER."""
+    """Choose a leader from `candidates`, or return NO_LEADER if none of them is acceptable."""
     first = replicas[:1] if election is Election.PREFERRED else ()
     for replica in (*first, partition.leader, *replicas):
         if replica in candidates and acceptable(replica, partition.directory(replica)):

@@ -71,7 +71,6 @@ class PeriodicTasks:
         self._expansion = Expansion()
 
     def update_settings(self, settings: ControllerSettings) -> None:
-        """Replace the settings after the voter set or kraft.version has changed."""
         self._settings = settings
 
     def on_append(self, now: float) -> None:
@@ -168,8 +167,8 @@ class PeriodicTasks:
     def _needs_reconciliation(self, image: MetadataImage) -> bool:
         """Return whether leaders and ISRs may need to be updated to match the current broker states.
 
-        This is never needed for a single broker with few partitions, because they all change when the broker's state
-        does.
+        The result is always False for a single broker with few partitions, which are all updated together with the
+        broker's state.
         """
         if image.cluster is self._reconciled and self._sessions.revision == self._reconciled_revision:
             return False

@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 EXPENSIVE_PARTITION_COUNT: Final = 250
-"""The number of new partitions from which a request counts as slow. Computing that many takes about 5 ms."""
+"""The partition count above which a request is considered slow (about 5 ms)."""
 
 
 class PrecomputedDecision(NamedTuple):
-    """The result of a controller request, with its metadata records encoded and its delta already built."""
+    """A controller decision, together with its encoded records and the resulting metadata delta."""
 
     decision: Decision[Any]
     encoded: list[bytes]

@@ -194,7 +194,7 @@ def _change(
 
 
 def _check_resource_exists(state: ControllerState, resource: ConfigResource) -> ApiError:
-    """Return an error if the topic or broker does not exist. Groups and metrics subscriptions need not exist."""
+    """Return an error if the resource is a topic or broker that does not exist."""
     if resource.type == ConfigResourceType.TOPIC:
         if state.image.topics.get(resource.name) is None:
             return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{resource.name}' does not exist.")

@@ -62,7 +62,7 @@ if TYPE_CHECKING:
 
 
 EXPENSIVE_PARTITION_COUNT: Final = 250
-"""The number of changed partitions from which a request counts as slow. Computing that many takes about 5 ms."""
+"""The partition count above which a broker registration is considered slow (about 5 ms)."""
 
 
 def check_broker_epoch(state: ControllerState, broker_id: int, broker_epoch: int) -> ErrorCode:
@@ -127,9 +127,9 @@ def register_broker(state: ControllerState, request: BrokerRegistrationRequest) 
 
 
 def is_expensive_registration(image: MetadataImage, request: BrokerRegistrationRequest) -> bool:
-    """Return whether a broker registration is slow to process.
+    """Return whether a broker registration will be slow to process.
 
-    That is the case if the broker's previous process is still a member of many ISRs.
+    It is slow if it comes from a restarted broker that is still in the ISR of many partitions.
     """
     previous = image.cluster.brokers.get(request.broker_id)
     if previous is None or previous.incarnation_id == request.incarnation_id:
@@ -165,10 +165,10 @@ def _validate_registration(state: ControllerState, request: BrokerRegistrationRe
 
 
 def _has_same_address_and_directories(existing: BrokerRegistration, request: BrokerRegistrationRequest) -> bool:
-    """Return whether the registering broker has a listener and all log directories of the registered incarnation.
+    """Return whether a registration request appears to come from a restart of the registered broker.
 
-    One matching listener is enough, because two processes cannot share a port. The other listeners may use ephemeral
-    ports that change at every start.
+    The request must have the same log directories and at least one identical listener. One is enough, because two
+    processes cannot share a port. The other listeners may use ephemeral ports that change at every start.
     """
     addresses = {(listener.name, listener.host, listener.port) for listener in request.listeners}
     return (
@@ -225,7 +225,11 @@ class BrokerState(Enum):
 
 
 def heartbeat(state: ControllerState, request: BrokerHeartbeatRequest) -> Decision[BrokerHeartbeatResponse]:
-    """Renew the broker's session and apply the state transition that it requests, if that is safe."""
+    """Handle a BrokerHeartbeat request: renew the broker's session and update its state.
+
+    The broker may be fenced, unfenced or moved through a controlled shutdown. Failed and cordoned log directories are
+    recorded too.
+    """
     stale = check_broker_epoch(state, request.broker_id, request.broker_epoch)
     if stale:
         return Decision([], BrokerHeartbeatResponse(error_code=stale, should_shut_down=False))
@@ -367,10 +371,11 @@ def _led_by(broker_id: int) -> Callable[[PartitionRegistration], bool]:
 
 
 def fence_expired_broker(state: ControllerState, scan: PartitionScan) -> Decision[bool]:
-    """Fence the broker whose session expired first. The result is True if this function should run again.
+    """Fence the broker whose heartbeat session expired first, if there is one.
 
-    Only one broker is fenced per call, so that the next call sees the resulting metadata. If the broker leads many
-    partitions, its leaderships are first moved over several calls; `scan` keeps the position between them.
+    The result is True if this function should run again. Only one broker is fenced per call, so that the next call sees
+    the resulting metadata. If the broker leads many partitions, its leaderships are first moved over several calls;
+    `scan` keeps the position between them.
     """
     for broker_id in state.sessions.expired(state.now):
         session = state.sessions.get(broker_id)
@@ -391,7 +396,10 @@ def fence_expired_broker(state: ControllerState, scan: PartitionScan) -> Decisio
 
 
 def unregister_broker(state: ControllerState, request: UnregisterBrokerRequest) -> Decision[UnregisterBrokerResponse]:
-    """Unregister a broker. It leaves every ISR and loses all leaderships, but remains a replica until reassigned."""
+    """Unregister a broker, remove it from every ISR and move its leaderships.
+
+    The broker stays in the replica lists of its partitions until they are reassigned.
+    """
     broker = state.image.cluster.brokers.get(request.broker_id)
     if broker is None:
         return Decision(

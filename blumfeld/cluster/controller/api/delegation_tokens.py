@@ -148,7 +148,10 @@ def sweep_expired_tokens(state: ControllerState) -> Decision[bool]:
 
 
 def _check_allowed(context: ControllerContext, tokens: DelegationTokens | None) -> ErrorCode:
-    """Return an error if tokens are disabled, or if the client is anonymous or authenticated with a token."""
+    """Return an error code if the client may not manage delegation tokens, and NONE otherwise.
+
+    A request is rejected if the client is anonymous or authenticated with a token, or if tokens are disabled.
+    """
     if context.principal.by_token or context.principal == ANONYMOUS:
         return ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
     return ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED if tokens is None else ErrorCode.NONE

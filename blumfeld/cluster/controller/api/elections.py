@@ -54,7 +54,7 @@ class PartitionEntry(NamedTuple):
 def partitions_where(
     image: MetadataImage, condition: Callable[[PartitionRegistration], bool]
 ) -> Iterator[PartitionEntry]:
-    """Yield every partition that satisfies `condition`. This full scan takes milliseconds for 10,000 partitions."""
+    """Yield every partition in the metadata image that satisfies `condition`."""
     for topic in image.topics.by_id.values():
         for index, partition in topic.partitions.items():
             if condition(partition):
@@ -291,7 +291,10 @@ def updates_for_unfenced_broker(state: ControllerState, broker_id: int, failed: 
 
 
 def elect_leaders(state: ControllerState, request: ElectLeadersRequest) -> Decision[ElectLeadersResponse]:
-    """Run a preferred or unclean election for the listed partitions, or else for all (KIP-183, KIP-460)."""
+    """Run a preferred or unclean leader election for the requested partitions (KIP-183, KIP-460).
+
+    A null partition list selects all partitions.
+    """
     if request.election_type not in {PREFERRED, UNCLEAN}:
         message = f"Unknown election type {request.election_type}"
         return Decision([], cast("ElectLeadersResponse", error_response(request, ErrorCode.INVALID_REQUEST, message)))

@@ -46,7 +46,10 @@ if TYPE_CHECKING:
 def alter_partition_reassignments(
     state: ControllerState, request: AlterPartitionReassignmentsRequest
 ) -> Decision[AlterPartitionReassignmentsResponse]:
-    """Start or change reassignments, or cancel those whose replica list is null. Each partition has its own result."""
+    """Start, change or cancel partition reassignments.
+
+    A null replica list cancels the partition's reassignment. Each partition succeeds or fails independently.
+    """
     records: list[Record] = []
     expansion_records: dict[str, Record] = {}
     responses: list[AlterPartitionReassignmentsResponse.Topic] = []

@@ -73,7 +73,10 @@ def update_features(state: ControllerState, request: UpdateFeaturesRequest) -> D
 def _update(
     state: ControllerState, feature: str, level: int, upgrade_type: int, metadata_version: int, records: list[Record]
 ) -> ApiError:
-    """Validate one feature update and add its record. `metadata_version` is the level after the whole request."""
+    """Validate one feature update, and add its metadata record to `records` if it is valid.
+
+    `metadata_version` is the level that metadata.version will have after the whole request.
+    """
 
     def invalid_update(reason: str) -> ApiError:
         message = f"Invalid update version {level} for feature {feature}. {reason}"
