@@ -52,7 +52,10 @@ class _Fragment(NamedTuple):
 
 
 class Automaton:
-    """A compiled pattern. Raises `Unsupported`."""
+    """A compiled regular expression that matches in linear time.
+
+    The constructor raises `Unsupported` if the pattern is invalid, too large or uses unsupported syntax.
+    """
 
     def __init__(self, pattern: str) -> None:
         self._follows = [0]

@@ -38,7 +38,10 @@ class BrokerPool:
         )
 
     async def send(self, broker_id: int, request: Request, timeout_ms: float, max_version: int | None = None) -> Any:
-        """Send a request, using at most `max_version`, and return the response. Raise LinkError or ProtocolError."""
+        """Send a request to a broker and return the response.
+
+        `max_version` limits the API version. A failed request raises LinkError or ProtocolError.
+        """
         connection = self._pool.get(broker_id)
         if connection is None:
             raise Unreachable(f"broker {broker_id} is unregistered, fenced or has no inter-broker listener")

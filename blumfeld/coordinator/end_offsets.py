@@ -29,7 +29,10 @@ EARLIEST: Final = -2
 
 
 class PartitionOffsets:
-    """A lookup service for partition offsets. `listener` is the name of the inter-broker listener."""
+    """A service that looks up high watermarks and log start offsets on partition leaders.
+
+    `listener` is the name of the inter-broker listener, which is used to reach remote leaders.
+    """
 
     def __init__(self, env: Env, config: Config, replicas: ReplicaManager, listener: str) -> None:
         self._replicas = replicas
@@ -82,7 +85,10 @@ class PartitionOffsets:
         timeout_ms: float,
         offsets: dict[_TopicIdPartition, int],
     ) -> None:
-        """Request offsets from one broker in batches and add them to `offsets`. Stop at the first failed request."""
+        """Request partition offsets from one broker in batches and add them to `offsets`.
+
+        A failed request or a timeout ends the lookup without raising an exception.
+        """
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 for first in range(0, len(partitions), budgets.END_OFFSET_PARTITIONS):

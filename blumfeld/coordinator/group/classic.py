@@ -83,10 +83,10 @@ class ClassicGroup:
     # --- Replay ---
 
     def replay(self, value: GroupMetadataValue) -> list[Member]:
-        """Apply a group metadata record and return the removed members. The group becomes Stable or Empty.
+        """Apply a group metadata record and return the members that it removes.
 
-        Remaining members keep the state that is not persisted: pending requests and the protocols that were not
-        selected.
+        The group becomes Stable, or Empty if the record has no members. Remaining members keep the state that is not
+        persisted: pending requests and the protocols that were not selected.
         """
         protocol = value.protocol
         before, self.members = self.members, {}
@@ -210,7 +210,7 @@ class ClassicGroup:
 
     @property
     def has_all_joined(self) -> bool:
-        """Whether all members have rejoined and no member is pending."""
+        """Whether all members have rejoined and every newly issued member ID has been used to join."""
         return self.awaiting_join == len(self.members) and not self.pending_joins
 
     @property
@@ -291,7 +291,10 @@ class ClassicGroup:
         return self._topics
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """Return whether the group subscribes to a topic. An undecodable consumer subscription matches all topics."""
+        """Return whether the group subscribes to a topic.
+
+        If a consumer's subscription cannot be decoded, every topic counts as subscribed.
+        """
         topics = self.subscribed_topics()
         return self.is_consumer_group if topics is None else topic in topics
 

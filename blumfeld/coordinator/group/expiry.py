@@ -52,9 +52,9 @@ class Expiry:
         self._timers.schedule(SWEEP_KEY, self._config.retention_check_interval_ms)
 
     def sweep(self, now_ms: int) -> Decision:
-        """Check the next batch of groups for expired offsets, starting a new check if none is in progress.
+        """Delete the expired offsets and empty groups in the next batch of groups.
 
-        A failed write ends the check.
+        A new pass over all groups starts if none is in progress. A failed write ends the pass.
         """
         remaining = self._remaining or [*self._groups, *self._modern]
         self._remaining = []
@@ -155,7 +155,7 @@ class Expiry:
 def _can_expire(group: ClassicGroup | ModernGroup[Any]) -> bool:
     """Return whether the group's committed offsets may expire in its current state.
 
-    A classic group with members must be Stable, and its subscriptions must be decodable.
+    For a classic group with members, this requires the Stable state and subscriptions that can be decoded.
     """
     if not isinstance(group, ClassicGroup):
         return group.expires

@@ -150,12 +150,18 @@ class GroupCoordinator:
                 self.runtime.execute_all(lambda machine, _: machine.on_share_topics_deleted({i for _, i in deleted}))
 
     def on_elected(self, partition: Partition) -> None:
-        """Start loading a shard if this broker has become the leader of a `__consumer_offsets` partition."""
+        """Start loading the groups of a `__consumer_offsets` partition that this broker now leads.
+
+        Partitions of other topics are ignored.
+        """
         if partition.topic == OFFSETS_TOPIC:
             self.runtime.elected(partition.index, ReplicaLog(self._replicas, partition, self._clock))
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
-        """Unload the shard if this broker has stopped leading a `__consumer_offsets` partition."""
+        """Unload the groups of a `__consumer_offsets` partition that this broker no longer leads.
+
+        Partitions of other topics are ignored.
+        """
         if topic == OFFSETS_TOPIC:
             self.runtime.resigned(index)
 
@@ -190,7 +196,10 @@ class GroupCoordinator:
     # --- Membership ---
 
     def join_group(self, request: JoinGroupRequest, version: int, client: Client) -> Reply[JoinGroupResponse]:
-        """Handle JoinGroup. The response is delayed until the join phase completes."""
+        """Handle a JoinGroup request.
+
+        In a classic group that is rebalancing, the response is delayed until the join phase completes.
+        """
         config = self.config
         if not request.group_id:
             return join_error(ErrorCode.INVALID_GROUP_ID, request.member_id)
@@ -203,7 +212,10 @@ class GroupCoordinator:
         )
 
     def sync_group(self, request: SyncGroupRequest) -> Reply[SyncGroupResponse]:
-        """Handle SyncGroup. The response is delayed until the leader has sent the assignment."""
+        """Handle a SyncGroup request.
+
+        In a classic group, the response is delayed until the group leader has sent the assignment.
+        """
         if not request.group_id:
             return sync_error(ErrorCode.INVALID_GROUP_ID)
         if self._heartbeats is not None:
@@ -215,7 +227,10 @@ class GroupCoordinator:
         )
 
     def heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
-        """Handle Heartbeat and return its error code. Every heartbeat succeeds while the shard is loading."""
+        """Handle a Heartbeat request and return its error code.
+
+        While the group's `__consumer_offsets` partition is loading, every heartbeat succeeds.
+        """
         if not request.group_id:
             return ErrorCode.INVALID_GROUP_ID
         index = self.topic.partition_for(request.group_id)
@@ -354,7 +369,7 @@ class GroupCoordinator:
 def fetch_error(group_id: str, error: ErrorCode) -> OffsetFetchResponse:
     """Return an OffsetFetch error response.
 
-    COORDINATOR_NOT_AVAILABLE is replaced by NOT_COORDINATOR, because consumers do not handle it.
+    COORDINATOR_NOT_AVAILABLE is replaced with NOT_COORDINATOR, because consumers do not handle the former.
     """
     if error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
         error = ErrorCode.NOT_COORDINATOR

@@ -202,7 +202,7 @@ class GroupMachine:
         return self._sync_handler.leave(request, ticket, now_ms)
 
     def commit(self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int) -> Decision:
-        """Handle OffsetCommit."""
+        """Validate an OffsetCommit request and return the records to write and the response."""
         return self._offsets.commit(request, version, ticket, now_ms)
 
     def commit_in_transaction(
@@ -219,7 +219,7 @@ class GroupMachine:
         return self._offsets.fetch(request, ticket, require_stable=require_stable)
 
     def delete_offsets(self, request: OffsetDeleteRequest, ticket: Ticket) -> Decision:
-        """Handle OffsetDelete."""
+        """Validate an OffsetDelete request and return the tombstones to write and the response."""
         return self._offsets.delete(request, ticket)
 
     def describe(self, group_id: str, version: int) -> DescribeGroupsResponse.Group:
@@ -255,7 +255,10 @@ class GroupMachine:
                 kind.topics_changed(names)
 
     def shorten_session(self, group_id: str, member_id: str, timeout_ms: int) -> None:
-        """Shorten the session of a member whose connection has closed. Static members keep their full session."""
+        """Shorten the session timeout of a classic group member whose connection has closed.
+
+        Static members keep their full session timeout.
+        """
         group = self.groups.get(group_id)
         member = None if group is None else group.members.get(member_id)
         if group is not None and member is not None and not member.is_static:

@@ -45,7 +45,7 @@ class HeartbeatTracker:
         self._closed_s: dict[int, float] = {}
 
     def on_sync(self, request: SyncGroupRequest) -> None:
-        """Record the start of a member's generation."""
+        """Record the time of a member's SyncGroup request, which restarts the timing of its heartbeats."""
         history = _History(request.generation_id, self._monotonic())
         _put(self._members, (request.group_id, request.member_id), history)
 

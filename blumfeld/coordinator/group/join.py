@@ -194,7 +194,10 @@ class JoinHandler:
     def _replace_without_rebalance(
         self, join: Join, group: ClassicGroup, old_member_id: str, member_id: str
     ) -> Decision:
-        """Give a static member a new member ID without a rebalance. The group is Stable and keeps its protocol."""
+        """Give a restarted static member a new member ID without a rebalance.
+
+        This is possible only if the group is Stable and its selected protocol does not change.
+        """
         old_leader = group.leader
         old = group.members[old_member_id]
         renamed = Member(
@@ -254,7 +257,7 @@ class JoinHandler:
         return self._rejoin(join, group, member, now_ms)
 
     def _rejoin(self, join: Join, group: ClassicGroup, member: Member, now_ms: int) -> Decision:
-        """Update a rejoining member and start or continue a rebalance. A rejoining leader always triggers one."""
+        """Update a rejoining member's protocols and timeouts, then start or continue a rebalance."""
         responses: list[Completion] = []
         if member.join_ticket is not None:
             # The client has abandoned its earlier JoinGroup. Kafka would never respond to that request.

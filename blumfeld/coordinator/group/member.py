@@ -23,7 +23,10 @@ class Client(NamedTuple):
 
 
 class MemberProtocol(NamedTuple):
-    """A protocol that a member supports, with its metadata. For consumers, an assignor and a subscription."""
+    """The name and metadata of a protocol that a group member supports.
+
+    For a consumer, the name identifies an assignor and the metadata is the encoded subscription.
+    """
 
     name: str
     metadata: bytes
@@ -114,7 +117,10 @@ class Member:
 
     @property
     def is_awaiting_response(self) -> bool:
-        """Whether the member is waiting for a response, in which case its session does not expire."""
+        """Whether the member is waiting for a JoinGroup or SyncGroup response, so its session cannot expire.
+
+        This is always False for a new member, whose first join has its own timeout.
+        """
         is_waiting = self.join_ticket is not None or self.sync_ticket is not None or self.has_queued_response
         return is_waiting and not self.is_new
 

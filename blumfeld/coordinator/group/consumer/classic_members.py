@@ -36,7 +36,10 @@ PROTOCOL_TYPE = "consumer"
 
 
 class ClassicMembers:
-    """The handler of classic-protocol requests for consumer groups. `fence` removes members from a group."""
+    """The handler of classic-protocol requests for consumer groups.
+
+    `fence` is the callback that removes members from a group.
+    """
 
     def __init__(
         self,
@@ -126,9 +129,9 @@ class ClassicMembers:
         return are_classic and config.can_downgrade and len(group.members) <= config.max_size
 
     def _join_classic_group(self, join: Join, group: ConsumerGroup, replaced: ConsumerMember, now_ms: int) -> Decision:
-        """Downgrade the group because its last consumer-protocol member has restarted with the classic protocol.
+        """Convert a consumer group to a classic group, then add the joining member as a new member.
 
-        The member then joins the classic group as a new member.
+        This happens when the last consumer-protocol member is a static member that restarts with the classic protocol.
         """
         joining = self._shard.join_handler
         if len(group.members) == 1:
@@ -173,7 +176,10 @@ class ClassicMembers:
         return Decision(responses=[Completion(ticket, response)], await_commit=True)
 
     def heartbeat(self, request: HeartbeatRequest, group: ConsumerGroup) -> ErrorCode:
-        """Extend the member's session. Return REBALANCE_IN_PROGRESS if its assignment must be reconciled."""
+        """Handle a classic member's Heartbeat request: renew its session and return an error code.
+
+        The code is REBALANCE_IN_PROGRESS if the member must rejoin to update its assignment.
+        """
         try:
             member, classic = _get_classic_member(group, request.member_id, request.group_instance_id)
         except RequestRejected as rejection:
@@ -207,7 +213,10 @@ class ClassicMembers:
     # --- LeaveGroup ------------------------------------------------------------------------------------------------
 
     def leave(self, request: LeaveGroupRequest, group: ConsumerGroup, ticket: Ticket, now_ms: int) -> Decision:
-        """Remove members of either protocol. Administrators use this request to remove static members."""
+        """Handle a LeaveGroup request, which can remove members of either protocol.
+
+        Administrators use this request to remove static members.
+        """
         response = LeaveGroupResponse(error_code=ErrorCode.NONE)
         leaving: dict[str, ConsumerMember] = {}
         for leaving_member in request.members:

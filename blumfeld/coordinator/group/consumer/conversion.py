@@ -41,7 +41,10 @@ class Upgraded(NamedTuple):
 
 
 def upgrade(shard: GroupShardState, classic: ClassicGroup) -> Upgraded:
-    """Convert a non-empty classic group. Raise RequestRejected if the upgrade is not allowed or not possible."""
+    """Prepare the upgrade of a non-empty classic group to a consumer group (KIP-848).
+
+    Raise RequestRejected if the upgrade is not allowed or not possible.
+    """
     config, group_id = shard.config, classic.group_id
     if not config.can_upgrade:
         raise _upgrade_error(group_id, "group.consumer.migration.policy does not allow upgrades")
@@ -137,7 +140,11 @@ def _upgrade_error(group_id: str, reason: str) -> RequestRejected:
 
 
 def can_downgrade(shard: GroupShardState, group: ConsumerGroup, leaving: Collection[ConsumerMember]) -> bool:
-    """Return whether the group may be downgraded once the given members leave and only classic members remain."""
+    """Return whether a consumer group can become a classic group after the given members leave.
+
+    At least one member must remain, and all remaining members must use the classic protocol. The migration policy and
+    `group.max.size` must also allow the downgrade.
+    """
     remaining_count = len(group.members) - len(leaving)
     classic = group.classic_members - sum(member.classic is not None for member in leaving)
     return 0 < remaining_count <= shard.config.max_size and classic == remaining_count and shard.config.can_downgrade

@@ -97,9 +97,10 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
     def fast_heartbeat(
         self, request: ConsumerGroupHeartbeatRequest, client_id: str, host: str
     ) -> ConsumerGroupHeartbeatResponse | None:
-        """Return the response to a heartbeat that changes nothing, or None if the request needs full processing.
+        """Handle a heartbeat that changes nothing: renew the member's session and return the response.
 
-        This is the fast path for a reconciled member. The caller must wait until all earlier writes are committed.
+        Return None if the request needs full processing. The caller must not send the response until all earlier writes
+        are committed.
         """
         group = self.group(request.group_id)
         member = None if group is None else group.members.get(request.member_id)
@@ -319,7 +320,10 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
                     self._shard.timers.schedule(deadline, member.rebalance_timeout_ms)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """Handle an expired timer."""
+        """Handle an expired consumer group timer.
+
+        Depending on the timer, this removes a member that has timed out or continues background work.
+        """
         deadline, group_id = key[1], key[2]
         group = self.group(group_id)
         if deadline == "assign":
@@ -372,7 +376,11 @@ def describe_error(group_id: str, error: ErrorCode, message: str | None = None) 
 
 
 def _check_epoch(member: ConsumerMember, epoch: int, reported: ReportedPartitions) -> None:
-    """Reject a heartbeat with the wrong member epoch. The previous epoch is accepted if a response was lost."""
+    """Raise RequestRejected with FENCED_MEMBER_EPOCH if a heartbeat has the wrong member epoch.
+
+    The member may have missed a response, so its previous epoch is accepted if it reports only partitions that are
+    still assigned to it.
+    """
     if epoch == member.member_epoch:
         return
     if epoch == member.previous_epoch and epoch < member.member_epoch and _is_subset(reported, member.owned):

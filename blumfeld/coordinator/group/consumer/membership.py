@@ -56,7 +56,12 @@ class Membership:
         is_classic: bool,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
-        """Return the member's state before this request. A restarted static member replaces its old member ID."""
+        """Return the existing member, or a new one if the request is allowed to join the group.
+
+        A restarted static member takes over the state of its old member ID, and the records for that change are
+        appended to `to_write`. Raise RequestRejected if the member is unknown or fenced, or if its instance ID is still
+        in use.
+        """
         if instance_id is None:
             member = group.members.get(member_id)
             if member is None and not may_join:
@@ -110,7 +115,10 @@ class Membership:
         now_ms: int,
         to_write: list[LogRecord],
     ) -> tuple[int, bool]:
-        """Append the member metadata records. Return the group epoch and whether the subscription changed."""
+        """Append the records for a member's changed metadata, and bump the group epoch if necessary.
+
+        Return the resulting group epoch and whether the member's subscription changed.
+        """
         if after != before:
             to_write.append(records.member(group.group_id, after))
         has_names_changed = after.subscribed_topics != before.subscribed_topics
@@ -300,7 +308,7 @@ def assignor(name: str) -> Assignor:
 
 
 def check_instance(member: ConsumerMember, member_id: str, instance_id: str) -> None:
-    """Raise FENCED_INSTANCE_ID if the instance ID now belongs to another member ID."""
+    """Raise RequestRejected with FENCED_INSTANCE_ID if another member now has the instance ID."""
     if member.member_id != member_id:
         raise RequestRejected(
             ErrorCode.FENCED_INSTANCE_ID,

@@ -35,7 +35,10 @@ def subscription(metadata: bytes) -> ConsumerProtocolSubscription:
 
 
 def partitions(metadata: Metadata, data: bytes) -> dict[bytes, tuple[int, ...]]:
-    """Decode an assignment into the existing partitions by topic ID. Reject an assignment with user data."""
+    """Decode a classic member's assignment and return its partitions by topic ID.
+
+    Partitions that do not exist are left out. Raise RequestRejected if the assignment contains user data.
+    """
     if not data:
         return {}
     decoded = ConsumerProtocolAssignment.decode(memoryview(data)[2:], _version(data))

@@ -17,7 +17,7 @@ FIRST_VERSION_WITH_CLIENT_MEMBER_IDS = 1
 
 
 def check(request: ConsumerGroupHeartbeatRequest, version: int, assignors: Collection[str]) -> None:
-    """Raise RequestRejected if the request is invalid."""
+    """Validate the fields of a ConsumerGroupHeartbeat request. Raise RequestRejected if any is invalid."""
     epoch = request.member_epoch
     has_no_optional_fields = request.instance_id is None and request.rack_id is None and request.server_assignor is None
     if epoch > JOINING_EPOCH and has_no_optional_fields and request.member_id and request.group_id:

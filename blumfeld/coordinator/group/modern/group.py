@@ -55,7 +55,10 @@ class ModernMember(Protocol):
         ...
 
     def with_assignment(self, value: Any) -> Self:
-        """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
+        """Return a copy of the member updated from a current assignment record.
+
+        If `value` is None (a tombstone), the copy has no assignment.
+        """
         ...
 
 
@@ -63,7 +66,7 @@ M = TypeVar("M", bound=ModernMember)
 
 
 class ModernGroup(Generic[M]):
-    """A group whose assignment the coordinator computes. A new group has no members."""
+    """The base class of consumer, share and streams groups, whose assignments the coordinator computes."""
 
     KIND: ClassVar[str]
     """The group type, as reported by ListGroups."""

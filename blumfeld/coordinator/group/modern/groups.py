@@ -24,7 +24,7 @@ RETRY_MS = 1_000
 
 
 class ModernGroups(Generic[G]):
-    """The manager of all groups of one type in a `__consumer_offsets` partition. `group_class` is their class."""
+    """The base class that manages all groups of one type in a `__consumer_offsets` partition."""
 
     def __init__(self, shard: GroupShardState, group_class: type[G]) -> None:
         self._shard = shard
@@ -36,7 +36,10 @@ class ModernGroups(Generic[G]):
         return group if isinstance(group, self._group_class) else None
 
     def get_or_raise(self, group_id: str) -> G:
-        """Return the group with this ID. Raise GROUP_ID_NOT_FOUND if it is missing or has another type."""
+        """Return the group with this ID.
+
+        Raise RequestRejected with GROUP_ID_NOT_FOUND if the group is missing or has another type.
+        """
         group = self.group(group_id)
         if group is None:
             is_other = group_id in self._shard.modern or group_id in self._shard.classic
@@ -48,9 +51,10 @@ class ModernGroups(Generic[G]):
         return group
 
     def get_for_member(self, group_id: str) -> G:
-        """Return the group that an existing member belongs to.
+        """Return the group for a request from a member that has already joined.
 
-        If a test has reset the cluster and the group is missing, raise UNKNOWN_MEMBER_ID, so that the member rejoins.
+        Raise RequestRejected if the group is missing. The error is normally GROUP_ID_NOT_FOUND. After a test has reset
+        the cluster it is UNKNOWN_MEMBER_ID, which makes the member rejoin.
         """
         if self._shard.config.groups_reset.happened and self.group(group_id) is None:
             raise RequestRejected(
@@ -70,7 +74,7 @@ class ModernGroups(Generic[G]):
         return (group for group in self._shard.modern.values() if isinstance(group, self._group_class))
 
     def replay(self, record: LogRecord) -> None:
-        """Apply a record of this group type, creating or deleting the group as needed."""
+        """Apply a log record to its group, creating or deleting the group as needed."""
         key_type, group_id = type(record.key), record.key.group_id
         group = self.group(group_id)
         if record.value is None and (group is None or key_type is self._group_class.GROUP_KEY):

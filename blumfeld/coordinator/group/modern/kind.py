@@ -65,7 +65,7 @@ class GroupShardState(NamedTuple):
             self.ensure(group_id)
 
     def ensure(self, group_id: str) -> None:
-        """Create a simple classic group (Empty, no protocol type) unless a group with this ID exists."""
+        """Create an empty classic group with this ID, unless a group of any type already has the ID."""
         if group_id not in self.modern:
             self.classic.setdefault(group_id, ClassicGroup(group_id))
 

@@ -1,8 +1,8 @@
-"""Compute and write target assignments: within the request for small groups, in slices for large ones.
+"""Compute and persist the target assignments of groups.
 
-A slice is less than a millisecond of computation or a limited number of records. For a large group, the members'
-targets are written first and the assignment epoch last. Until then the members keep their assignments, and after a
-crash the computation starts again.
+A small group is assigned while the request is handled. A large group is assigned in the background, in slices of less
+than a millisecond of computation or a limited number of records. Its members' targets are written first and the
+assignment epoch last. Until then the members keep their assignments, and after a crash the computation starts again.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Assignments(Protocol[G_contra]):
         ...
 
     def assignor(self, group: G_contra, members: Mapping[str, Any]) -> Assignor:
-        """Return the assignor that the members prefer."""
+        """Return the assignor to use for the group with the given members."""
         ...
 
     def target_record(self, group_id: str, member_id: str, target: Assignment) -> LogRecord: ...

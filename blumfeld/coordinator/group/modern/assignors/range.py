@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def assign_ranges(spec: GroupSpec) -> AssignorRun:
-    """Compute a range assignment."""
+    """Assign each member a contiguous range of the partitions of each topic that it subscribes to."""
     counts: dict[bytes, int] = {}
     steps = 0
     for member in spec.members.values():

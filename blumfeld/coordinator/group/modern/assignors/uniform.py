@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def assign_uniformly(spec: GroupSpec) -> AssignorRun:
-    """Compute a uniform assignment."""
+    """Spread the partitions evenly over the members, keeping previous assignments where possible."""
     if not spec.members:
         return {}
     if spec.is_homogeneous:

@@ -22,7 +22,7 @@ NO_MEMBER = -1
 
 
 def assign_mixed(spec: GroupSpec) -> AssignorRun:
-    """Compute a uniform assignment for heterogeneous subscriptions."""
+    """Spread the partitions evenly over members that subscribe to different topics."""
     builder = _AssignmentBuilder(spec)
     if not builder.subscribers:
         return {}
@@ -64,7 +64,10 @@ class _AssignmentBuilder:
             yield
 
     def balance(self) -> Generator[None, None, None]:
-        """Move partitions until a full round moves none, or until MAX_ROUNDS is reached."""
+        """Move partitions from the most loaded members to the least loaded ones.
+
+        Stop when a full round over the topics moves no partition, or after MAX_ROUNDS rounds.
+        """
         topics = self._sort_topics(topic_id for topic_id, members in self.subscribers.items() if len(members) > 1)
         last: bytes | None = None
         for _ in range(MAX_ROUNDS):
