@@ -169,7 +169,10 @@ class ClusterClient:
             await asyncio.sleep(backoff.delay_s)
 
     def patience_s(self, error: ClientError | LinkError) -> float:
-        """Return how long to retry after `error`, in seconds from the first attempt, or 0 for a fatal error."""
+        """Return the retry timeout in seconds that applies to `error`, or 0 if it is not retriable.
+
+        The timeout is measured from the first attempt.
+        """
         if isinstance(error, _AUTHENTICATION_ERRORS) or isinstance(error.__cause__, _AUTHENTICATION_ERRORS):
             return 0.0
         if not isinstance(error, RequestFailed):
@@ -179,7 +182,9 @@ class ClusterClient:
         return self.timeout_s if error.code.retriable else 0.0
 
     async def any_broker(self, request: Request) -> Any:
-        """Send a request to the first broker that responds and return the response.
+        """Send a request to any reachable broker and return the response.
+
+        Brokers are tried one at a time, starting with the one that responded last.
 
         Raises:
             NoBroker: No broker could be reached.
@@ -251,7 +256,10 @@ class ClusterClient:
         return self._new_connection(*address)
 
     async def metadata(self, topics: Iterable[str] | None = None, *, create: bool = False) -> MetadataResponse:
-        """Fetch the metadata of the given topics, or of all topics if None. Topic errors stay in the response."""
+        """Fetch the metadata of the given topics, or of all topics if `topics` is None.
+
+        Errors of individual topics are returned in the response, not raised.
+        """
         request_topics = None if topics is None else [MetadataRequest.Topic(name=name) for name in topics]
         request = MetadataRequest(topics=request_topics, allow_auto_topic_creation=create)
         response: MetadataResponse = await self.any_broker(request)
@@ -276,7 +284,10 @@ class ClusterClient:
     async def topic_now(
         self, name: str, *, create: bool = False, leading: Container[int] | None = None
     ) -> MetadataResponse.Topic:
-        """Return a topic's metadata like `topic`, but without retrying."""
+        """Fetch a topic's metadata once, without retrying.
+
+        Raise RequestFailed if the topic, or a partition in `leading` (default: all), has an error.
+        """
         topic = (await self.metadata([name], create=create)).topics[0]
         missing = topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         check(topic.error_code, f"topic {name}", "no such topic" if missing else None)

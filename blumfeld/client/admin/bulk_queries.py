@@ -40,9 +40,10 @@ async def list_offsets(
     *,
     is_stable: bool = False,
 ) -> AsyncGenerator[PartitionValue, None]:
-    """Yield the offset at `timestamp` (ms, EARLIEST or LATEST) of each given partition that `leader` leads.
+    """Yield the offset at `timestamp` for each of the given partitions, querying the broker `leader`.
 
-    If `is_stable` is true, LATEST is the last stable offset instead of the high watermark.
+    `timestamp` is a time in ms, EARLIEST or LATEST. If `is_stable` is true, LATEST is the last stable offset instead of
+    the high watermark.
     """
     for batch in split_requests(topic_partitions):
         request = list_offsets_request(batch, timestamp, read_committed=is_stable)

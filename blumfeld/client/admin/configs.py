@@ -109,7 +109,10 @@ class Configs:
         return await self._cluster.retry(attempt)
 
     async def describe_topics(self, topics: Iterable[str], keys: Iterable[str]) -> dict[str, dict[str, str | None]]:
-        """Return some configs of many topics. Topics that do not exist or may not be described are left out."""
+        """Return the values of the config `keys` for each topic.
+
+        Topics that do not exist, or that the client is not authorized to describe, are omitted.
+        """
         config_keys = list(keys)
         resource_class = DescribeConfigsRequest.Resource
         resources = [
@@ -161,7 +164,7 @@ class Configs:
         await self._cluster.retry(attempt)
 
     async def _send(self, resource_type: ConfigResourceType, name: str, request: Request) -> Any:
-        """Send a request about a specific broker to that broker, and any other request to any broker."""
+        """Send a config request to the broker that the resource names, or else to any broker."""
         if resource_type in (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER) and name != EVERY_BROKER:
             await self._cluster.metadata([])
             return await self._cluster.broker(int(name), request)

@@ -19,7 +19,10 @@ PARTITIONS_PER_REQUEST: Final = 1000
 
 
 class ElectionResult(NamedTuple):
-    """The outcome for one partition. ELECTION_NOT_NEEDED means that the partition already has the right leader."""
+    """The result of a leader election for one partition.
+
+    The code ELECTION_NOT_NEEDED means that the partition already has the right leader.
+    """
 
     code: ErrorCode
     message: str

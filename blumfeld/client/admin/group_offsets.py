@@ -34,14 +34,17 @@ _GROUP_NOT_EMPTY_ERRORS: Final = {ErrorCode.NON_EMPTY_GROUP, ErrorCode.UNKNOWN_M
 
 @dataclass(frozen=True, slots=True)
 class AtTime:
-    """Reset target: the first record at or after a timestamp (or EARLIEST or LATEST), else the end offset."""
+    """The target of an offset reset to the first record at or after a timestamp.
+
+    The timestamp may also be EARLIEST or LATEST. A partition without such a record is reset to its end offset.
+    """
 
     timestamp_ms: int
 
 
 @dataclass(frozen=True, slots=True)
 class AtOffset:
-    """Reset target: the same offset in every partition."""
+    """The target of an offset reset that sets every partition to the same offset."""
 
     offset: int
 
@@ -55,7 +58,10 @@ class ShiftedBy:
 
 @dataclass(frozen=True, slots=True)
 class AsCommitted:
-    """Reset target: the committed offset, or the end offset if the group has not committed one."""
+    """The target of an offset reset that keeps the committed offset.
+
+    A partition without a committed offset is reset to its end offset.
+    """
 
 
 ResetTarget: TypeAlias = AtTime | AtOffset | ShiftedBy | AsCommitted
@@ -89,7 +95,7 @@ class OffsetReset:
 
 
 class GroupNotEmpty(ClientError):
-    """The offsets of a group cannot be changed, or the group deleted, because the group has active members."""
+    """Raised when an operation requires an empty group, but the group has active members."""
 
     def __init__(self, group_id: str, count: int = 0) -> None:
         members_text = f"{count} member{'' if count == 1 else 's'}" if count else "members"

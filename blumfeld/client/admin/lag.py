@@ -152,7 +152,10 @@ async def _end_offsets(
 async def _record_timestamps(
     cluster: ClusterClient, leaders: Mapping[int, _Leader], fetch_offsets: Mapping[_Partition, int]
 ) -> dict[_Partition, int]:
-    """Return the timestamps of the records at the given offsets, fetching about MAX_FETCH_BYTES per leader at most."""
+    """Return the estimated timestamps of the records at the given offsets.
+
+    Fetching from a leader stops after about MAX_FETCH_BYTES, so some partitions may be missing from the result.
+    """
     timestamps: dict[_Partition, int] = {}
 
     async def fetch_from(node: int, leader: _Leader) -> None:

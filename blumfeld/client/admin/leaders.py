@@ -71,7 +71,10 @@ class Leaders:
         await self.elect(topic, partition, PREFERRED)
 
     async def elect(self, topic: str, partition: int, kind: int) -> None:
-        """Run a PREFERRED or UNCLEAN election. A preferred election succeeds if the preferred replica already leads."""
+        """Run a PREFERRED or UNCLEAN leader election for a partition.
+
+        If no election is needed, a preferred election succeeds, but an unclean election raises RequestFailed.
+        """
         topic_partitions = ElectLeadersRequest.TopicPartitions(topic=topic, partitions=[partition])
         request = ElectLeadersRequest(election_type=kind, topic_partitions=[topic_partitions])
 
@@ -89,9 +92,7 @@ class Leaders:
             raise RequestFailed(ErrorCode.ELECTION_NOT_NEEDED, f"{topic}-{partition}", reason)
 
     async def epoch_start_offset(self, topic: str, partition: int) -> int:
-        """Return the start offset of the current leader epoch. Records below this offset survived the election
-        (KIP-320).
-        """
+        """Return the offset at which a partition's current leader epoch starts (KIP-320)."""
         topic_type = OffsetForLeaderEpochRequest.Topic
 
         async def attempt() -> int:

@@ -18,9 +18,9 @@ _METADATA_TOPIC: Final = "__cluster_metadata"
 
 @dataclass(frozen=True, slots=True)
 class Replica:
-    """A replica of the metadata log.
+    """The state of one node's replica of the metadata log.
 
-    `caught_up_ms` is the last time at which it was caught up with the leader, or -1 if that is unknown.
+    `caught_up_ms` is the last time at which the replica was caught up with the leader, or -1 if that is unknown.
     """
 
     node_id: int

@@ -37,17 +37,17 @@ def rebalance(
     destinations: Collection[int],
     replication_factor: int | None = None,
 ) -> Assignment:
-    """Spread partitions evenly and return the new replicas of those that change.
+    """Plan an even spread of replicas across brokers, and return the replica lists that change.
 
     Args:
         partitions: The partitions to spread. Replicas of other partitions are not counted.
         racks: The rack of each broker that may keep replicas. Replicas on other brokers move.
-        destinations: The brokers in `racks` that may receive replicas. The others, such as a broker that is down,
-            keep their replicas unless the replication factor is lowered.
+        destinations: The brokers in `racks` that may receive replicas. The others, such as a broker that is down, keep
+            their replicas unless the replication factor is lowered.
         replication_factor: The new number of replicas. None keeps the number of each partition.
 
     Raises:
-        NotEnoughBrokers: A partition cannot get its number of replicas.
+        NotEnoughBrokers: There are too few brokers for a partition's replication factor.
     """
     planner = _Planner(partitions, racks, destinations)
     for partition, state in partitions.items():
@@ -65,13 +65,13 @@ def drain(
     broker: int,
     max_replication_factor: int | None = None,
 ) -> Assignment:
-    """Move all replicas off `broker` and return the new replicas of the partitions that change.
+    """Plan moving all replicas off `broker`, and return the replica lists that change.
 
     The arguments are those of `rebalance`, with all partitions of the cluster. Partitions of `broker` that have more
     than `max_replication_factor` replicas are reduced to that number.
 
     Raises:
-        NotEnoughBrokers: A partition cannot get its number of replicas.
+        NotEnoughBrokers: There are too few brokers for a partition's replication factor.
     """
     remaining = {broker_id: rack for broker_id, rack in racks.items() if broker_id != broker}
     planner = _Planner(partitions, remaining, [broker_id for broker_id in destinations if broker_id != broker])
@@ -111,7 +111,7 @@ class _Planner:
         }
 
     def resize(self, partition: TopicPartition, count: int) -> None:
-        """Give a partition `count` replicas on allowed brokers."""
+        """Add or remove replicas until a partition has `count` of them, all on allowed brokers."""
         replicas, state = self._replicas[partition], self._before[partition]
         for broker in [broker_id for broker_id in replicas if broker_id not in self._racks]:
             self._remove(partition, broker)
@@ -137,7 +137,7 @@ class _Planner:
             self._count(partition, broker_to_add, 1)
 
     def spread_across_racks(self, partition: TopicPartition) -> None:
-        """Move replicas between racks until no rack has two more replicas than another rack that could take one."""
+        """Spread a partition's replicas as evenly as possible across racks."""
         replicas = self._replicas[partition]
         while len(in_rack := self._rack_counts(replicas)) < len(replicas):
             movable = [broker_id for broker_id in replicas if broker_id in self._destinations]
@@ -207,7 +207,10 @@ class _Planner:
         return {broker: share + (rank < remainder) for rank, broker in enumerate(fullest_first)}
 
     def _sweep(self, quotas: Mapping[int, int] | None, *, existing: bool, within_topic: bool) -> bool:
-        """Move each replica whose move balances the brokers' replica counts. Return whether any moved."""
+        """Make one pass over the replicas, moving them from fuller to emptier brokers.
+
+        Return whether any replica moved.
+        """
         load, racks, destinations = self._load, self._racks, set(self._destinations)
         has_moved = False
         lowest = min((load[broker_id] for broker_id in destinations), default=0)

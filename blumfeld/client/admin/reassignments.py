@@ -113,7 +113,11 @@ async def set_throttle(cluster: ClusterClient, moves: Mapping[TopicPartition, Mo
 
 
 async def remove_throttle(cluster: ClusterClient, topics: Iterable[str]) -> None:
-    """Remove the throttle from `topics` and from the brokers, except where a reassignment is still in progress."""
+    """Remove the replication throttle from the given topics and from all running brokers.
+
+    A topic keeps its throttle while it is being reassigned. The brokers keep theirs while any reassignment is in
+    progress.
+    """
     configs = Configs(cluster)
     moving = by_topic(await list_reassignments(cluster))
     for topic in topics:
@@ -129,7 +133,7 @@ async def remove_throttle(cluster: ClusterClient, topics: Iterable[str]) -> None
 
 
 async def throttled_topics(cluster: ClusterClient, topics: Iterable[str]) -> list[str]:
-    """Return those of `topics` that have throttled replicas."""
+    """Return the given topics that have throttled replicas configured."""
     values = await Configs(cluster).describe_topics(topics, (_SENDERS, _RECEIVERS))
     return [topic for topic, configs in values.items() if any(configs.values())]
 

@@ -37,7 +37,10 @@ This is longer than a broker restart, so that a restart does not end the wait.
 
 
 class ReassignmentIncomplete(ClientError):
-    """Reassignments did not reach their target. `is_running` is true if they continue in the cluster."""
+    """Raised when partition reassignments have not completed as planned.
+
+    `is_running` is true if the reassignments are still in progress in the cluster.
+    """
 
     def __init__(self, message: str, *, is_running: bool) -> None:
         super().__init__(message)
@@ -46,7 +49,10 @@ class ReassignmentIncomplete(ClientError):
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The brokers and partitions of a cluster. A partition that is being reassigned has its target replicas."""
+    """The brokers and replica assignments of a cluster, from which a reassignment is planned.
+
+    A partition that is already being reassigned is listed with its target replicas.
+    """
 
     brokers: dict[int, Broker]
     cordoned: frozenset[int]
@@ -79,7 +85,10 @@ class Layout:
 async def read_layout(
     cluster: ClusterClient, topics: Iterable[str] | None = None, partition: int | None = None
 ) -> Layout:
-    """Read the layout of the partitions that `describe_partitions` selects with these arguments."""
+    """Fetch the brokers, replica assignments and ongoing reassignments of a cluster.
+
+    `topics` and `partition` select the partitions, as in `describe_partitions`.
+    """
     brokers = await describe_brokers(cluster)
     in_progress = await list_reassignments(cluster)
     partitions = await describe_partitions(cluster, topics, partition)
@@ -97,7 +106,10 @@ async def read_layout(
 async def replica_sizes(
     cluster: ClusterClient, replicas: Iterable[tuple[TopicPartition, int]]
 ) -> dict[tuple[TopicPartition, int], int]:
-    """Return the size in bytes of each (partition, broker). Replicas whose broker reports no size are left out."""
+    """Return the size in bytes of each given replica, keyed by (partition, broker).
+
+    Replicas whose broker reports no size are omitted.
+    """
     by_broker: dict[int, list[TopicPartition]] = {}
     for partition, broker in replicas:
         by_broker.setdefault(broker, []).append(partition)

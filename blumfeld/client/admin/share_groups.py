@@ -32,7 +32,10 @@ class Position(NamedTuple):
 
 
 async def positions_of(cluster: ClusterClient, node: int, group_ids: list[str]) -> dict[str, list[Position]]:
-    """Return the positions of share groups that one broker coordinates, without the counts of acquired records."""
+    """Return the start offsets and lag of share groups that the broker `node` coordinates.
+
+    The numbers of acquired records are not queried and are set to -1.
+    """
     groups = [DescribeShareGroupOffsetsRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
     response: DescribeShareGroupOffsetsResponse = await cluster.broker(
         node, DescribeShareGroupOffsetsRequest(groups=groups)
@@ -49,7 +52,7 @@ async def positions_of(cluster: ClusterClient, node: int, group_ids: list[str]) 
 
 
 async def positions(cluster: ClusterClient, group_id: str) -> list[Position]:
-    """Return the positions of one share group, with the counts of acquired records from the partition leaders."""
+    """Return a share group's start offset, lag and number of acquired records in each partition."""
 
     async def attempt() -> list[Position]:
         group_positions = (await positions_of(cluster, await cluster.coordinator(group_id), [group_id]))[group_id]

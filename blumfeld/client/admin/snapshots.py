@@ -21,7 +21,7 @@ class SnapshotError(ValueError):
 
 
 def reset(nodes: Sequence[N]) -> Steps[N]:
-    """Remove all topics, groups, transactions and configs."""
+    """Yield the control requests that remove all topics, groups, transactions and configs."""
     if len(nodes) == 1:
         yield nodes[0], "reset", {}
     else:
@@ -29,7 +29,7 @@ def reset(nodes: Sequence[N]) -> Steps[N]:
 
 
 def save(nodes: Sequence[N], name: str) -> Steps[N]:
-    """Save a named snapshot on every broker."""
+    """Yield the control requests that save a named snapshot on every broker."""
     if len(nodes) == 1:
         yield nodes[0], "snapshots/save", {"name": name}
         return
@@ -44,7 +44,11 @@ def save(nodes: Sequence[N], name: str) -> Steps[N]:
 
 
 def restore(nodes: Sequence[N], name: str) -> Steps[N]:
-    """Restore a named snapshot on every broker."""
+    """Yield the control requests that restore a named snapshot on every broker.
+
+    Raises:
+        SnapshotError: A broker does not have the snapshot, or there is no active controller.
+    """
     for node in nodes:
         snapshots = yield node, "snapshots", {}
         if all(saved["name"] != name for saved in snapshots):

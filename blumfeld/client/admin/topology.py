@@ -43,7 +43,7 @@ class Broker(NamedTuple):
 
 
 class PartitionState(NamedTuple):
-    """The replicas of a partition. The first replica is the preferred leader."""
+    """The leader, replicas and ISR of a partition. The first replica is the preferred leader."""
 
     leader: int
     replicas: tuple[int, ...]
@@ -129,7 +129,7 @@ def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
 
 
 async def unregister_broker(cluster: ClusterClient, broker_id: int) -> None:
-    """Remove the registration of a broker. A broker that is not registered is not an error."""
+    """Unregister a broker from the cluster. Do nothing if the broker is not registered."""
 
     async def attempt() -> None:
         response = await cluster.any_broker(UnregisterBrokerRequest(broker_id=broker_id))

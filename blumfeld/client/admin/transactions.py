@@ -111,7 +111,11 @@ class Transactions:
         return await self._cluster.retry(attempt)
 
     async def find(self, name: str, *, include_hanging: bool = True) -> Transaction | None:
-        """Find a transaction by transactional ID, or a hanging one by producer ID, which queries every partition."""
+        """Return the transaction with the transactional ID `name`, or None if there is none.
+
+        With `include_hanging`, a numeric name is also tried as the producer ID of a hanging transaction. That lookup
+        queries every partition.
+        """
 
         async def attempt() -> list[Transaction]:
             return await self._describe(await self._cluster.coordinator(name, of_transactions=True), [name])
@@ -196,7 +200,10 @@ class Transactions:
         ]
 
     async def wait_until_complete(self, transactional_id: str) -> None:
-        """Wait until the markers of the last transaction are written. The EndTxn response is sent before that."""
+        """Wait until the markers of a transactional ID's last transaction have been written.
+
+        The coordinator responds to EndTxn before it writes the markers.
+        """
 
         async def attempt() -> None:
             node = await self._cluster.coordinator(transactional_id, of_transactions=True)
@@ -289,7 +296,11 @@ class Transactions:
     async def _blocked_groups(
         self, producer: ActiveProducer, committed: Mapping[str, Mapping[tuple[str, int], int]]
     ) -> tuple[str, ...]:
-        """Return the groups that have consumed up to the last stable offset while more records follow."""
+        """Return the consumer groups that a producer's open transaction blocks in its partition.
+
+        These groups have committed the last stable offset. In `__consumer_offsets`, they are the groups that have
+        pending transactional offset commits.
+        """
         topic_partition = producer.topic, producer.partition
         if producer.topic == OFFSETS_TOPIC:
             return await self._groups_with_unstable_offsets(producer.partition)

@@ -72,7 +72,10 @@ async def set_password(
 
 
 async def remove_user(cluster: ClusterClient, name: str, mechanisms: Iterable[str]) -> None:
-    """Delete a user's credentials, with one request per mechanism because a request may name a user only once."""
+    """Delete a user's SCRAM credentials for the given mechanisms.
+
+    Each mechanism needs its own request, because a request may name a user only once.
+    """
     for mechanism in mechanisms:
         deletion = _Deletion(name=name, mechanism=SCRAM_MECHANISMS[mechanism].number)
         await _alter(cluster, AlterUserScramCredentialsRequest(deletions=[deletion], upsertions=[]))

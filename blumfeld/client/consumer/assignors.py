@@ -97,7 +97,11 @@ def assign_sticky(members: Members, counts: PartitionCounts) -> Assignment:
 
 
 def _owners(members: Members, counts: PartitionCounts) -> dict[Partition, str]:
-    """Return the owner of each partition. The latest generation wins; a tie leaves the partition without an owner."""
+    """Return the member that currently owns each partition.
+
+    If several members claim a partition, the one with the latest generation is the owner. A tie leaves the partition
+    without an owner.
+    """
     claims: dict[Partition, list[tuple[int, str]]] = {}
     for member, subscription in members.items():
         for topic, partition in subscription.owned:
@@ -113,7 +117,7 @@ def _owners(members: Members, counts: PartitionCounts) -> dict[Partition, str]:
 
 
 def _balance(result: Assignment, subscribers: Mapping[str, Sequence[str]]) -> None:
-    """Move partitions to subscribers that have at least two fewer partitions, until no such move remains."""
+    """Move partitions between members until the assignment is as even as single moves can make it."""
     moved = True
     while moved:
         moved = False

@@ -216,7 +216,10 @@ class ClassicMembership:
     # --- Heartbeats ---
 
     async def _heartbeat_loop(self) -> None:
-        """Send heartbeats. If this member is the leader, return when the partition counts have changed."""
+        """Send heartbeats until the member must rejoin the group.
+
+        The group leader returns when the partition counts have changed. Other causes raise RequestFailed.
+        """
         clock = self._cluster.env.clock
         last_refresh = clock.monotonic()
         while True:
@@ -232,7 +235,10 @@ class ClassicMembership:
                         return
 
     async def _wait_for_next_heartbeat(self) -> None:
-        """Wait for one heartbeat interval. If a commit fails in the meantime, raise its error immediately."""
+        """Wait for one heartbeat interval.
+
+        If an offset commit fails because of a rebalance in the meantime, raise its error immediately.
+        """
         try:
             async with asyncio.timeout(self._interval_s):
                 await self._commit_failed.wait()

@@ -53,7 +53,7 @@ def action_for(code: ErrorCode) -> ErrorAction:
 
 
 def member_after(action: ErrorAction, member: Member) -> Member:
-    """Return the member's identity after the given action."""
+    """Return the member's identity, with its generation or member ID reset if `action` requires it."""
     if action is ErrorAction.RESET_MEMBER_ID:
         return Member(instance_id=member.instance_id)
     return member._replace(generation=-1) if action is ErrorAction.RESET_GENERATION else member

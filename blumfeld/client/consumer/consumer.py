@@ -206,7 +206,10 @@ class Consumer:
         max_wait_ms: int = MAX_WAIT_MS,
         partition_max_bytes: int = PARTITION_MAX_BYTES,
     ) -> list[RawFetchResult]:
-        """Fetch batches without decoding them. The first may exceed the limits, and the last may be truncated."""
+        """Send one Fetch request to a leader and return the record batches without decoding them.
+
+        The first batch may exceed the size limits, and the last batch may be truncated.
+        """
         by_topic: dict[str, list[FetchRequest.Topic.Partition]] = {}
         for (topic, partition), position in positions.items():
             by_topic.setdefault(topic, []).append(

@@ -101,7 +101,10 @@ class Fetcher:
         self._states[topic_partition] = _FetchState(position, fetch_offset=position)
 
     def take(self, limit: int) -> list[Consumed]:
-        """Return up to `limit` buffered records and advance the positions. Raise any error of a background fetch."""
+        """Return up to `limit` buffered records and advance the positions past them.
+
+        If a background fetch has failed, raise its error instead.
+        """
         if self._failure is not None:
             failure, self._failure = self._failure, None
             raise failure

@@ -45,8 +45,7 @@ _ORDERS: Final = {"<": (-1,), "<=": (-1, 0), ">": (1,), ">=": (0, 1)}
 class Field(NamedTuple):
     """The part of a record that a filter term examines.
 
-    It consists of "key", "value" or "header", and a JSON path or header name. If no part is given, the term examines
-    all three.
+    `part` is "key", "value" or "header", or empty for all three. `path` is a JSON path or a header name.
     """
 
     part: str
@@ -61,8 +60,9 @@ class Field(NamedTuple):
         return _field(matched)
 
     def values(self, content: Content) -> list[Any]:
-        """Return this field's values in a record. There are several if the path crosses a list or the header is
-        repeated.
+        """Return the values that this field has in a record.
+
+        There can be several if the JSON path passes through a list or if the header is repeated.
         """
         if self.part == "header":
             name = ".".join(self.path)
@@ -163,7 +163,10 @@ class Filter:
         return bool(self.text)
 
     def matches(self, content: Content) -> bool:
-        """Return whether a record satisfies the filter. A record that is nested too deeply does not match."""
+        """Return whether a record satisfies the filter.
+
+        A record whose JSON is nested too deeply to evaluate does not match.
+        """
         try:
             return self._root.matches(content)
         except RecursionError:
@@ -204,7 +207,10 @@ def _tokenize(text: str) -> deque[Term | str]:
 
 
 def _read_term(text: str, start: int, depth: int) -> tuple[Term, int]:
-    """Read the term at `start`, inside `depth` parentheses, and return it with its end position."""
+    """Parse the filter term at index `start`, and return it with the index of its end.
+
+    `depth` is the number of parentheses that are open at `start`.
+    """
     matched = _TERM.match(text, start)
     assert matched is not None  # every part of the pattern is optional
     operator, operand, end = matched["operator"] or ":", matched["text"], matched.end()

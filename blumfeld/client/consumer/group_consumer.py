@@ -278,7 +278,10 @@ class GroupConsumer:
     async def _starting_offsets(
         self, topic_partitions: Collection[Partition], is_out_of_range: bool
     ) -> dict[Partition, int]:
-        """Return the committed offsets, or the `reset` offset for partitions with a missing or out-of-range offset."""
+        """Return the offset at which to start consuming each partition.
+
+        This is the committed offset. If there is none, or if `is_out_of_range` is true, the reset policy applies.
+        """
         positions = {} if is_out_of_range else await self._committed(topic_partitions)
         missing = [topic_partition for topic_partition in topic_partitions if topic_partition not in positions]
         if missing and self._reset is None:

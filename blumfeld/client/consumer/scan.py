@@ -73,7 +73,7 @@ _BEGINNING: Final = float("-inf")
 
 
 class Extent(NamedTuple):
-    """The leader, log start offset and end offset of a partition."""
+    """A partition's leader and the range of offsets that can be scanned."""
 
     leader: int
     start: int
@@ -81,7 +81,7 @@ class Extent(NamedTuple):
 
 
 class Topic(NamedTuple):
-    """A topic to scan, with the offset range of each partition whose leader reported one."""
+    """The metadata of a topic to scan, including the offset range of each available partition."""
 
     name: str
     id: bytes
@@ -325,7 +325,7 @@ class Scan(Generic[T]):
         return cursor.position < cursor.extent.end
 
     async def _read_round(self, cursors: Sequence[_PartitionScan[T]], limit: int) -> None:
-        """Fetch once for each of the partitions, and process the responses."""
+        """Fetch the next records of each given partition, and add the matches to its scan state."""
         requests: dict[tuple[int, bool], dict[int, int]] = {}
         steps = {}
         for cursor in cursors:

@@ -49,7 +49,7 @@ class Content:
         return to_text(self.raw(part))
 
     def parsed(self, part: str) -> Any:
-        """Parse the key or value, without caching."""
+        """Parse the record's key or value as JSON, without caching. Return None if it is not JSON."""
         return parsed(self.raw(part))
 
     def fields(self, part: str) -> Any:
@@ -150,7 +150,10 @@ def to_integer(data: bytes | None) -> int | None:
 
 
 def parsed(data: bytes | None) -> Any:
-    """Parse JSON, which may follow a schema registry prefix. Return None if it is empty, invalid or too large."""
+    """Parse bytes as JSON, skipping a schema registry prefix if there is one.
+
+    Return None if the data is empty, invalid or too large.
+    """
     if not data or len(data) > MAX_JSON_BYTES:
         return None
     try:

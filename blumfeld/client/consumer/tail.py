@@ -19,9 +19,10 @@ MIN_WINDOW: Final = 8
 async def last_records(
     cluster: ClusterClient, topic: str, partition: int, count: int, *, start: int, end: int
 ) -> list[Consumed]:
-    """Return up to `count` last committed records from `start` to `end`, which must not exceed the last stable offset.
+    """Return the last `count` committed records of a partition between `start` and `end`.
 
-    The search goes backwards in windows that double in size.
+    There may be fewer. `end` is exclusive and must not exceed the last stable offset. The search goes backwards in
+    windows that double in size.
     """
     consumer = Consumer(cluster, read_committed=True)
     found: list[Consumed] = []
