@@ -18,7 +18,7 @@ _Command = TypeVar("_Command", bound=Callable[..., Any])
 
 
 class Integer(click.IntRange):
-    """An integer range that click's messages call "integer" instead of "integer range"."""
+    """An integer option type with optional bounds. Click's error messages call it "integer"."""
 
     name = "integer"
 
@@ -98,7 +98,7 @@ _START = (
 
 
 def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version: str | None) -> tuple[str, ...]:
-    """Return `settings` plus the properties that `--metrics-port` and `--as-version` set."""
+    """Return `settings` with an entry added for `--metrics-port` and `--as-version`, if given."""
     if as_version is not None:
         settings = (*settings, as_version_setting(as_version))
     return settings if metrics_port is None else (*settings, f"blumfeld.metrics.port={metrics_port}")
@@ -107,9 +107,10 @@ def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version
 def check_removals(
     config_file: str | None, settings: tuple[str, ...], unset: tuple[str, ...], *, no_config: bool
 ) -> str | None:
-    """Reject command-line options that both set and remove the same setting.
+    """Validate `--unset` and `--no-config`, and return the value for `StartOptions.config_file`.
 
-    Return the value to use as `StartOptions.config_file`.
+    Raises:
+        UsageError: A setting or the config file is both given and removed, or `--unset` has a value.
     """
     from blumfeld.launch.kept_settings import NO_FILE
 
@@ -125,5 +126,5 @@ def check_removals(
 
 
 def start_options(command: _Command) -> _Command:
-    """Add the options that determine what `up` starts."""
+    """Add the broker options of `blumfeld up`, such as `--brokers` and `--data`, to a command."""
     return reduce(lambda decorated, option: option(decorated), reversed(_START), command)

@@ -70,10 +70,10 @@ def read_client_config(path: str) -> dict[str, str]:
 
 
 def bootstrap_servers_in(properties: Mapping[str, str], path: str | None) -> str | None:
-    """Return the brokers that a client file names, or None if it names no cluster.
+    """Return `bootstrap.servers` from the client properties, or None if it is not set.
 
     Raises:
-        ValueError: The file names a cluster without a usable address. The default cluster must not be used instead.
+        ValueError: `bootstrap.servers` is empty, or only `bootstrap.controllers` is set.
     """
     servers = properties.get("bootstrap.servers")
     if servers is None and "bootstrap.controllers" in properties:

@@ -42,7 +42,7 @@ def change_options(function: F) -> F:
 
 
 def parse_changes(configs: Iterable[tuple[str, str]], deleted: Iterable[str]) -> dict[str, str | None]:
-    """Return the new value of each config, or None to delete it."""
+    """Return a mapping from each config name to its new value. A config to delete maps to None."""
     changes: dict[str, str | None] = dict(configs)
     for name in deleted:
         if changes.setdefault(name, None) is not None:
@@ -76,7 +76,10 @@ def display_value(setting: ConfigEntry) -> str | None:
 
 
 def warn_of_unknown_names(names: Iterable[str], known: Collection[str], owner: ConfigResourceType) -> None:
-    """Warn of likely misspellings. Clusters accept any broker config, and the deletion of any config, without error."""
+    """Print a warning for each unknown config name, with a suggestion if a known name is similar.
+
+    The cluster itself accepts unknown broker configs, and deletions of unknown configs, without an error.
+    """
     for name in names:
         if name not in known and not name.startswith("listener.name.") and ".throttled." not in name:
             hint = "".join(f" Did you mean {match}?" for match in get_close_matches(name, known, n=1))

@@ -69,8 +69,8 @@ GENERATED_CONFIGS = (
 def start() -> None:
     """Run the container's command line.
 
-    Options are passed to `blumfeld up`, and a Blumfeld subcommand is run directly. Any other command is executed as a
-    program.
+    Options are passed to `blumfeld up`, a Blumfeld subcommand is run directly, and any other command is executed as a
+    program. Without arguments, start a broker, or a schema registry if the environment configures only a registry.
     """
     from blumfeld.cli.main import COMMANDS, main
 
@@ -89,7 +89,7 @@ def start() -> None:
 
 
 def start_broker(arguments: Sequence[str]) -> None:
-    """Run `blumfeld up` with the ready file and the start-up lines of the image."""
+    """Run `blumfeld up` in the container, with a ready file and Kafka's start-up log lines."""
     from blumfeld.cli.main import main
 
     normalize_listeners(os.environ)
@@ -119,9 +119,10 @@ def normalize_listeners(environment: MutableMapping[str, str]) -> None:
 
 
 def config_file_of(path: str) -> str | None:
-    """Return the properties file to read for `path`, or None if there is none to read.
+    """Return `path`, or None if it is one of `GENERATED_CONFIGS` and does not exist.
 
-    There is none if other images would generate the file (`GENERATED_CONFIGS`) and no file is mounted at that path.
+    Other Kafka images generate these files at start-up, so scripts pass their paths even though this image has no such
+    files.
     """
     return None if os.path.abspath(path) in GENERATED_CONFIGS and not os.path.lexists(path) else path
 
@@ -136,7 +137,10 @@ def _exec(command: Sequence[str]) -> None:
 
 
 class _ToolOutput(io.FileIO):
-    """Standard output that ignores a closed pipe, as Java's does, so that `| grep -q` cannot interrupt a change."""
+    """A standard output stream that ignores broken pipes, as Java's `System.out` does.
+
+    This prevents a reader such as `grep -q` from interrupting a tool in the middle of a change.
+    """
 
     def write(self, data: ReadableBuffer, /) -> int:
         try:

@@ -140,7 +140,10 @@ class Diagnosis:
             return str(error)
 
     async def _check_protocol(self, host: str, port: int) -> ClientSecurity | None:
-        """Report the listener's security protocol, and return client settings that work with the listener, or None."""
+        """Detect and report the listener's security protocol.
+
+        Return the client security settings for the remaining checks, or None if the client cannot connect.
+        """
         address = _format_address(host, port)
         detected = await self._detect_protocol(host, port)
         if isinstance(detected, Finding):
@@ -195,7 +198,7 @@ class Diagnosis:
         return Finding(address, "protocol", f"{symptom}, so it is not a Kafka broker", cure)
 
     async def _check_authentication(self, host: str, port: int, protocol: str) -> ClientSecurity | None:
-        """Connect with the client's security settings. Return the settings if the connection succeeds, or else None."""
+        """Test the client's security settings by connecting. Return them on success and None on failure."""
         assert self._access is not None
         address = _format_address(host, port)
         link = self._create_client(host, port, self._access)
@@ -333,7 +336,7 @@ class Diagnosis:
 
 
 async def _quorum_problems(cluster: ClusterClient) -> list[Problem]:
-    """Check for an active controller. Without one, the metadata still shows dead brokers as running."""
+    """Return a list with one problem if the controller quorum has no leader, or else an empty list."""
     if not await cluster.supports(DescribeQuorumRequest, 0):
         return []
     try:

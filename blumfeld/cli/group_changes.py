@@ -127,7 +127,7 @@ _DESTINATIONS: dict[str, Callable[[Any, int], ResetTarget]] = {
 
 
 def change_options(command: F) -> F:
-    """Add the options that change a group. The command receives them as `**changes`."""
+    """Add the options that modify a group, such as `--reset` and `--delete`, to a command."""
     return reduce(lambda decorated, option: option(decorated), reversed(_OPTIONS), command)
 
 
@@ -137,7 +137,7 @@ def given_options(changes: dict[str, Any]) -> list[str]:
 
 
 def check_options(changes: dict[str, Any]) -> None:
-    """Raise UsageError if the options cannot be combined."""
+    """Raise UsageError if the group options conflict or an offset reset has no target."""
     names = given_options(changes)
     if changes["remove_member"]:
         if others := [_option_flag(name) for name in names if name != "remove_member"]:
@@ -169,7 +169,10 @@ def _option_flag(name: str) -> str:
 async def change_group(
     cluster: ClusterClient, group: str, kind: str, changes: dict[str, Any], *, as_json: bool
 ) -> None:
-    """Apply the requested change to a group. `kind` is the group type, or empty if the group does not exist yet."""
+    """Remove a group member, delete a group or its offsets, or reset its offsets, and print the result.
+
+    `changes` holds the command-line options. `kind` is the group type, or empty if the group does not exist yet.
+    """
     if changes["remove_member"]:
         await _remove_member(cluster, group, changes["remove_member"])
         click.echo(

@@ -26,7 +26,7 @@ _UNDECODABLE_BYTES: Final = _UNDECODABLE.encode("utf-8", "surrogatepass")
 
 
 class AmbiguousInputError(ValueError):
-    """The encoding or line ending of the input is ambiguous. The message names the options that resolve it."""
+    """An error raised when the encoding or line ending of the input cannot be determined."""
 
 
 class InvalidLine(NamedTuple):
@@ -161,7 +161,7 @@ def detect_encoding(start: bytes, *, at_eof: bool, check_missing_bom: bool = Tru
 
 
 def _reject_utf16_without_bom(start: bytes) -> None:
-    """Raise `AmbiguousInputError` if every other byte is zero, as in UTF-16 without a byte-order mark."""
+    """Raise `AmbiguousInputError` if the input looks like UTF-16 text without a byte order mark."""
     for encoding, letters, zeros in (("utf-16-le", start[::2], start[1::2]), ("utf-16-be", start[1::2], start[::2])):
         if len(start) >= 4 and not any(zeros) and all(byte >= 0x20 or chr(byte) in _TEXT_CONTROLS for byte in letters):
             raise AmbiguousInputError(
@@ -171,9 +171,10 @@ def _reject_utf16_without_bom(start: bytes) -> None:
 
 
 def _utf16_or_bytes(start: bytes, *, at_eof: bool) -> str | None:
-    """Decide whether input that starts with a UTF-16 byte order mark is text or binary data.
+    """Classify input that starts with a UTF-16 byte order mark as text or binary data.
 
-    It is text if it has Latin-1 characters and no control characters that indicate binary data.
+    Return "utf-16" for text, `BYTES` for binary data, or None if more input is needed. Raise `AmbiguousInputError` if
+    the input could be either.
     """
     try:
         text = codecs.getincrementaldecoder("utf-16")().decode(start)

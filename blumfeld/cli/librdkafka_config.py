@@ -28,9 +28,10 @@ _HASHED_NAME: Final = re.compile(r"[0-9a-f]{8}\.\d+")
 
 
 def parse_librdkafka_file(text: str) -> dict[str, str] | None:
-    """Parse a file that only librdkafka can use, or return None for any other file.
+    """Parse `text` as a librdkafka properties file, or return None if it does not look like one.
 
-    Unlike Java, librdkafka has no escapes, so a backslash in a password stays a backslash.
+    A librdkafka file is recognized by `sasl.password` or `ssl.key.location`. Unlike in Java's format, backslashes are
+    not escapes.
     """
     lines = (line.strip() for line in text.split("\n"))
     entries = [line.partition("=") for line in lines if line and not line.startswith(("#", "!"))]

@@ -32,12 +32,12 @@ class NumberedMessage(NamedTuple):
 
 
 class Stopped(Exception):
-    """A record could not be sent, and `--on-error stop` ends the command."""
+    """An exception that ends `blumfeld produce` after a failed record if `--on-error stop` is set."""
 
 
 @dataclass
 class LineSender:
-    """A sender of numbered input lines to one topic.
+    """A producer wrapper that sends input lines to one topic and reports rejected lines by number.
 
     `on_failure` is called with the line number and the reason for each rejected record. It can raise to stop sending.
     """

@@ -150,10 +150,10 @@ def command(
 
 
 def _create_registry_client(registry: RegistryOptions | None, *, may_hold_credentials: bool) -> RegistryClient | None:
-    """Return the console's schema registry client.
+    """Return the console's schema registry client, or None if there is no usable registry.
 
-    A misconfigured registry prevents the start only if the user selected it, not if only `$SCHEMA_REGISTRY_URL` names
-    it.
+    A misconfigured registry is an error if the user selected it explicitly. If it comes only from
+    `$SCHEMA_REGISTRY_URL`, it is ignored with a warning.
     """
     if registry is None:
         return None
@@ -165,7 +165,11 @@ def _create_registry_client(registry: RegistryOptions | None, *, may_hold_creden
 
 
 def _check_password_required(host: str, password: str, *, has_credentials: bool, no_password: bool) -> None:
-    """Raise StartError if a password is required but missing. Console users act with the console's credentials."""
+    """Raise StartError if the console needs a password and has none.
+
+    A password is needed on a non-loopback address. It is also needed if the console holds credentials, unless
+    `no_password` is true.
+    """
     if password:
         return
     hint = f"set ${PASSWORD} or use --password-file"

@@ -151,7 +151,7 @@ async def command(
         decoder = RecordDecoder(registry)
 
     async def show(record: Consumed) -> bool:
-        """Print the record if it matches the filter, and return whether it did."""
+        """Print the record if it matches the filter, and return whether it was printed."""
         decoded, fields = (record, {}) if decoder is None else await decoder.decode(record)
         if where and not where.matches(Content(decoded)):
             return False
@@ -205,7 +205,7 @@ async def command(
 
 @contextmanager
 def _explain_corruption(group: str | None = None) -> Iterator[None]:
-    """Extend a CorruptRecords error with the command that skips the corrupt batch."""
+    """Convert CorruptRecords into a CLI error that explains how to skip the corrupt batch."""
     try:
         yield
     except CorruptRecords as error:

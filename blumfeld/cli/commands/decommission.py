@@ -155,7 +155,10 @@ async def command(
 
 
 async def _wait_until_fenced_if_stopped(cluster: ClusterClient, broker: int) -> None:
-    """Wait while the broker is unreachable but not yet fenced, as in the first seconds after a crash."""
+    """Wait for the controller to fence an unreachable broker, for at most `FENCING_TIMEOUT_S`.
+
+    Return immediately if the broker responds or is not registered.
+    """
     clock = cluster.env.clock
     deadline = clock.monotonic() + FENCING_TIMEOUT_S
     while clock.monotonic() < deadline:
@@ -194,7 +197,7 @@ async def _elect_unclean(cluster: ClusterClient, targets: Assignment) -> None:
 
 
 async def _voter_step(cluster: ClusterClient, broker: int) -> str | None:
-    """Return the instructions that remove the node from the controller quorum, or None if it is not a voter."""
+    """Return instructions for removing the node from the quorum, or None if it is not a voter."""
     if not await cluster.supports(DescribeQuorumRequest, 0):  # a cluster that uses ZooKeeper
         return None
     voters = [each.node_id for each in (await quorum(cluster)).replicas if each.is_voter]

@@ -63,7 +63,11 @@ def command(files: tuple[str, ...], records: bool, values: str, verifying: bool,
 
 
 def _dump_directory(directory: str, records: bool, values: str, as_json: bool) -> None:
-    """Print the log files directly inside `directory`, skipping other files. Raises Unreadable if there are none."""
+    """Print the log files in `directory`, ignoring subdirectories and other files.
+
+    Raises:
+        UnreadableFileError: The directory contains no log files.
+    """
     disk = RealDisk()
     found = False
     directories = []

@@ -259,7 +259,7 @@ async def command(
 
 
 async def _warn_of_similar_topic(cluster: ClusterClient, topic: str) -> None:
-    """Warn if `topic` does not exist but a similar name does, because a misspelled topic would be auto-created."""
+    """Warn of a likely typo if `topic` does not exist but a topic with a similar name does."""
     known = {found.name or "" for found in (await cluster.retry(cluster.metadata)).topics}
     close_matches = get_close_matches(topic, known, n=1, cutoff=0.8)
     if close_matches and topic not in known:

@@ -101,9 +101,10 @@ async def describe_quorum(cluster: ClusterClient) -> Any:
 async def _change_voters(
     cluster: ClusterClient, request: Request, operation: str, already_applied_code: ErrorCode
 ) -> None:
-    """Send a voter change, retrying while an earlier change is uncommitted or the leader has just been elected.
+    """Send a request that adds or removes a voter, and retry it after retriable errors.
 
-    `already_applied_code` is the error that a retry gets if the change succeeded but its response was lost.
+    The error `already_applied_code` counts as success, because a retry receives it if the response to a successful
+    attempt was lost.
     """
 
     async def attempt() -> None:

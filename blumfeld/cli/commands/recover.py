@@ -41,7 +41,7 @@ class _Target(NamedTuple):
 
 @contextmanager
 def _locked(execute: bool, data: str | None, config_file: str | None, settings: tuple[str, ...]) -> Iterator[_Target]:
-    """Find and lock the nodes that `up` would start with the same options."""
+    """Find the stopped nodes that the options select, and lock them for the duration of a repair."""
     import logging
 
     from blumfeld.env.environment import Env

@@ -185,7 +185,10 @@ def command(
 def _find_cluster(
     servers: str | None, bootstrap: str, command_config: str | None, ready_files: Sequence[str], variables: Variables
 ) -> tuple[str, str | None]:
-    """Return the bootstrap servers and the client properties file. The command line wins over the environment."""
+    """Return the bootstrap servers and the path of the client properties file, if there is one.
+
+    Command-line arguments take precedence over environment variables.
+    """
     source_of = click.get_current_context().get_parameter_source
     if servers or source_of("bootstrap") is ParameterSource.COMMANDLINE:
         return servers or bootstrap, command_config
@@ -205,7 +208,7 @@ def _find_cluster(
 
 
 def _connect(servers: str, command_config: str | None, variables: Variables) -> tuple[ClusterClient, bool]:
-    """Return a client for the cluster, and whether it authenticates with SASL or a certificate."""
+    """Create a cluster client. Return it and whether it has SASL credentials or a client key."""
     properties: Mapping[str, str] = variables.client_properties()
     origin = f"${PREFIX}KAFKASTORE_*" if properties else None
     if command_config is not None:

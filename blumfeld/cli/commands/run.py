@@ -53,7 +53,7 @@ _DEFAULTS: Final = {
 
 
 class _RunCommand(click.Command):
-    """A command that passes the options before CMD to `up` and leaves the remaining arguments to CMD."""
+    """The click command for `blumfeld run`, which separates the options for `up` from the user's command."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         given = list(args)
@@ -188,9 +188,9 @@ class _UpProcess:
 
 
 def _open_control_port(broker: _UpProcess, ready: Ready, cleanup: ExitStack) -> str:
-    """Serve the cluster's control port when the cluster is a single broker, and return its URL.
+    """Start the cluster control server for a single broker, and return its URL.
 
-    Return an empty string if the broker has no control port.
+    Return an empty string if the broker has no control port of its own.
     """
     if not ready.control:
         return ""
@@ -217,7 +217,7 @@ def _start_chaos(control_url: str, seed: int) -> None:
 
 
 def _report_chaos(control_url: str, seed: int, *, has_failed: bool) -> None:
-    """Print the injected faults if the command failed, and otherwise only their number."""
+    """Stop chaos mode and print the injected faults, or only their count if the command succeeded."""
     from blumfeld.testing.control_client import Control, ControlError
 
     try:

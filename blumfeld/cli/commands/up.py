@@ -27,7 +27,7 @@ ONE_YEAR_S = 365 * 86_400.0
 
 
 def _remove_stale_ready_file(context: click.Context, parameter: click.Parameter, path: str | None) -> str | None:
-    """Remove a stale ready file first, so that it cannot signal readiness if this start fails."""
+    """Remove the ready file of an earlier run, so that it cannot falsely signal readiness."""
     if path is not None and not context.resilient_parsing:
         from blumfeld.node.ready_file import Ready
 
@@ -39,7 +39,7 @@ def _remove_stale_ready_file(context: click.Context, parameter: click.Parameter,
 
 
 class _UpCommand(click.Command):
-    """A command that rejects positional arguments with a hint for users of `kafka-server-start.sh FILE`."""
+    """The click command for `blumfeld up`. It rejects positional arguments and suggests `--config`."""
 
     allow_extra_args = True
 
@@ -258,7 +258,7 @@ def _seed_loader(
 
 
 def _console(address: str, security: ClusterSecurity | None, registry: RegistryProcess | None) -> ConsoleProcess:
-    """Create the web console, which has full access to the cluster and stops when this command ends."""
+    """Create the console process with superuser access. The process is stopped when the command ends."""
     from blumfeld.launch.console import ConsoleProcess
     from blumfeld.launch.seed.seed_file import superuser_properties
 
@@ -339,7 +339,7 @@ def _set_up_security(
 
 
 def _password(name: str) -> str:
-    """Return the password of a user whose name was given without one. It comes from the environment or a prompt."""
+    """Return the password for user `name` from `$BLUMFELD_PASSWORD`, or else prompt for it."""
     password = os.environ.get(PASSWORD)
     if password:
         return password
@@ -355,7 +355,7 @@ def _password(name: str) -> str:
 
 
 def _save_security(security: ClusterSecurity, resolved: Resolved) -> None:
-    """Save the security files once the data directory has been validated, and register them for the broker ports."""
+    """Save the security files, and register their directory so that it can be found by broker port."""
     from blumfeld.config.listeners import parse_listeners
     from blumfeld.node.cluster_security import PortRegistration
 

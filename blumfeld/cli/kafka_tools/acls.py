@@ -29,7 +29,7 @@ _ROLES = ("producer", "consumer", "idempotent")
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Run the emulated `kafka-acls` tool and return its exit code."""
     parser = ToolParser("kafka-acls")
     parser.add_bootstrap()
     parser.add_actions("add", "remove", "list")
@@ -143,7 +143,10 @@ async def _add(cluster: ClusterClient, rules: Sequence[AclBinding]) -> None:
 async def _remove(
     cluster: ClusterClient, resources: Sequence[AclFilter], rules: Sequence[AclBinding], options: Namespace
 ) -> None:
-    """Remove the given entries from each resource, or all of its entries if no principal was given."""
+    """Delete the given ACLs from each resource, or all of the resource's ACLs if `rules` is empty.
+
+    Ask for confirmation first, unless `--force` was given.
+    """
     for resource in resources:
         entries = [rule for rule in rules if rule[:2] == resource[:2]]
         if rules and not entries:

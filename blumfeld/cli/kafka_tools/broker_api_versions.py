@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Print the API versions that each broker supports, and return the exit code."""
     parser = ToolParser("kafka-broker-api-versions")
     parser.add_bootstrap()
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Print the cluster ID and return the exit code."""
     parser = ToolParser("kafka-cluster")
     parser.add_argument("action", choices=["cluster-id"])
     parser.add_bootstrap()

@@ -28,7 +28,7 @@ class _PrintVersion(Action):
 
 
 class SingleValue(Action):
-    """An argparse action that rejects a second, different value instead of silently picking one cluster or topic."""
+    """An argparse action that rejects an option if it is repeated with a different value."""
 
     def __call__(self, parser: ArgumentParser, options: Namespace, value: object, name: str | None = None) -> None:
         if getattr(options, self.dest) not in (None, value):
@@ -37,7 +37,7 @@ class SingleValue(Action):
 
 
 class ToolParser(ArgumentParser):
-    """A parser with the options that all tools have. It accepts `--name value` and `--name=value`."""
+    """The argument parser for the emulated Kafka tools, with helpers for their shared options."""
 
     def __init__(self, prog: str, **attributes: Any) -> None:
         super().__init__(
@@ -63,7 +63,7 @@ class ToolParser(ArgumentParser):
         self.error("--zookeeper is not supported, as in Apache Kafka 4; use --bootstrap-server")
 
     def add_actions(self, *names: str) -> None:
-        """Add flags of which exactly one is required. Its name is stored as `action`."""
+        """Add a required group of mutually exclusive flags, and store the chosen name as `action`."""
         group = self.add_mutually_exclusive_group(required=True)
         for name in names:
             group.add_argument(f"--{name}", dest="action", action="store_const", const=name)
@@ -78,7 +78,7 @@ class ToolParser(ArgumentParser):
         return options
 
     def allow_only_with(self, options: Namespace, actions: Sequence[str], *names: str) -> None:
-        """Exit with a usage error if one of the named options was given with an action that would ignore it."""
+        """Exit with a usage error if an option in `names` is used with an action that is not in `actions`."""
         for name in names:
             attribute = name.replace("-", "_")
             if options.action not in actions and getattr(options, attribute) != self.get_default(attribute):
@@ -140,7 +140,7 @@ def parse_tool_properties(parser: ArgumentParser, settings: Sequence[str], known
 
 
 def run_blumfeld(arguments: Sequence[str]) -> int:
-    """Run a `blumfeld` command in this process."""
+    """Run the `blumfeld` command line in this process with the given arguments."""
     from blumfeld.cli.main import main
 
     main(arguments)

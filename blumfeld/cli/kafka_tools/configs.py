@@ -43,7 +43,7 @@ Entities = Mapping[str, str | None]
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Run the emulated `kafka-configs` tool and return its exit code."""
     parser = ToolParser("kafka-configs")
     parser.add_bootstrap()
     parser.add_actions("describe", "alter")
@@ -80,7 +80,10 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _entity_name(text: str) -> str:
-    """Reject an empty name: an unset shell variable must not select the cluster-wide default."""
+    """Return the entity name, or raise ValueError if it is empty.
+
+    Otherwise an unset shell variable would select the cluster-wide default.
+    """
     if not text:
         raise ValueError(text)
     return text
@@ -110,7 +113,7 @@ def _entities(options: Namespace) -> Entities:
 
 
 def _changes(options: Namespace) -> dict[str, str | None]:
-    """Return the new value of each config, or None for a config to delete."""
+    """Return a mapping from each config name to its new value. A config to delete maps to None."""
     added: dict[str, str] = {}
     if (path := options.add_config_file) is not None:
         try:
@@ -209,7 +212,7 @@ def _text(value: str | None) -> str:
 
 
 def _java_double(number: float) -> str:
-    """Format a number as Java does, with scientific notation for ten million and above."""
+    """Format a number like Java's `Double.toString`, for example `1.0E7` for ten million."""
     if not number or 1e-3 <= abs(number) < 1e7:
         return repr(number)
     mantissa, exponent = f"{number:.14e}".split("e")

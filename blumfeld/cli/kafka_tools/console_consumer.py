@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Run the emulated `kafka-console-consumer` tool and return its exit code."""
     parser = ToolParser("kafka-console-consumer")
     parser.add_bootstrap()
     parser.add_argument("--topic", required=True)

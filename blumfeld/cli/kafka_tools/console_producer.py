@@ -10,7 +10,7 @@ from blumfeld.cli.kafka_tools.common import ToolParser, parse_tool_properties, r
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Run the emulated `kafka-console-producer` tool and return its exit code."""
     parser = ToolParser("kafka-console-producer")
     parser.add_bootstrap("--broker-list")
     parser.add_argument("--topic", required=True)

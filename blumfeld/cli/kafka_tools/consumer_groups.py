@@ -40,7 +40,7 @@ Row = Sequence[object]
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Run the emulated `kafka-consumer-groups` tool and return its exit code."""
     parser = ToolParser("kafka-consumer-groups")
     parser.add_bootstrap()
     parser.add_actions(*_ACTIONS)
@@ -221,7 +221,7 @@ def _destination(options: Namespace, now_ms: int) -> ResetTarget:
 
 
 def _partitions(options: Namespace) -> dict[str, list[int] | None]:
-    """Merge the `--topic` options. None selects all partitions of a topic."""
+    """Return the partitions that the `--topic` options select, by topic. None means all partitions."""
     merged: dict[str, list[int] | None] = {}
     for topic, partitions in options.topic:
         earlier = merged.get(topic, [])

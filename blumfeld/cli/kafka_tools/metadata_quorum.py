@@ -20,7 +20,7 @@ _COLUMNS = ("NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp"
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Run the emulated `kafka-metadata-quorum` tool and return its exit code."""
     parser = ToolParser("kafka-metadata-quorum")
     parser.add_bootstrap()
     parser.add_argument("--bootstrap-controller", type=with_hosts, metavar="HOST:PORT")

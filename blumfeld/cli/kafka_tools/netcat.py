@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Try to connect to a TCP port, and return exit code 0 on success or 1 on failure."""
     import socket
 
     parser = ArgumentParser("nc", description="Check whether a TCP port is open. Only -z is supported.")

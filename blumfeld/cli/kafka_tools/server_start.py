@@ -9,7 +9,7 @@ from blumfeld.cli.kafka_tools.common import ToolParser
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Start the broker with a properties file and any `--override` settings."""
     parser = ToolParser("kafka-server-start")
     parser.add_argument("file", metavar="server.properties")
     parser.add_argument("--override", action="append", default=[], metavar="NAME=VALUE")

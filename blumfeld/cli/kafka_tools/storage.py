@@ -20,7 +20,7 @@ _FORMAT_FLAGS = {"--ignore-formatted": "-g", "--standalone": "-s", "--no-initial
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Run the emulated `kafka-storage` tool and return its exit code."""
     parser = ToolParser("kafka-storage")
     commands = parser.add_subparsers(dest="command", required=True, parser_class=ToolParser)
     commands.add_parser("random-uuid")

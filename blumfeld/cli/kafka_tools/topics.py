@@ -23,7 +23,7 @@ _FILTERS = (
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Run the emulated `kafka-topics` tool and return its exit code."""
     parser = ToolParser("kafka-topics")
     parser.add_bootstrap()
     parser.add_actions(*_TOPIC_ACTIONS)

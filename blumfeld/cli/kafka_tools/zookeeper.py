@@ -1,4 +1,4 @@
-"""`zookeeper-server-start`: do nothing. Testcontainers runs it in the broker's container by default."""
+"""A no-op `zookeeper-server-start`, which Testcontainers runs in the broker's container by default."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.cli.kafka_tools.common import ToolParser
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the tool and return its exit code."""
+    """Print a notice that ZooKeeper is not started, and return exit code 0."""
     parser = ToolParser("zookeeper-server-start")
     parser.add_argument("-daemon", action="store_true")
     parser.add_argument("file", metavar="zookeeper.properties")
