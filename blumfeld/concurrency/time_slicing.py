@@ -27,7 +27,7 @@ async def yield_to_loop() -> None:
 
 
 class TimeSlice:
-    """The time that a coroutine may run before it should yield to the event loop.
+    """A timer that tracks when a long-running coroutine should yield to the event loop.
 
     Args:
         monotonic: The clock, in seconds.
@@ -45,7 +45,7 @@ class TimeSlice:
         return self._monotonic() >= self._deadline
 
     def restart(self) -> None:
-        """Start a new slice."""
+        """Start a new time slice at the current time."""
         self._deadline = self._monotonic() + self._duration_s
 
     async def yield_to_loop(self) -> None:
@@ -77,7 +77,7 @@ class TimeSlicer:
         self._is_stopped = False
 
     def do(self, work: Iterator[None]) -> None:
-        """Run a generator now, or after the work that is already queued."""
+        """Queue a generator to run in time slices. Start it immediately if no other work is queued."""
         self._queue.append(work)
         if len(self._queue) == 1:
             self._run_slice()

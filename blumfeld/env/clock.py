@@ -35,7 +35,7 @@ class Clock(Protocol):
         ...
 
     def elapsed(self) -> float:
-        """Return monotonic seconds that a test can freeze and advance together with the wall clock."""
+        """Return a monotonic time in seconds. Unlike `monotonic`, tests can freeze and advance it."""
         ...
 
 
@@ -69,7 +69,7 @@ class ManualClock:
     elapsed = monotonic
 
     def advance(self, seconds: float = 0.0, *, ms: int = 0) -> None:
-        """Advance both clocks by `seconds` plus `ms`. Raise ValueError if the sum is negative."""
+        """Advance the wall-clock and monotonic times by `seconds` plus `ms`, which must not be negative."""
         total_ms = round(seconds * 1000) + ms
         if total_ms < 0:
             raise ValueError(f"cannot advance the clock by a negative amount ({total_ms} ms)")

@@ -45,13 +45,16 @@ class DescriptorSet:
         self._epoll.register(descriptor, _select.EPOLLIN)
 
     def remove(self, descriptor: int) -> None:
-        """Remove a descriptor from the set and close it."""
+        """Remove a descriptor from the epoll set and close the descriptor."""
         with suppress(OSError):  # registration may have failed
             self._epoll.unregister(descriptor)
         os.close(descriptor)
 
     def ready(self, limit: int) -> list[int]:
-        """Return up to `limit` descriptors that are readable or at EOF. Any others come first in the next call."""
+        """Return up to `limit` descriptors that are readable or at EOF, without blocking.
+
+        Ready descriptors beyond the limit are returned first by the next call.
+        """
         return [descriptor for descriptor, _ in self._epoll.poll(0, limit)]
 
     def close(self) -> None:

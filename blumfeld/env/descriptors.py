@@ -24,10 +24,10 @@ def is_reserved_descriptor(descriptor: int) -> bool:
 
 
 def duplicate_socket_descriptor(transport: asyncio.BaseTransport) -> int:
-    """Duplicate the descriptor of a transport's plaintext socket. The duplicate outlives the transport.
+    """Return a duplicate of the file descriptor of a transport's socket.
 
-    Return -1 if the transport has no plaintext socket or two thirds of the descriptor limit are in use. The remaining
-    descriptors are left for new connections and files.
+    Return -1 if the transport has no socket, uses TLS, or the process has used about two thirds of its descriptor
+    limit. The remaining descriptors are left for new connections and files.
     """
     socket = transport.get_extra_info("socket")
     if socket is None or transport.get_extra_info("sslcontext") is not None:

@@ -53,7 +53,7 @@ class File(Protocol):
         ...
 
     def read_cached(self, position: int, size: int) -> Buffer | None:
-        """Read like `read_at`, but return None if any bytes are not in the page cache or the system cannot tell."""
+        """Read a byte range only if it is in the page cache, and return None if it is not or may not be."""
         ...
 
     def is_cached(self, position: int, size: int) -> bool:
@@ -61,9 +61,9 @@ class File(Protocol):
         ...
 
     def send_to(self, socket: int, position: int, size: int) -> int:
-        """Send up to `size` bytes to a non-blocking socket descriptor and return the number of bytes sent.
+        """Send up to `size` bytes of the file to a non-blocking socket and return the number of bytes sent.
 
-        Raise BlockingIOError if the socket's send buffer is full.
+        The bytes are read at `position`. Raise BlockingIOError if the socket's send buffer is full.
         """
         ...
 
@@ -164,7 +164,10 @@ class Disk(Protocol):
 
 
 def write_file_atomically(disk: Disk, path: str, data: Buffer, sync: bool) -> None:
-    """Implement `Disk.write_file_atomically` by writing a temporary file and renaming it."""
+    """Replace a file's contents atomically by writing a temporary file and renaming it.
+
+    With `sync`, the file and its directory are also flushed to disk.
+    """
     temporary = path + ".tmp"
     file = disk.open(temporary, create=True)
     try:

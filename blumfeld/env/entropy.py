@@ -23,7 +23,7 @@ class Entropy(Protocol):
     """A source of randomness."""
 
     def token(self, size: int) -> bytes:
-        """Return `size` random bytes. They are cryptographically secure if the source is."""
+        """Return `size` random bytes, which are cryptographically secure except in seeded test sources."""
         ...
 
     def uuid(self) -> bytes:
@@ -58,7 +58,7 @@ def uuid_from_bytes(raw: bytes) -> bytes | None:
 
 
 class SystemEntropy:
-    """The operating system's cryptographically secure randomness."""
+    """A cryptographically secure source of randomness, based on `os.urandom`."""
 
     __slots__ = ()
 

@@ -28,7 +28,7 @@ class Env:
 
     @staticmethod
     def in_memory(max_bytes: int | None = None) -> Env:
-        """Return a real environment with an in-memory disk, whose data is lost when the process exits."""
+        """Return an environment with an in-memory disk and the real clock, randomness and network."""
         from blumfeld.env.memory_disk import MemoryDisk
 
         return Env(SystemClock(), SystemEntropy(), MemoryDisk(max_bytes=max_bytes), RealNetwork())

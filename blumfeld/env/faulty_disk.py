@@ -111,10 +111,7 @@ class FaultyNode(Node):
         cutoffs: dict[int, int],
         until: int | None,
     ) -> None:
-        """Copy a randomly chosen subset of the sectors of one unsynced write to the durable contents.
-
-        This simulates a torn write. If the changes are persisted in order, only the last write is torn.
-        """
+        """Simulate a torn write by copying a random subset of its sectors to the file's durable contents."""
         start = position
         end = position + len(data)
         while start < end:
@@ -235,7 +232,10 @@ class FaultyFile:
         self._open = True
 
     def _check(self, operation: str) -> bool:
-        """Raise any injected error. Return False if the call must silently do nothing."""
+        """Return whether a file operation should run, or raise EBADF or an injected error.
+
+        The result is False if an injected fault turns the operation into a no-op.
+        """
         if self not in self._disk.handles:
             raise os_error(errno.EBADF, self.path)
         return self._disk.check(operation, self.path)
@@ -346,7 +346,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
             self._faults.remove(fault)
 
     def cut_power_after(self, calls: int) -> None:
-        """Let the next `calls` calls succeed, then raise `PowerCut` from every later call."""
+        """Simulate a power loss after `calls` more disk operations. Later operations raise `PowerCut`."""
         self._power_until = self.calls + calls
 
     @contextmanager
@@ -380,7 +380,10 @@ class FaultyDisk(TreeDisk[FaultyNode]):
 
     # Methods used by file handles.
     def check(self, operation: str, path: str) -> bool:
-        """Raise any error injected for this call. Return False if the call must silently do nothing."""
+        """Count a disk operation, apply the injected faults to it, and return whether it should run.
+
+        Raise `PowerCut` or OSError if the operation must fail. Return False if it must silently do nothing.
+        """
         self.calls += 1
         if self._power_until is not None and self.calls > self._power_until:
             raise PowerCut
@@ -404,7 +407,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
             self.max_free_bytes -= size
 
     def is_cold(self) -> bool:
-        """Return whether the next cached read misses the page cache."""
+        """Decide at random whether a read misses the simulated page cache."""
         return self._cold > 0 and self._random.random() < self._cold
 
     # Journaled directory changes.

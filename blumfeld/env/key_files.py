@@ -46,7 +46,7 @@ def file_fingerprint(path: str) -> FileFingerprint | None:
 
 
 def _memory_file() -> int | None:
-    """Create a file in memory that has a path. Return None if this Python build or kernel has no such files."""
+    """Create an anonymous in-memory file and return its descriptor, or None if that is unsupported."""
     create = getattr(os, "memfd_create", None)
     if create is not None and os.path.isdir("/proc/self/fd"):
         with suppress(OSError):
@@ -56,7 +56,10 @@ def _memory_file() -> int | None:
 
 @contextmanager
 def temporary_key_file(data: bytes) -> Iterator[str]:
-    """Yield a temporary path that contains `data`: an in-memory file if supported, otherwise a private file."""
+    """Write `data` to a temporary file, yield its path, and remove the file afterwards.
+
+    The file is kept in memory if the platform supports that. Otherwise only the current user can read it.
+    """
     descriptor = _memory_file()
     if descriptor is not None:
         try:

@@ -206,7 +206,10 @@ class MemoryDisk(TreeDisk[MemoryNode]):
         return self._used
 
     def charge(self, node: MemoryNode, end: int, path: str) -> None:
-        """Account for a file growing to `end` written bytes, or raise ENOSPC."""
+        """Add a file's growth to the disk usage and update its modification time.
+
+        `end` is the position at which the write ends. Raise ENOSPC if the usage would exceed `max_bytes`.
+        """
         node.modified_ms = self._clock.time_ms()
         growth = end - node.written
         if growth <= 0 or not node.linked:

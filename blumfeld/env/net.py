@@ -154,7 +154,11 @@ class RealNetwork:
 async def _connect_to_any(
     addresses: list[str], host: str, port: int, protocol_factory: Callable[[], P], tls: SSLContext | None
 ) -> tuple[asyncio.Transport, P]:
-    """Try each address in turn. Raise ConnectionRefusedError if all refuse, otherwise the first other error."""
+    """Connect to the first of the addresses that accepts a connection.
+
+    If all attempts fail, raise the first error that is not a ConnectionRefusedError, or that error if there is no
+    other.
+    """
     loop = asyncio.get_running_loop()
     failed: OSError | None = None
     for address in addresses:

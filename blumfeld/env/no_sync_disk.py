@@ -16,7 +16,7 @@ class NoSyncFile(RealFile):
     __slots__ = ()
 
     def sync(self) -> None:
-        """Skip the fsync."""
+        """Do nothing, because this file is never flushed to disk."""
 
 
 class NoSyncDisk(RealDisk):
@@ -26,4 +26,4 @@ class NoSyncDisk(RealDisk):
     file_class: ClassVar[type[RealFile]] = NoSyncFile
 
     def sync_directory(self, path: str) -> None:
-        """Skip the fsync."""
+        """Do nothing, because this disk never flushes directories."""

@@ -32,7 +32,7 @@ def resident_bytes() -> int | None:
 
 
 def open_files() -> int | None:
-    """Return the number of open file descriptors, or None if unknown. Uses the kernel's count if there is one."""
+    """Return the number of file descriptors that this process has open, or None if it is unknown."""
     with suppress(OSError):
         return os.stat(DESCRIPTORS).st_size or len(os.listdir(DESCRIPTORS))
     return None

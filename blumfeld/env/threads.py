@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 
 class Threads(Protocol):
-    """A factory for thread pools, with related scheduling controls."""
+    """The interface for creating thread pools, counting context switches and tuning the process for load."""
 
     def pool(self, count: int, name: str) -> Executor:
         """Create a pool of up to `count` threads with the name prefix `name`."""
@@ -37,7 +37,7 @@ class Threads(Protocol):
 
 
 class RealThreads:
-    """Operating system threads."""
+    """The `Threads` implementation that uses operating system threads."""
 
     __slots__ = ()
 

@@ -36,12 +36,12 @@ class Directory(Generic[N]):
 
 
 def os_error(code: int, path: str) -> OSError:
-    """Return the OSError subclass that a real file system would raise for an errno."""
+    """Create an OSError for an errno and a path, with the same type and message as a real one."""
     return OSError(code, os.strerror(code), path)
 
 
 class TreeLock:
-    """A lock within one in-memory disk."""
+    """A simulated file lock on an in-memory disk."""
 
     __slots__ = ("_holders", "_path")
 
@@ -71,10 +71,10 @@ class TreeDisk(Generic[N]):
         target.entries[new_name] = source.entries.pop(name)
 
     def _dropped(self, node: N) -> None:
-        """Handle a file that has been removed or replaced."""
+        """Do nothing by default. Subclasses override this hook to free a removed or replaced file's space."""
 
     def _new_node(self) -> N:
-        """Create an empty file."""
+        """Create the node of an empty file. Subclasses must implement this method."""
         raise AssertionError("subclasses must implement _new_node")
 
     def _new_directory(self) -> Directory[N]:

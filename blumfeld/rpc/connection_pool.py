@@ -22,7 +22,7 @@ Key = TypeVar("Key", bound=Hashable)
 
 
 class ConnectionPool(Generic[Key]):
-    """Connections by node, each created on first use and replaced when its node moves.
+    """A pool with one connection per node, created on first use and replaced if the node's address changes.
 
     Args:
         resolve: Returns the current host and port of a node, or None if the node is unavailable.

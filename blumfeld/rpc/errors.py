@@ -12,7 +12,7 @@ class Unreachable(LinkError):
 
 
 class Refused(Unreachable):
-    """The host refused the connection, so the process has exited or has not started listening yet."""
+    """The host refused the TCP connection, because no process is listening on the port."""
 
 
 class Closed(LinkError):

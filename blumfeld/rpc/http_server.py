@@ -21,7 +21,7 @@ _END_OF_HEADERS: Final = b"\r\n\r\n"
 
 
 class HttpError(Exception):
-    """A rejected request. The message is sent to the client."""
+    """An error that rejects an HTTP request with a status code and a message for the client."""
 
     def __init__(self, status: HTTPStatus, message: str) -> None:
         super().__init__(message)
@@ -38,7 +38,10 @@ class HttpRequest(NamedTuple):
     headers: Mapping[str, str]
 
     def content_length(self, max_bytes: int) -> int:
-        """Return the length of the body. Raises HttpError if it is not declared or exceeds `max_bytes`."""
+        """Return the declared length of the request body, or 0 if there is no Content-Length header.
+
+        Raise HttpError if the request uses Transfer-Encoding, or if the length is invalid or exceeds `max_bytes`.
+        """
         if "transfer-encoding" in self.headers:
             raise HttpError(HTTPStatus.LENGTH_REQUIRED, "the request needs a Content-Length header")
         length = self.headers.get("content-length", "0")
@@ -105,7 +108,7 @@ class HttpServer:
 
 
 class HttpConnection(asyncio.Protocol):
-    """One request and its response."""
+    """The asyncio protocol of an HTTP connection, which reads one request and sends its response."""
 
     def __init__(self, server: HttpServer) -> None:
         self._server = server
@@ -174,7 +177,10 @@ class HttpConnection(asyncio.Protocol):
             self._close()
 
     async def stream(self, headers: Mapping[str, str], chunks: AsyncIterator[bytes]) -> None:
-        """Send a 200 response as fast as the client reads it, then close the connection. Raises TimeoutError."""
+        """Stream `chunks` as the body of a 200 response, then close the connection.
+
+        Raise TimeoutError if the client stops reading for longer than the write timeout.
+        """
         is_chunked = self._request is not None and self._request.version != "HTTP/1.0"
         head = _response_head(HTTPStatus.OK, {**headers, "Transfer-Encoding": "chunked"} if is_chunked else headers)
         async for chunk in chunks:

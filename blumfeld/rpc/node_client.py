@@ -146,10 +146,10 @@ class NodeClient:
         return await connection.send_request(request, connection.version_of(type(request), max_version), timeout_s)
 
     async def send_without_response(self, request: Request) -> None:
-        """Send a request that has no response (Produce with acks=0), and wait until the other node has handled it.
+        """Send a request that has no response (Produce with acks=0), and wait until the node has handled it.
 
-        An ApiVersions request sent after it confirms this. Raise LinkError on failure; `Closed` can mean that the node
-        rejected the request.
+        The wait ends with the response to an ApiVersions request that is sent right after it. Raise LinkError on
+        failure; `Closed` can mean that the node rejected the request.
         """
         connection = self._ready or await self._connect()
         connection.write_request(request, connection.version_of(type(request)))
@@ -279,7 +279,7 @@ class NodeClient:
 
 
 async def probe(env: Env, host: str, port: int, *, timeout_ms: float = PROBE_TIMEOUT_MS) -> LinkError | None:
-    """Open and close a TCP connection. Return None if it succeeds, otherwise the error."""
+    """Test whether a host and port accept TCP connections. Return None if so, and the error otherwise."""
     try:
         transport, _ = await env.network.connect(host, port, asyncio.Protocol, timeout_ms / 1000)
     except ConnectionRefusedError:

@@ -123,7 +123,7 @@ class Listener:
         return [connection.peer for connection in self._connections if connection.peer is not None]
 
     async def start(self, host: str, port: int) -> None:
-        """Bind and start accepting connections. Port 0 selects a free port. Raise OSError if binding fails."""
+        """Bind the listener and start accepting connections. Raise OSError if binding fails."""
         make = self._connection if self.encryption is None else self.encryption.protocol_factory(self, self._connection)
         self._socket = await self._env.network.listen(
             host, port, make, backlog=self._backlog, receive_buffer=self._receive_buffer
@@ -143,7 +143,7 @@ class Listener:
             connection.serve()
 
     async def stop(self, grace_s: float = 1.0) -> None:
-        """Stop accepting, give pending requests up to `grace_s` seconds, and close all connections."""
+        """Stop accepting connections, wait up to `grace_s` seconds for pending requests, and close all connections."""
         if self._sweep is not None:
             self._sweep.cancel()
         if self._socket is not None:

@@ -17,7 +17,7 @@ class MemoryWaiter(Protocol):
     """A connection that can wait for request memory."""
 
     def on_memory_granted(self) -> None:
-        """Handle the grant of the requested memory."""
+        """Continue receiving a request, now that the memory for it has been reserved."""
         ...
 
 
@@ -34,7 +34,10 @@ class RequestBudget:
         return len(self._waiting)
 
     def reserve(self, waiter: MemoryWaiter, size: int) -> bool:
-        """Reserve memory for a frame and return True, or return False and call `on_memory_granted` later."""
+        """Reserve `size` bytes for a request frame, and return whether they were granted immediately.
+
+        If not, the waiter is queued, and its `on_memory_granted` method is called once the bytes are reserved.
+        """
         if self._waiting or self.used_bytes >= self.max_bytes:
             self._waiting[waiter] = size
             return False
@@ -42,7 +45,7 @@ class RequestBudget:
         return True
 
     def add(self, size: int) -> None:
-        """Count a frame that has already been received."""
+        """Add the size of an already received request to the memory in use, even if that exceeds the limit."""
         self.used_bytes += size
 
     def release(self, size: int) -> None:

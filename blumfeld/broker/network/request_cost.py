@@ -22,7 +22,7 @@ A Fetch request with 30 partitions is larger than this.
 
 
 class RequestCostPredictor:
-    """The request cost history of one connection."""
+    """A predictor of whether a connection's next request will be fast, based on its earlier requests."""
 
     __slots__ = ("_long", "_long_turns", "_quick")
 
@@ -38,7 +38,11 @@ class RequestCostPredictor:
         return bool(self._quick >> key & 1) or (size <= SHORT_BYTES and not self._long >> key & 1)
 
     def record(self, key: int, time_s: float) -> None:
-        """Record how long the connection took to process requests, the last of which had this API key."""
+        """Update the fast or slow prediction for an API key from a measured processing time.
+
+        One fast measurement marks the API as fast. A slow one marks it as slow, unless it is currently marked as fast:
+        that takes `SLOW_REQUESTS_THRESHOLD` consecutive slow measurements on the connection.
+        """
         if time_s < QUICK_S:
             self._quick |= 1 << key
             self._long_turns = 0

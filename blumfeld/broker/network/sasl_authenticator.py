@@ -46,7 +46,7 @@ _TLS_HANDSHAKE = b"\x16\x03"
 
 
 class Session(NamedTuple):
-    """An authenticated principal, its mechanism, and the monotonic expiry time (None if it never expires)."""
+    """An authenticated SASL session: its principal, mechanism and monotonic expiry time, if any."""
 
     principal: Principal
     mechanism: str
@@ -62,7 +62,7 @@ class State(Enum):
 
 
 class SaslAuthenticator:
-    """One SASL authentication or re-authentication.
+    """The server-side state machine for one SASL authentication or re-authentication.
 
     Args:
         sasl: The listener's shared SASL state.
@@ -111,11 +111,14 @@ class SaslAuthenticator:
         )
 
     def log_failure(self, reason: str) -> None:
-        """Log why the connection is closed without a response."""
+        """Log an authentication failure with the client's host, client ID and SASL mechanism."""
         self._sasl.log_failure(self._peer.host, self._client, self._mechanism, reason)
 
     def handle_frame(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
-        """Process a frame and return the encoded response. Raise ProtocolError to close without a response."""
+        """Process one frame of the SASL exchange and return the encoded response, or an awaitable of it.
+
+        Raise ProtocolError if the connection must be closed without a response.
+        """
         if self._state is State.TOKENS:
             return self._handle_raw_token(bytes(frame)) if self._uses_raw_tokens else self._handle_token(frame)
         if self._state is State.FAILED:

@@ -36,7 +36,7 @@ _HANDSHAKE: Final = int(ApiKey.SASL_HANDSHAKE).to_bytes(2, "big")
 
 
 class _PendingSaslResponse(PendingResponse):
-    """A pending SASL response that is already encoded when it completes."""
+    """A pending response of the SASL exchange, whose result is encoded bytes instead of a message object."""
 
     __slots__ = ("_encoded",)
 
@@ -183,7 +183,11 @@ class SaslConnection(Connection):
             self._after_response(self._authenticator)
 
     def _after_response(self, authenticator: SaslAuthenticator) -> None:
-        """Handle success or failure after a SASL response is queued, then process the next frame."""
+        """Advance the connection after a SASL response has been queued for sending.
+
+        If authentication failed, close the connection. Otherwise, adopt the session if there is one and queue the next
+        frame.
+        """
         if authenticator.has_failed:
             self._later(self.close)  # kafka-python misses a response that is followed by an immediate close
             return

@@ -62,7 +62,10 @@ class SaslListener:
         self._timer: asyncio.TimerHandle | None = None
 
     def lifetime_ms(self, mechanism: str, expires_at_ms: int | None) -> int | None:
-        """Return the lifetime of a SASL session whose credential expires at `expires_at_ms`, or None if unlimited."""
+        """Return the lifetime of a SASL session in milliseconds, or None if it is unlimited.
+
+        The lifetime is limited by `connections.max.reauth.ms` and by the credential's expiry time, `expires_at_ms`.
+        """
         max_lifetime_ms = self._lifetimes_ms[mechanism]
         if expires_at_ms is None:
             return max_lifetime_ms if max_lifetime_ms > 0 else None
@@ -95,7 +98,7 @@ class SaslListener:
     # Pending authentications.
 
     def add_pending(self, connection: Connection) -> None:
-        """Start tracking a connection that must authenticate."""
+        """Start tracking an unauthenticated connection, and abort the oldest one if there are too many."""
         self._pending[connection] = self.clock.monotonic()
         if len(self._pending) > MAX_PENDING:
             self._abort(next(iter(self._pending)), f"more than {MAX_PENDING} connections are waiting to authenticate")
@@ -103,7 +106,10 @@ class SaslListener:
             self._timer = asyncio.get_running_loop().call_later(AUTHENTICATION_TIMEOUT_S, self._expire)
 
     def mark_large(self, connection: Connection) -> None:
-        """Record that a connection buffers more than `LARGE_BYTES` before authenticating."""
+        """Record that an unauthenticated connection is buffering a large message.
+
+        If too many connections are doing so, abort the oldest of them.
+        """
         self._large[connection] = None
         if len(self._large) > MAX_LARGE_PENDING:
             self._abort(

@@ -30,7 +30,7 @@ def _no_op() -> None:
 
 
 class SendBuffer:
-    """The response buffer of one connection, written by `flush` or soon after `flush_soon`.
+    """A buffer that batches the responses of one connection and writes them to its transport.
 
     `on_writable` is called when a client that had stopped reading consumes data again.
     """
@@ -66,7 +66,10 @@ class SendBuffer:
         self._sent_callbacks += (call,)
 
     def put(self, parts: list[Buffer]) -> None:
-        """Add one response. This may write immediately, which can make the transport call `pause_writing`."""
+        """Add a response to the buffer, and flush the buffer if it has reached `FLUSH_THRESHOLD_BYTES`.
+
+        A flush can make the transport call `pause_writing`.
+        """
         self._parts += parts
         for part in parts:
             self._bytes += len(part)

@@ -38,7 +38,7 @@ EMPTY: Final = memoryview(b"")
 
 
 class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
-    """The protocol of an accepted TLS socket and the transport of the `Connection` above it."""
+    """A TLS layer that encrypts and decrypts the data between an accepted socket and its `Connection`."""
 
     def __init__(self, encryption: TlsListener, make: Callable[[], Connection]) -> None:
         super().__init__()
@@ -178,7 +178,7 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
                 return
 
     def _decrypt(self) -> None:
-        """Decrypt all received records. The loop runs in C because some clients send many tiny records."""
+        """Decrypt all complete TLS records that have been received, and store the plaintext for delivery."""
         records: list[bytes] = []
         try:
             records.append(self._read())

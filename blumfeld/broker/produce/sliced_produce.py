@@ -44,7 +44,7 @@ def _cost(data: ProduceRequest.Topic.Partition) -> int:
 def produce_in_parts(
     broker: Broker, request: ProduceRequest, produce: Callable[[ProduceRequest], Reply]
 ) -> OrderedResponse[ProduceResponse | None]:
-    """Start calling `produce` on each part of the request, and respond when all parts have completed."""
+    """Append a large Produce request in parts, and return a pending response that merges their results."""
     return OrderedResponse(_await_parts(broker.pace.result_of(_produce_all(request, produce))))
 
 

@@ -83,7 +83,7 @@ class VerificationResult:
         now_ms: int,
         validated: ValidatedRecords | None,
     ) -> AppendResult:
-        """Call `Partition.append_as_leader` unless the partition failed verification."""
+        """Append records to a partition as its leader, or return the error if transaction verification failed."""
         if self.request_error is not ErrorCode.NONE and is_transactional(records):
             return AppendResult(self.request_error)
         return self.rejected.get(partition) or partition.append_as_leader(

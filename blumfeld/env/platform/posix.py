@@ -45,12 +45,16 @@ remove = os.remove
 
 
 def native_path(path: str) -> str:
-    """Return `path` in the form that must be passed to the file functions of the `os` module on this platform."""
+    """Return `path` unchanged. Only the Windows version of this function has to convert paths."""
     return path
 
 
 def open_shared(path: str, flags: int) -> int:
-    """Open a file so that other processes can still rename it. This is an `opener` for the built-in `open`."""
+    """Open a file with `os.open` and return its descriptor.
+
+    This is an `opener` for the built-in `open`. It exists because Windows needs special flags to let other processes
+    rename an open file.
+    """
     return os.open(path, flags)
 
 
@@ -121,45 +125,43 @@ def voluntary_switches() -> int:
 
 
 class Child(Protocol):
-    """A running child process."""
+    """The interface of a child process that can receive signals, such as a `Popen` object."""
 
     def send_signal(self, number: int, /) -> None: ...
 
 
 def python_child(environment: Mapping[str, str], inherited: socket | None = None) -> dict[str, Any]:
-    """Return the `Popen` options for a child that runs `sys.executable` and does not receive the terminal's Ctrl-C.
+    """Return the `Popen` options for starting a Python child process in its own session.
 
-    To hand the socket `inherited` to the child, also call `send_socket` here and `receive_socket` there.
+    The child does not receive the terminal's Ctrl-C. To pass it the socket `inherited`, also call `send_socket` in the
+    parent and `receive_socket` in the child.
     """
     return {"env": environment, "start_new_session": True, "pass_fds": [inherited.fileno()] if inherited else []}
 
 
 def send_socket(child: Child, inherited: socket) -> None:
-    """Pass a socket to a child process that was just started with the options from `python_child`.
-
-    The child's standard input must be a pipe. On POSIX systems the child inherits the socket, so this does nothing.
-    """
+    """Do nothing: on POSIX systems, a child process inherits the socket when it starts."""
 
 
 def receive_socket(descriptor: int) -> socket:
-    """Return the socket that the parent handed over. `descriptor` is its number in the parent."""
+    """Return a socket object for a file descriptor that was inherited from the parent process."""
     from socket import socket
 
     return socket(fileno=descriptor)
 
 
 def suspend(child: Child) -> None:
-    """Suspend all threads of a child."""
+    """Suspend a child process with SIGSTOP."""
     child.send_signal(signal.SIGSTOP)
 
 
 def resume(child: Child) -> None:
-    """Continue a child. This has no effect unless it is suspended."""
+    """Resume a suspended child process with SIGCONT."""
     child.send_signal(signal.SIGCONT)
 
 
 def request_stop(child: Child) -> None:
-    """Ask a child that was started with `--stop-with-stdin` to shut down cleanly."""
+    """Send SIGTERM to a child process to make it shut down cleanly."""
     child.send_signal(signal.SIGTERM)
 
 
@@ -194,7 +196,7 @@ def handle_signal(loop: AbstractEventLoop, number: int, callback: Callable[[], o
 
 
 def take_stdin() -> int:
-    """Return a descriptor of standard input on which a thread can block without affecting other threads."""
+    """Put standard input into blocking mode and return its file descriptor, for a thread to read."""
     descriptor = sys.stdin.fileno()
     os.set_blocking(descriptor, True)
     return descriptor
@@ -228,7 +230,7 @@ def take_foreground(terminal: int) -> Callable[[], None]:
 
 
 def allow_rebinding(listener: socket) -> None:
-    """Let a socket bind a port that only closed connections still use."""
+    """Set SO_REUSEADDR, so that the socket can bind a port that still has connections in TIME_WAIT."""
     from socket import SO_REUSEADDR, SOL_SOCKET
 
     listener.setsockopt(SOL_SOCKET, SO_REUSEADDR, 1)
@@ -242,7 +244,7 @@ def new_selector() -> BaseSelector:
 
 
 def run_server(main: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine like `asyncio.run`, on the event loop that suits a server best."""
+    """Run a coroutine and return its result, using uvloop if it is installed and asyncio otherwise."""
     try:
         from uvloop import run
     except ImportError:

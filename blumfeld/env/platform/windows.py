@@ -84,7 +84,7 @@ def voluntary_switches() -> int:
 
 
 class Child(Protocol):
-    """A running child process."""
+    """The interface of a child process with a process ID and a standard input, such as a `Popen` object."""
 
     @property
     def pid(self) -> int: ...
@@ -113,7 +113,10 @@ def python_child(environment: Mapping[str, str], inherited: socket | None = None
 
 
 def send_socket(child: Child, inherited: socket) -> None:
-    """Write the socket's description to the child's standard input. Windows does not reliably inherit sockets."""
+    """Pass a socket to a child process by writing its `socket.share` data to the child's standard input.
+
+    Sockets are not reliably inherited on Windows.
+    """
     assert child.stdin is not None
     with suppress(OSError, ValueError):  # the child has exited or is being stopped, which the caller notices
         child.stdin.write(inherited.share(child.pid).hex().encode() + b"\n")
@@ -206,11 +209,14 @@ def take_foreground(terminal: int) -> Callable[[], None]:
 
 
 def allow_rebinding(listener: socket) -> None:
-    """Do nothing: this is the default, and SO_REUSEADDR would allow binding a port that has a listener."""
+    """Do nothing: Windows already lets a socket bind a port that has connections in TIME_WAIT.
+
+    On Windows, SO_REUSEADDR would also allow binding a port on which another socket is listening.
+    """
 
 
 class _Selector(selectors.SelectSelector):
-    """A selector for any number of sockets."""
+    """A `select`-based selector that polls sockets in groups to avoid Windows' limit of 512 per call."""
 
     def _select(
         self, readers: Collection[int], writers: Collection[int], _: object, timeout: float | None = None

@@ -24,7 +24,7 @@ ntdll.NtSuspendProcess.argtypes = ntdll.NtResumeProcess.argtypes = (HANDLE,)
 
 
 class JobLimits(ctypes.Structure):
-    """JOBOBJECT_EXTENDED_LIMIT_INFORMATION, with the unused fields merged."""
+    """The Windows structure JOBOBJECT_EXTENDED_LIMIT_INFORMATION, which sets the limits of a job object."""
 
     _fields_ = (
         ("time_limits", ctypes.c_int64 * 2),

@@ -63,7 +63,7 @@ def _key(path: str) -> str:
 
 
 def native_path(path: str) -> str:
-    """Add the extended-length prefix to a path that is long or contains a device name, as topic names can."""
+    """Return `path`, with Windows' extended-length prefix if it is long or contains a device name."""
     absolute = _absolute(path)
     if absolute.startswith("\\\\?\\") or (len(absolute) <= _MAX_PLAIN_PATH and not _DEVICE_NAME.search(absolute)):
         return path
@@ -85,7 +85,10 @@ def open_shared(path: str, flags: int) -> int:
 
 
 def _create_file(path: str, access: int, creation: int) -> int:
-    """Call CreateFileW. Before Python 3.13, `_winapi.CreateFile` fails for paths that are not ASCII."""
+    """Open or create a file with CreateFileW and return its Windows handle.
+
+    `_winapi.CreateFile` is not used because it fails for non-ASCII paths before Python 3.13.
+    """
     import ctypes
 
     from blumfeld.env.platform.windows_api import INVALID_HANDLE, kernel32
@@ -156,9 +159,10 @@ def replace(source: str, target: str) -> None:
 
 
 def _move_aside_if_open(path: str) -> str | None:
-    """Rename a file that is about to be removed if it is still open, and return its new path.
+    """Rename an open file to a temporary name and return the new path. Return None if it is not open.
 
-    Some file systems keep the name of a removed file until it is closed. Recovery removes leftover `.deleted` files.
+    This frees the name before the file is removed or replaced, because some file systems keep the name of a removed
+    file until it is closed. Recovery removes leftover `.deleted` files.
     """
     key = _key(path)
     if not any(file.path == key for file in _files.values()):
@@ -198,7 +202,10 @@ def _reopen(fd: int, file: _OpenFile) -> None:
 
 
 def _retry(operation: Callable[..., None], *paths: str) -> None:
-    """Run a file operation, and retry it while another process, such as a virus scanner, has the file open."""
+    """Run a file operation, retrying on PermissionError for about two seconds.
+
+    The error occurs while another process, such as a virus scanner, has the file open.
+    """
     native = [native_path(path) for path in paths]
     for delay_s in _RETRY_DELAYS_S:
         try:
