@@ -56,7 +56,10 @@ class ActiveFault(NamedTuple):
 
 
 def merge_nodes(faults: Iterable[ActiveFault]) -> list[ActiveFault]:
-    """Combine equal faults of different nodes. Equal faults of the same node stay separate."""
+    """Merge identical faults that are active on different nodes into one entry.
+
+    Identical faults on the same node remain separate entries.
+    """
     merged: dict[object, ActiveFault] = {}
     occurrences: Counter[object] = Counter()
     for fault in faults:
@@ -83,7 +86,10 @@ class ActiveFaults:
         """The state of each node's clock, by node ID."""
 
     async def refresh(self) -> None:
-        """Refresh the faults unless a recent result is cached. Slow responses appear on the next page load."""
+        """Reload the active faults from the control ports, unless a recent result is cached.
+
+        Wait at most `REFRESH_WAIT_S` seconds. A result that arrives later is shown on the next page load.
+        """
         if self._controls:
             with suppress(TimeoutError):
                 async with asyncio.timeout(REFRESH_WAIT_S):

@@ -73,8 +73,9 @@ class Authenticator:
         return bool(name) if self._password else is_rebinding_safe(name)
 
     async def check_password(self, password: str) -> bool:
-        """Return whether the password is correct. Attempts run one at a time; raises `TooManyAttempts` if too many
-        wait.
+        """Return whether the password is correct.
+
+        Attempts are checked one at a time. Raises `TooManyAttempts` if too many attempts are already waiting.
         """
         if self._pending_logins >= MAX_PENDING_LOGINS:
             raise TooManyAttempts("Too many login attempts are in progress. Try again in a minute.")

@@ -31,7 +31,7 @@ def command(visit: Visit, *args: object) -> str:
 
 
 def kafka_command(visit: Visit, tool: str, *args: str) -> str:
-    """Return a shell-quoted command line for an Apache Kafka tool that requires a client properties file."""
+    """Return a shell-quoted command line that runs an Apache Kafka tool against this cluster."""
     file = visit.console.command_config or "FILE"
     return shlex.join((tool, "--bootstrap-server", visit.servers, "--command-config", file, *args))
 

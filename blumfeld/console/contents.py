@@ -63,7 +63,7 @@ class RenderedContent(NamedTuple):
 
 
 class DecodeResult(NamedTuple):
-    """The result of decoding bytes with a schema or an internal record format: a JSON-like value or an error."""
+    """The result of decoding a record key or value: a JSON-like value or an error message."""
 
     kind: str
     value: Any = None
@@ -182,7 +182,10 @@ class Pairs(list[tuple[str, Any]]):
 
 
 def to_json_value(value: Any) -> Any:
-    """Convert a decoded value to JSON-compatible types. Bytes become UTF-8 text if possible, and hex otherwise."""
+    """Convert a decoded value to JSON-compatible types.
+
+    Bytes become text if they are valid UTF-8, and a hex string otherwise.
+    """
     if isinstance(value, Mapping):
         return Pairs((str(key), to_json_value(item)) for key, item in value.items())
     if isinstance(value, list | tuple | set):
@@ -222,12 +225,15 @@ def _json_chunks(value: Any) -> Iterator[str]:
 
 
 def json_tokens(text: str) -> list[tuple[str | None, str]]:
-    """Split rendered, possibly truncated JSON into (kind, text) pairs for highlighting. Punctuation has no kind."""
+    """Split JSON text into (kind, text) tokens for syntax highlighting.
+
+    The text may be truncated. The kind of a punctuation token is None.
+    """
     return [(token.lastgroup, token[0]) for token in _JSON_TOKEN.finditer(text)]
 
 
 def _json(kind: str, value: Any, limit: int) -> RenderedContent:
-    """Render a value as collapsible JSON lines of about `limit` characters in total."""
+    """Render a value as collapsible JSON lines, truncated to about `limit` characters."""
     line = ""
     try:
         for chunk in _json_chunks(value):

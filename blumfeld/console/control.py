@@ -32,7 +32,10 @@ BACKOFF_S: Final = 10.0
 
 
 class NodeResponses(NamedTuple):
-    """The responses of the nodes that succeeded and the error messages of those that failed, by node ID."""
+    """The results of a control request that was sent to all nodes.
+
+    `answers` maps node IDs to responses, and `failures` maps node IDs to error messages.
+    """
 
     answers: dict[int, Any]
     failures: dict[int, str]
@@ -104,7 +107,10 @@ class Controls:
             return
 
     async def ask_each(self, endpoint: str, /, **arguments: Any) -> NodeResponses:
-        """Call an endpoint on all nodes concurrently. A failure of one node does not affect the others."""
+        """Call a control endpoint on all nodes concurrently, and return each node's response or error.
+
+        A node whose request timed out is skipped for the next `BACKOFF_S` seconds.
+        """
         nodes = self.nodes
         calls = (self._request_with_backoff(node, endpoint, arguments) for node in nodes)
         results = NodeResponses({}, {})

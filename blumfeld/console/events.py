@@ -19,9 +19,9 @@ class ClusterEvent(NamedTuple):
 
 
 async def recent_events(visit: Visit, topic: str | None = None) -> list[ClusterEvent]:
-    """Return the most recent cluster events, newest first. The list is empty without control ports.
+    """Return the most recent cluster events, newest first.
 
-    All nodes see the same events, so the node with the longest history is used.
+    The events come from the node with the longest history. The list is empty if the cluster has no control ports.
     """
     results = await visit.controls.ask_each("changes", topic=topic, last=MAX_EVENTS)
     longest: list[dict[str, Any]] = max(results.answers.values(), key=len, default=[])
@@ -31,7 +31,10 @@ async def recent_events(visit: Visit, topic: str | None = None) -> list[ClusterE
 
 
 def describe_change(change: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the sentences that describe one entry of the control port's `changes` endpoint."""
+    """Yield readable sentences that describe a leader election, ISR change or broker state change.
+
+    `change` is one entry in the response of the control port's `changes` endpoint.
+    """
     if "term" in change:
         subject = change["controller"]
         yield (

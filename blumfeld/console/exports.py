@@ -31,7 +31,10 @@ _NUMBER: Final = re.compile(r"[+-]?[0-9]+(?:\.[0-9]+)?")
 
 
 def json_line(record: Consumed) -> Iterator[bytes]:
-    """Yield one record as a JSON line in the format of `blumfeld consume --json`."""
+    """Encode a record as one line of JSON, in the format of `blumfeld consume --json`.
+
+    Yield the line in chunks.
+    """
     value = record.value
     if value is None or len(value) < LARGE_VALUE_BYTES:
         yield json.dumps(to_fields(record), ensure_ascii=False).encode() + b"\n"
@@ -49,7 +52,7 @@ def json_line(record: Consumed) -> Iterator[bytes]:
 
 
 def csv_line(record: Consumed) -> Iterator[bytes]:
-    """Yield one record as a CSV row."""
+    """Encode a record as one CSV row, and yield the row in chunks."""
     yield f'"{texts.timestamp(record.timestamp)}",{record.partition},{record.offset},'.encode()
     yield from _cell(record.key)
     yield b","

@@ -46,7 +46,10 @@ class Failure(NamedTuple):
 
 
 def describe_error(error: Exception, servers: str) -> Failure:
-    """Describe an exception for display. `servers` is the console's list of bootstrap servers."""
+    """Convert an exception to the HTTP status, title, cause and hint that an error page shows.
+
+    `servers` is the console's list of bootstrap servers.
+    """
     cause = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
     if isinstance(cause, LoginFailed | HandshakeFailed):
         hint = "Check the TLS and SASL settings in the file passed to --command-config."

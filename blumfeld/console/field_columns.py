@@ -15,7 +15,10 @@ _COLUMN: Final = re.compile(r'(?:"[^"]*"|[^\s,])+')
 
 
 def parse_columns(text: str) -> dict[str, Field]:
-    """Parse fields that are separated by commas or spaces, and return them by title. Raises ValueError."""
+    """Parse a comma- or space-separated list of record fields, such as `.customer.name`.
+
+    Return the fields keyed by column title. Raises ValueError if a field is invalid or there are too many.
+    """
     titles = _COLUMN.findall(text)
     if len(titles) > MAX_COLUMNS:
         raise ValueError(f"columns: expected at most {MAX_COLUMNS} fields, got {len(titles)}")

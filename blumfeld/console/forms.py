@@ -37,7 +37,11 @@ class Form(Mapping[str, str]):
         return len(self._fields)
 
     def number(self, name: str, *, least: int = 0, default: int | None = None) -> int:
-        """Parse a field as an integer of at least `least`. Return `default`, if given, for an empty field."""
+        """Parse a form field as an integer.
+
+        Return `default` if the field is empty and a default is given. Raises ValueError if the field is not an integer
+        or is less than `least`.
+        """
         raw = self[name].strip()
         if not raw and default is not None:
             return default
@@ -58,7 +62,10 @@ class Form(Mapping[str, str]):
 
 
 async def read(request: Request, max_bytes: int = MAX_BYTES) -> Form:
-    """Read the form in a POST request. Raises ValueError if it is too large, too slow or not URL-encoded."""
+    """Read and parse the form in the body of a POST request.
+
+    Raises ValueError if the body is too large, is not URL-encoded or does not arrive in time.
+    """
     if not request.headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
         raise ValueError("the form's content type must be application/x-www-form-urlencoded")
     body = bytearray()

@@ -25,7 +25,10 @@ MAX_LISTED: Final = 5
 
 
 class Diagnosis(NamedTuple):
-    """One diagnosis, with an optional link. Its severity is "warn", or empty if it is only informational."""
+    """A message that explains why a group is stalled or has rebalanced, with an optional link.
+
+    `severity` is "warn", or an empty string if the message is only informational.
+    """
 
     text: str
     link: str = ""
@@ -33,7 +36,7 @@ class Diagnosis(NamedTuple):
 
 
 async def diagnose_group(visit: Visit, group: Group, offsets: Sequence[PartitionLag]) -> list[Diagnosis]:
-    """Return all diagnoses for a group, the most severe first."""
+    """Return messages that explain why a group is stalled or has rebalanced, most severe first."""
     blocked, client_problems, rebalanced = await asyncio.gather(
         _transactions(visit, [partition for partition in offsets if partition.is_held and group.members]),
         _clients(visit, group),

@@ -159,9 +159,9 @@ class Overview:
         return self._clock.monotonic() - min(self._fetched_at.values()) if self._fetched_at else None
 
     async def ensure_fresh(self) -> None:
-        """Start a background refresh of the overview, because a page is being viewed.
+        """Request a background refresh of the overview. This is called for every page view.
 
-        Wait briefly for the refresh if the cached data is missing or stale.
+        If the cached data is missing or stale, wait up to `PAGE_WAIT_S` seconds for the refresh.
         """
         if self._refresh_task is None:
             self._refresh_task = asyncio.get_running_loop().create_task(self._run())
@@ -217,7 +217,10 @@ class Overview:
         return max(MIN_INTERVAL_S, REST_FACTOR * (now - started_at))
 
     async def _refresh_part(self, part: str, fetch: Callable[[], Awaitable[None]]) -> None:
-        """Fetch the offsets, sizes or groups, if their cached data has expired or a page awaits fresh data."""
+        """Refresh one part of the overview: the offsets, the sizes or the groups.
+
+        Do nothing if the part's cached data has not expired and no page is waiting for fresh data.
+        """
         started_at = self._clock.monotonic()
         if started_at < self._due_at.get(part, started_at) and self._is_fresh.is_set():
             return
@@ -351,7 +354,10 @@ class Overview:
 
 
 def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
-    """Build a topic's summary from its metadata, keeping the statistics of `before` if the topic ID is the same."""
+    """Build a topic's summary from its metadata.
+
+    The statistics are copied from the previous summary, `before`, if it has the same topic ID.
+    """
     count = len(found.partitions)
     leaders = array("i", [-1]) * count
     for item in found.partitions:

@@ -99,7 +99,7 @@ def _console(request: Request) -> Console:
 
 
 async def _handle_get(handler: Handler, visit: Visit) -> Response:
-    """Run a GET handler, and render an error page if the cluster or the input causes it to fail."""
+    """Run a GET handler. Render an error page if a cluster request fails or the input is invalid."""
     overview = visit.overview
     try:
         if visit.is_authenticated:
@@ -113,7 +113,11 @@ async def _handle_get(handler: Handler, visit: Visit) -> Response:
 
 
 async def _handle_post(handler: Handler, on: Handler, visit: Visit, *, changes: bool) -> Response:
-    """Read a form, check its CSRF token and run the POST handler. Render `on` with the error if the handler fails."""
+    """Read the submitted form, check its CSRF token and run the POST handler.
+
+    If the handler fails, the GET handler `on` renders the form's page again with the error. A read-only console rejects
+    forms that change the cluster.
+    """
     try:
         visit.form = await forms.read(
             visit.request, forms.MAX_BYTES if visit.is_authenticated else forms.MAX_UNAUTHENTICATED_BYTES

@@ -38,9 +38,10 @@ def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | N
 
 
 def initial_values(serde: Serde, topic: str, record: Consumed | None) -> dict[str, str]:
-    """Return the values with which the produce form is prefilled when the record's key or value has a schema.
+    """Return the initial values of the produce form for a key or value that has a registry schema.
 
-    Raises ValueError.
+    When a record is copied, its key and value are decoded to JSON. For a new record, schema encoding is preselected if
+    the topic has a subject. Raises ValueError if a registry lookup fails.
     """
     values: dict[str, str] = {}
     for part in PARTS:

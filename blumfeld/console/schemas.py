@@ -1,8 +1,9 @@
-"""The schemas that decode keys and values: those of a registry, and local ones from a form or a directory.
+"""Decode record keys and values with schemas from a schema registry or with local schemas.
 
-Schema files are named like schema registry subjects: `orders-value.avsc` and `orders-key.avsc`, `orders-value.7.proto`
-for records written with schema ID 7, and `orders-value.shop.Order.proto` to select one of several messages. The data
-may or may not start with a schema registry prefix.
+Local schemas are entered in a form or read from a directory. Schema files are named like schema registry subjects:
+`orders-value.avsc` and `orders-key.avsc`, `orders-value.7.proto` for records written with schema ID 7, and
+`orders-value.shop.Order.proto` to select one of several messages. The data may or may not start with a schema registry
+prefix.
 
 Invariants:
 - Data that does not match its schema is shown undecoded, with an error message.
@@ -71,7 +72,7 @@ class Schema(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """The text that shows the schema's format and its Protobuf message name on a page."""
+        """The schema's display label: its format, followed by the Protobuf message name if it has one."""
         return " ".join(filter(None, (FORMATS[self.format], self.message)))
 
 
@@ -179,7 +180,10 @@ def _wrap_os_errors() -> Iterator[None]:
 
 
 class Schemas:
-    """The registry, if any, and the local schemas, which are stored in a directory or in memory."""
+    """The schemas with which the console decodes records.
+
+    They come from an optional schema registry and from local schemas, which are stored in a directory or in memory.
+    """
 
     def __init__(self, directory: str | None = None, registry: RegistryClient | None = None) -> None:
         self.serde = None if registry is None else Serde(registry)
@@ -194,7 +198,7 @@ class Schemas:
 
     @_wrap_os_errors()
     def for_topic(self, topic: str) -> list[Schema]:
-        """Return the schemas of a topic."""
+        """Return the local schemas of a topic. Schemas in the registry are not included."""
         found = []
         pattern = re.compile(re.escape(topic) + _NAME)
         names = list(self._texts) if self._directory is None else [path.name for path in self._directory.iterdir()]
@@ -242,7 +246,10 @@ class Schemas:
         return Decoder([(schema, await self._reader(schema)) for schema in self.for_topic(topic)], self.serde)
 
     async def _reader(self, schema: Schema) -> Reader | ValueError:
-        """Return the cached decoding function of a schema, or the ValueError that was raised when it was created."""
+        """Return a function that decodes data with the given schema, and cache it.
+
+        If the schema cannot be compiled, return the ValueError instead of raising it.
+        """
         if schema not in self._readers:
             while len(self._readers) >= MAX_SCHEMAS:
                 self._readers.pop(next(iter(self._readers)))
@@ -263,15 +270,16 @@ class Schemas:
 
 
 def avro(text: str) -> Reader:
-    """Create a reader for an Avro schema. Raises ValueError if the schema is invalid."""
+    """Return a function that decodes Avro data. Raises ValueError if the schema is invalid."""
     _require("Avro", "fastavro")
     return _reader_of(create_codec("AVRO", text))
 
 
 def protobuf(text: str, message: str, imports: Path | None = None) -> Reader:
-    """Create a reader for a Protobuf message, or for the file's first message if `message` is empty.
+    """Return a function that decodes Protobuf data of the type `message`.
 
-    `imports` is the directory in which imported files are looked up.
+    An empty `message` selects the schema's first message type. `imports` is the directory in which imported files are
+    looked up.
     """
     _require("Protobuf", "google.protobuf")
     codec = create_codec("PROTOBUF", text, {} if imports is None else _read_imports(text, imports))

@@ -145,7 +145,10 @@ class Search:
         return {partition: max(self.offset, topic.extents[partition].start) for partition in chosen}
 
     def cli_arguments(self, rows: list[Row]) -> list[str]:
-        """Return the `blumfeld` arguments that are equivalent to this search, or an empty list if there are none."""
+        """Return the `blumfeld consume` arguments that reproduce this search.
+
+        Return an empty list for a search of aborted or pending records, which the command does not support.
+        """
         if self.only in (Outcome.ABORTED, Outcome.PENDING):
             return []
         words = ["consume", self.topic]
@@ -172,7 +175,11 @@ class Search:
 
 
 def parse_time(text: str) -> int:
-    """Parse a time as Unix milliseconds. Accepts `2026-12-24 18:00` (UTC), an age such as `15 min`, or milliseconds."""
+    """Parse a time and return it in Unix milliseconds.
+
+    The text is a date and time such as `2026-12-24 18:00` (UTC by default), an age such as `15 min`, or a Unix time in
+    milliseconds. Raises ValueError if it is invalid.
+    """
     if text.isascii() and text.isdecimal() and 8 < len(text) < 16:
         return int(text)
     ago = _AGO.fullmatch(text.lower())
@@ -201,7 +208,7 @@ def parse_positions(token: str) -> dict[int, int]:
 
 
 def format_positions(positions: Mapping[int, int]) -> str:
-    """Format offsets by partition as the text that holds the scan position in a URL, such as `0-1200_1-900`."""
+    """Encode a mapping of partitions to offsets as a URL parameter, such as `0-1200_1-900`."""
     return "_".join(f"{partition}-{offset}" for partition, offset in positions.items())
 
 
@@ -266,7 +273,7 @@ class TruncatedRecord(NamedTuple):
 
     @classmethod
     def from_record(cls, record: Scanned) -> TruncatedRecord:
-        """Truncate a record to the size that the result list keeps."""
+        """Wrap a record for the search results, truncating its key, value and headers if it is large."""
         size = size_of(record)
         if size <= MAX_KEPT_BYTES:
             return cls(record, size)
@@ -315,7 +322,10 @@ class Matcher(NamedTuple):
 
 
 def build_matcher(search: Filter, decoder: Decoder, topic: str) -> Matcher:
-    """Build the scan callbacks that apply a filter to a topic's records as they are displayed."""
+    """Return the callbacks that a `Scan` uses to test records against a search filter.
+
+    If the topic has a schema or is an internal topic, the filter is applied to the decoded content.
+    """
     if not search:
         return Matcher()
     if decoder or topic in INTERNAL_TOPICS:
@@ -353,7 +363,11 @@ class Result(NamedTuple):
 
 
 async def run_search(visit: Visit, search: Search) -> Result:
-    """Scan for up to `SCAN_TIME_S` seconds and return one page. Raises `ClientError`, `LinkError` or ValueError."""
+    """Run a record search and return one page of results.
+
+    A scan stops after `SCAN_TIME_S` seconds. A live tail may first wait for new records. Raises `ClientError`,
+    `LinkError` or ValueError.
+    """
     decoder = await visit.console.schemas.decoder(search.topic)
     matcher = build_matcher(search.filter, decoder, search.topic)
     if search.start_mode == "live" and search.on and "wait" in search.query:
@@ -451,7 +465,10 @@ def keep_whole(record: Scanned) -> Scanned:
 
 
 async def fetch_record(visit: Visit, name: str, partition: int, offset: int) -> Scanned:
-    """Fetch one complete record. Raises ValueError if it does not exist, or `ClientError` or `LinkError`."""
+    """Fetch the record at a partition and offset, without truncating it.
+
+    Raises ValueError if the record does not exist, and `ClientError` or `LinkError` if a request fails.
+    """
 
     async def attempt() -> Scanned | None:
         topic = await describe_topic(visit.cluster, name)

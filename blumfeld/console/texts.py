@@ -114,7 +114,10 @@ UNLIMITED: Final = (1 << 63) - 1
 
 
 def humanize_config(name: str, value: str | None) -> str:
-    """Return a readable form of a duration or size config, such as `7 days` or `1 GiB`, or an empty string."""
+    """Return a duration or size config value in readable units, such as `7 days` or `1 GiB`.
+
+    Return an empty string for other configs and for small values.
+    """
     if value is None or not value.isdecimal() or len(value) > 19:
         return ""
     number = int(value)

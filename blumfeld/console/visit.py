@@ -90,9 +90,10 @@ class Visit:
 
     @property
     def cluster(self) -> ClusterClient:
-        """The cluster client, with a retry timeout that suits this request.
+        """The cluster client, with a retry timeout that depends on the HTTP method.
 
-        A read retries for less time than a change, and not at all if the last overview refresh failed.
+        POST requests retry for `WRITE_RETRY_S` seconds. GET requests retry for `READ_RETRY_S` seconds, or not at all if
+        the last overview refresh failed.
         """
         if not self.is_reading:
             return self.console.cluster.patient(WRITE_RETRY_S)
@@ -155,9 +156,9 @@ class Visit:
     show = render
 
     async def shared(self, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T:
-        """Call `cached`. This is the method's former name."""
+        """Return the cached result of calling `ask`. This is an older name for `cached`."""
         return await self.cached(question, ask)
 
     def go(self, url: str, said: str = "") -> Response:
-        """Call `redirect`. This is the method's former name."""
+        """Redirect to a console page with a flash message. This is an older name for `redirect`."""
         return self.redirect(url, said)

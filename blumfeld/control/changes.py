@@ -21,7 +21,10 @@ MAX_CHANGES: Final = 1_000
 
 
 class ChangeRecorder:
-    """A metadata publisher that records recent changes, starting with the first call to the endpoint."""
+    """A metadata publisher that records leader elections, ISR changes and broker fencing.
+
+    Recording starts when the `changes` endpoint is first called.
+    """
 
     def __init__(self, node: Node) -> None:
         self._node = node

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 MAX_RECORDED: Final = 1_000
-"""The number of most recently injected faults that a broker remembers and lists in the chaos report."""
+"""The number of most recently injected faults that a broker keeps for the chaos report."""
 MOVE_TIMEOUT_S: Final = 2.0
 _FAULTS: Final[dict[Effect, tuple[dict[str, Any], str]]] = {
     Effect.LOST_RESPONSE: ({"close": REPLY}, "written, but the connection closed before the response"),
@@ -60,7 +60,7 @@ _FAULTS: Final[dict[Effect, tuple[dict[str, Any], str]]] = {
 
 
 class Chaos:
-    """Chaos mode on one broker, from `chaos/start` until `chaos/stop`."""
+    """The fault injector for chaos mode on one broker, active from `chaos/start` until `chaos/stop`."""
 
     def __init__(self, node: Node, seed: int) -> None:
         self._node = node
@@ -78,7 +78,7 @@ class Chaos:
         return {"seed": self._seed, "count": self._count, "faults": list(self._recorded)}
 
     def handle(self, handler: Handler, broker: Broker, context: Context, request: Any) -> Any:
-        """Handle a request, with a fault if the schedule has one for it."""
+        """Run the handler for a request, and inject a fault if the chaos schedule selects the request."""
         found = None if is_internal_client(context.client_id) else _subject(broker, request)
         effect = None if found is None else self._schedule.next_effect(request.KEY, found[0], context.client_id)
         if found is None or effect is None:
@@ -124,7 +124,10 @@ class Chaos:
         return response
 
     async def _move_leader(self, broker: Broker, topic: str, index: int) -> int | None:
-        """Move a partition's leadership from this broker to another in-sync replica, and return its ID or None."""
+        """Move a partition's leadership from this broker to another in-sync replica.
+
+        Return the new leader's ID, or None if the leadership was not moved.
+        """
 
         def find(image: MetadataImage) -> PartitionRegistration | None:
             found = image.topics.get(topic)
@@ -164,9 +167,10 @@ def _subject(broker: Broker, request: Any) -> tuple[str, int | None] | None:
 
 
 async def _remove_member(broker: Broker, commit: Any) -> bool:
-    """Remove the sender of a commit from its group, as an expired session does. Return whether it was a member.
+    """Remove the member that sent an offset commit from its group, as if its session had expired.
 
-    An injected error alone would leave the member in the group, and the next rebalance would wait for its session.
+    Return whether the member was removed. An injected error alone would leave the member in the group, and the next
+    rebalance would wait for its session to expire.
     """
     if not commit.member_id:
         return False
@@ -178,10 +182,10 @@ async def _remove_member(broker: Broker, commit: Any) -> bool:
 
 
 def _safe_for_produce(effect: Effect, request: Any) -> Effect:
-    """Return the fault to inject into a Produce request, which may differ from the scheduled fault `effect`.
+    """Return the fault to inject into a Produce request in place of the scheduled fault `effect`.
 
-    Rejecting a producer's first batch could make its retry fail as out of order, so that batch gets a timeout after the
-    write instead.
+    A write from an idempotent producer is never rejected, because its next batch would then be out of order. The write
+    is applied and reported as timed out instead. All other faults are returned unchanged.
     """
     if effect is Effect.LOST_RESPONSE:
         return effect

@@ -84,8 +84,9 @@ class ConnectionActivity:
                 del self.errors[next(iter(self.errors))]
 
     def to_json(self) -> dict[str, Any]:
-        """Return the activity as JSON data. This is safe on another thread, because each collection is copied
-        atomically.
+        """Return the connection's activity as JSON data.
+
+        This method can be called from another thread, because it copies each collection atomically.
         """
         return {
             "writes": dict(self.writes),

@@ -33,7 +33,7 @@ class _FullDisk(MemoryBound):
 
 
 class _DiskSpace:
-    """Keeps a node's log directories full while at least one disk-full fault is active."""
+    """A simulated full-disk condition on a node, which lasts while any disk-full fault is active."""
 
     def __init__(self, node: Node) -> None:
         self._original_bounds = [(directory, directory.memory) for directory in node.logs.directories]

@@ -182,7 +182,10 @@ def _with_partition_errors(response: Any, failed_partitions: Mapping[tuple[str, 
 
 
 def _fetch_partitions(broker: Broker, request: Any) -> Iterable[tuple[str, tuple[str, bytes], int]]:
-    """Yield each partition of a fetch and its session as (topic name, topic key in the request, partition index)."""
+    """Yield the partitions that a Fetch request covers, including those in its fetch session.
+
+    Each item is (topic name, topic key in the request, partition index).
+    """
     named = {((t.topic, t.topic_id), item.partition): None for t in request.topics for item in t.partitions}
     for topic, index in named:
         name = topic[0] or name_of(broker, topic[1])
@@ -202,7 +205,7 @@ def _fetch_partitions(broker: Broker, request: Any) -> Iterable[tuple[str, tuple
 
 
 class _DenyAll:
-    """A replacement for the authorizer that denies every operation. It makes the ACL checks build an error response."""
+    """A stub authorizer that denies every operation, so that the ACL checks build an error response."""
 
     def __init__(self) -> None:
         self.rules = self

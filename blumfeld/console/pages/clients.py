@@ -40,7 +40,10 @@ class ClientList(NamedTuple):
 
 
 async def load_clients(visit: Visit, topic: str | None = None) -> ClientList:
-    """Load all clients, or only those that produce to or consume from `topic`."""
+    """Fetch the list of Kafka clients from the brokers' control ports.
+
+    If `topic` is given, include only the clients that produce to or consume from that topic.
+    """
 
     async def load() -> ClientList:
         results = await visit.controls.ask_each("clients", topic=topic)
@@ -188,7 +191,10 @@ async def recent_errors(
 
 
 async def _isr_notes(visit: Visit, error: ErrorSummary, only: str) -> list[str]:
-    """Describe the current ISR state of the topics of a NOT_ENOUGH_REPLICAS error. Other errors yield no text."""
+    """Describe the current ISR of the topics that caused a NOT_ENOUGH_REPLICAS error.
+
+    Return an empty list for any other error.
+    """
     if not error.error.startswith("NOT_ENOUGH_REPLICAS"):
         return []
     return [

@@ -117,7 +117,7 @@ def _fault_arguments(visit: Visit) -> dict[str, Any]:
 
 @page.post("/faults/undo", on=faults)
 async def undo(visit: Visit) -> Response:
-    """Remove one fault, or all faults if the form names none."""
+    """Remove the fault that the form selects, or all faults if no fault is selected."""
     count = await visit.console.active_faults.undo(visit.form["id"])
     return visit.redirect(
         "/faults",

@@ -15,7 +15,11 @@ page = Page("Groups", "/groups", order=20)
 
 
 def group_type(group: Summary) -> str:
-    """Return the group type that the console displays. A classic group without a protocol only stores offsets."""
+    """Return the group type that the console displays.
+
+    A classic group that is not a consumer group is labelled with its protocol type, or with "offsets only" if it has
+    none.
+    """
     if group.kind != CLASSIC or group.protocol == "consumer":
         return group.kind
     return group.protocol or "offsets only"

@@ -131,7 +131,10 @@ async def _source_record(visit: Visit) -> Consumed | None:
 
 
 def _to_field(data: bytes | None) -> tuple[str, str]:
-    """Return the form text and encoding for a key or value. Text that a browser would alter is shown as base64."""
+    """Return the text and the encoding with which the produce form shows a key or value.
+
+    Binary data, and text that a browser would alter, are shown as base64.
+    """
     if data is None:
         return "", "null"
     if not data:

@@ -67,7 +67,7 @@ def _subject_url(name: str, **query: object) -> str:
 
 
 def _topic_of(visit: Visit, subject: str) -> str | None:
-    """Return the existing topic that a subject named `TOPIC-key` or `TOPIC-value` belongs to."""
+    """Return the topic of a subject named `TOPIC-key` or `TOPIC-value`, or None if there is none."""
     topic, _, part = subject.rpartition("-")
     return topic if part in ("key", "value") and topic in visit.overview.topics else None
 
@@ -92,7 +92,10 @@ async def subjects(visit: Visit) -> Response:
 @page.get("/schemas/subject")
 @_with_registry
 async def subject(visit: Visit) -> Response:
-    """Show one version of a subject, and its differences from another version, by default the previous one."""
+    """Show one version of a subject and a diff against another version.
+
+    By default, the diff is against the previous version.
+    """
     name = visit.query.get("name", "")
     if not name:
         return visit.redirect("/schemas")
@@ -118,7 +121,7 @@ async def subject(visit: Visit) -> Response:
 
 
 def _level(client: RegistryClient, name: str) -> str:
-    """Return a subject's compatibility level, or an empty string if the user may not read configs."""
+    """Return a subject's compatibility level, or an empty string if the registry rejects the request."""
     try:
         return client.compatibility_level(name)
     except RegistryError as error:
@@ -139,7 +142,10 @@ def _latest(client: RegistryClient, name: str) -> RegisteredSchema | None:
 @page.get("/schemas/new")
 @_with_registry
 async def new(visit: Visit) -> Response:
-    """Show the form for a new subject, or for a new version that starts from the subject's latest one."""
+    """Show the form for registering a schema.
+
+    For an existing subject, the form is prefilled with the latest version.
+    """
     name = visit.query.get("name", "")
     values = {"subject": name, "schema": "", "type": "", "references": ""}
     if name and not visit.form and (latest := await _call(visit, lambda client: _latest(client, name))):

@@ -37,7 +37,10 @@ async def tokens(visit: Visit) -> Response:
 
 @page.post("/access/tokens", on=tokens)
 async def create(visit: Visit) -> Response:
-    """Create a token for the console's user. This response is the only one that shows the token's HMAC."""
+    """Create a delegation token for the console's user, and show its HMAC.
+
+    The console never shows the HMAC again.
+    """
     lifetime = visit.form["lifetime"].strip()
     lifetime_ms = duration(lifetime) if lifetime else BROKER_MAXIMUM
     created = await create_token(visit.cluster, visit.form["renewers"].split(), lifetime_ms)
