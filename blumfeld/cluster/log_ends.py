@@ -1,4 +1,4 @@
-"""Encodes the reports in which a broker sends the log end offsets of its leaderless partitions to the controller.
+"""Encodes and decodes the log end offsets that brokers report to the controller for leaderless partitions.
 
 The controller compares the reports when no ISR or ELR member can lead (`controller/unclean_recovery.py`). A report is a
 tagged field of BrokerHeartbeat that Apache Kafka does not define, so other controllers skip it. Heartbeats are used

@@ -165,9 +165,10 @@ class QuorumController:
         return self._image
 
     def handle(self, request: Request, context: ControllerContext) -> Awaitable[Any]:
-        """Handle a controller request. The result is available once the request's records are committed.
+        """Handle a controller request, and return an awaitable for its response.
 
-        Failures, including NOT_CONTROLLER, are returned as error codes in the response.
+        The response is available once the request's records are committed. Failures, including NOT_CONTROLLER, are
+        returned as error codes in the response.
         """
         term = self._term
         key = ApiKey(type(request).KEY)
@@ -220,7 +221,11 @@ class QuorumController:
     async def _handle_expensive(
         self, term: _Term, request: Request, context: ControllerContext, decide: Decider
     ) -> Any:
-        """Handle a slow request in a worker thread, and retry if the metadata changes in the meantime."""
+        """Process a slow controller request in a worker thread, so that it does not block the event loop.
+
+        The work is repeated if the metadata changes in the meantime. After `_MAX_PRECOMPUTE_ATTEMPTS` attempts, it runs
+        on the event loop instead.
+        """
         from blumfeld.cluster.controller.precompute import precompute_decision
 
         for _ in range(_MAX_PRECOMPUTE_ATTEMPTS):
@@ -236,7 +241,6 @@ class QuorumController:
         return await self._decide(term, self._controller_state(term, context), None, request, decide)
 
     def _mutation_quota(self, key: ApiKey, state: ControllerState) -> MutationQuota | None:
-        """Return the mutation quota that applies to the request, or None."""
         if self._mutation_quotas is None:
             from blumfeld.cluster.controller.mutation_quotas import MutationQuotaManager
 
@@ -254,7 +258,7 @@ class QuorumController:
             self._term.sessions.mark_disconnected(broker_id)
 
     def connection_lost(self, connection_id: int) -> None:
-        """Handle a closed controller connection. If it carried a broker's heartbeats, probe that broker."""
+        """Probe a broker for liveness if the closed connection carried its heartbeats."""
         if self._term is not None:
             self._liveness_probe.on_connection_lost(connection_id)
 
@@ -398,7 +402,9 @@ class QuorumController:
     def _append(
         self, term: _Term, records: list[Record], *, atomic: bool, precomputed: PrecomputedDecision | None = None
     ) -> bool:
-        """Append records and replay them onto the image. Return False if the controller had to resign.
+        """Append records to the metadata log and apply them to the controller's metadata image.
+
+        Return False if the append failed and the controller resigned.
 
         Raises:
             BatchTooLargeError: The atomic records do not fit in one batch. Nothing was appended.

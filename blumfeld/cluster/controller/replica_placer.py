@@ -33,7 +33,10 @@ class UsableBroker(NamedTuple):
 
 
 def usable_brokers(cluster: ClusterImage) -> list[UsableBroker]:
-    """Return the registered brokers, except those that are shutting down or have only cordoned log directories."""
+    """Return the brokers that can receive new replicas, including fenced brokers.
+
+    A broker is excluded while it is in controlled shutdown, or if all of its log directories are cordoned.
+    """
     return [
         UsableBroker(broker.id, broker.rack, broker.fenced)
         for broker in cluster.brokers.values()

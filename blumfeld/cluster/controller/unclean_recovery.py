@@ -97,7 +97,10 @@ def collect_log_states(
 def choose_automatically(
     replicas: Sequence[Replica], candidates: Sequence[int], has_just_started: Callable[[int], bool]
 ) -> int:
-    """Return the replica that can be elected without enabling unclean elections, or NO_LEADER."""
+    """Choose a leader that is safe to elect automatically when no ISR or ELR member can lead.
+
+    Return NO_LEADER unless the replicas' reported log ends show that the best log is complete.
+    """
     surviving = [replica for replica in replicas if replica.status is not Status.LOST]
     absent = {replica.id for replica in surviving if replica.status is Status.OFFLINE}
     if not absent.isdisjoint(candidates):
@@ -139,10 +142,10 @@ def choose_uncleanly(replicas: Sequence[Replica], candidates: Sequence[int]) -> 
 
 
 def _best(replicas: Sequence[Replica], candidates: Sequence[int]) -> Replica | None:
-    """Return the active replica with the most complete log.
+    """Return the replica with the most complete log among those on active brokers.
 
-    In a tie, members of the last known ELR are preferred. Remaining ties follow the replica order, which keeps leaders
-    balanced.
+    Return None if there is no such replica, or if a report that the comparison needs has not arrived. In a tie,
+    `candidates` are preferred. Remaining ties follow the replica order, which keeps leaders balanced.
     """
     active = [replica for replica in replicas if replica.status not in (Status.OFFLINE, Status.LOST)]
     if len(active) == 1:

@@ -168,7 +168,7 @@ class BrokerLifecycle:
     # --- Public interface ---
 
     def start(self, listeners: Sequence[Endpoint]) -> None:
-        """Register the broker with these advertised listeners, then send heartbeats until `stop` is called."""
+        """Start the background task that registers the broker with the controller and sends heartbeats."""
         assert self.state is BrokerState.NOT_RUNNING
         self._listeners = listeners
         self.state = BrokerState.STARTING
@@ -184,18 +184,20 @@ class BrokerLifecycle:
         self._wake.set()
 
     def check_superseded(self, cluster: ClusterImage) -> bool:
-        """Return whether another process has taken over this broker's id. Call it before metadata is applied.
+        """Return whether the new metadata shows that another process has taken over this broker's id.
 
-        A superseded broker must not apply that metadata: it would lead the partitions of its successor.
+        If so, the broker starts to shut down. Call this before the metadata is applied, because a superseded broker
+        that applied it would lead the partitions of its successor.
         """
         self._current_registration = cluster.brokers.get(self._identity.node_id)
         self._is_only_controller = cluster.controllers.keys() <= {self._identity.node_id}
         return self._detect_successor()
 
     def may_accept_writes(self) -> bool:
-        """Return False if another process has taken over this broker's id, or may have done so.
+        """Return whether this broker process may accept writes.
 
-        A takeover is possible if this process was paused for longer than the session timeout.
+        It may not if another process has taken over its broker id. It also may not if it was paused for longer than the
+        session timeout, because a takeover may then have gone unnoticed.
         """
         return not self._is_superseded and (self._is_only_controller or self._clock.monotonic() < self._lease_end)
 
@@ -251,12 +253,19 @@ class BrokerLifecycle:
         )
 
     async def unfenced(self) -> None:
-        """Wait until the controller unfences the broker. Raises the same exceptions as `caught_up`."""
+        """Wait until the controller unfences the broker.
+
+        Raises the same exceptions as `caught_up`.
+        """
         await self._wait_until(lambda: not self.is_fenced)
 
     @property
     def seconds_since_response(self) -> float:
-        """The seconds since the last heartbeat response, or since the controlled shutdown began if that is later."""
+        """The time in seconds since the last heartbeat response.
+
+        During a controlled shutdown, the time is counted from the start of the shutdown if no response has arrived
+        since.
+        """
         return self._clock.monotonic() - self._last_response_at
 
     async def controlled_shutdown(self, timeout_s: float) -> bool:
@@ -289,8 +298,9 @@ class BrokerLifecycle:
             await asyncio.wait([self._task])
 
     async def _wait_until(self, reached: Callable[[], bool]) -> None:
-        """Wait until `reached` returns True. If the lifecycle task ends first, raise its exception or
-        ControllerUnavailable.
+        """Wait until the condition `reached` is true.
+
+        If the lifecycle task ends first, raise its exception or ControllerUnavailable.
         """
         assert self._task is not None, "the lifecycle has not been started"
         async with self._state_changed:
@@ -428,10 +438,10 @@ class BrokerLifecycle:
         return delay_s
 
     def _extend_unbroken_lease(self, sent_at: float) -> None:
-        """Extend the time for which the broker accepts writes, although a heartbeat has failed.
+        """Extend the broker's write lease after a failed heartbeat, unless the lease has already expired.
 
-        The time is not extended if it had already run out, because the process was then paused and may have been
-        replaced.
+        The lease is the time during which the broker may accept writes. An expired lease means that the process was
+        paused and may have been replaced.
         """
         if sent_at < self._lease_end:
             self._lease_end = sent_at + self._lease_s
@@ -448,7 +458,7 @@ class BrokerLifecycle:
         return not self._detect_successor() and not (is_still_registered and self._has_caught_up)
 
     async def _amend_registration(self) -> bool:
-        """Register the new listeners and return whether that succeeded.
+        """Send the broker's new listeners to the controller, and return whether it accepted them.
 
         This runs only right after an accepted heartbeat. Otherwise a process that has been replaced could use the
         request to take its broker id back.
@@ -480,7 +490,7 @@ class BrokerLifecycle:
         return 0.0
 
     async def _shut_down(self) -> None:
-        """Shut the broker down without the controller's approval, because no controller can move its leaderships."""
+        """Move the broker to SHUTTING_DOWN without approval, because no controller is available."""
         async with self._state_changed:
             self.state = BrokerState.SHUTTING_DOWN
             self._state_changed.notify_all()

@@ -73,7 +73,7 @@ class LocalController(Protocol):
 
 
 class QuorumView(Protocol):
-    """The part of the Raft driver that the channel uses to find the leader and its controller listener."""
+    """The interface through which a broker finds the leader of the metadata quorum and its address."""
 
     @property
     def leader_id(self) -> int | None:
@@ -226,7 +226,7 @@ class ControllerChannel:
     async def _send_once(
         self, request: Request, wire_request: Request, context: ControllerContext, timeout_ms: float
     ) -> Any:
-        """Make one attempt to send the request to the current leader."""
+        """Send a request to the active controller once, without retrying."""
         if self._local is not None and self._local.is_active:
             return await self._local.handle(request, context)
         leader = self._quorum.leader_id

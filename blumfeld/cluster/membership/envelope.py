@@ -57,7 +57,7 @@ def unwrap(response: EnvelopeResponse, key: ApiKey, version: int) -> Any:
 
 
 def serialize_principal(principal: Principal) -> bytes:
-    """Serialize a principal as Kafka's DefaultPrincipalData v0: type, name and whether a delegation token was used."""
+    """Serialize a principal in Kafka's DefaultPrincipalData v0 format."""
     texts = (principal.kind.encode(), principal.name.encode())
     fields = b"".join(encode_unsigned_varint(len(raw) + 1) + raw for raw in texts)
     return PRINCIPAL_VERSION + fields + (b"\x01" if principal.by_token else b"\x00") + b"\x00"

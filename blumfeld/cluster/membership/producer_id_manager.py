@@ -15,7 +15,7 @@ from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIds
 
 
 class ProducerIdManager:
-    """Hands out producer ids from one broker's current block.
+    """Assigns producer ids from blocks that the broker obtains from the controller.
 
     Args:
         allocate: requests a new block from the controller (AllocateProducerIds).
@@ -45,7 +45,10 @@ class ProducerIdManager:
             raise
 
     async def next(self) -> int | ErrorCode:
-        """Return an unused producer id, allocating a new block if needed, or the controller's error code."""
+        """Return an unused producer id, requesting a new block from the controller if necessary.
+
+        If the controller rejects the request, return its error code instead.
+        """
         while (producer_id := self.take()) is None:
             allocation_in_progress = self._refill.locked()
             async with self._refill:

@@ -69,7 +69,10 @@ class BrokerRegistration(NamedTuple):
         return not self.directories or not set(self.directories) <= set(self.cordoned_directories or ())
 
     def has_online_directory(self, directory: bytes) -> bool:
-        """Return whether a replica assigned to `directory` is in an online log directory of this broker (KIP-858)."""
+        """Return whether the given log directory is online on this broker (KIP-858).
+
+        The placeholder ids for unassigned and migrating replicas count as online.
+        """
         if directory in self.directories or directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY):
             return True
         return not self.directories and directory != LOST_DIRECTORY
@@ -176,7 +179,7 @@ class ClusterImage(NamedTuple):
 
 
 class ClusterDelta:
-    """Registration changes on top of `image`.
+    """The changes to broker and controller registrations, relative to a metadata image.
 
     `changed_brokers` maps a broker id to its new registration, or to None if the broker was unregistered.
     """

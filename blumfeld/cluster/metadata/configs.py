@@ -76,7 +76,10 @@ class ConfigsImage(NamedTuple):
 
 
 class ConfigsDelta:
-    """Config changes on top of `image`. `changed` maps a resource to its changed configs; None marks a deletion."""
+    """The changes to dynamic configs, relative to a metadata image.
+
+    `changed` maps each resource to its changed configs. A value of None marks a deleted config.
+    """
 
     __slots__ = ("changed", "image")
 

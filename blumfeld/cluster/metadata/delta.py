@@ -29,7 +29,7 @@ class UnknownMetadataRecordError(AssertionError):
 
 
 class MetadataDelta:
-    """Metadata changes on top of `image`.
+    """The changes that replayed metadata records make to a metadata image.
 
     The delta of a section (`topics`, `cluster`, `configs` and so on) is None if nothing in that section has changed.
     """

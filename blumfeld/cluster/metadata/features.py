@@ -120,7 +120,10 @@ class FeaturesImage(NamedTuple):
 
 
 class FeaturesDelta:
-    """Feature level changes on top of `image`. `changed` maps a feature to its new level."""
+    """The changes to feature levels, relative to a metadata image.
+
+    `changed` maps each changed feature to its new level.
+    """
 
     __slots__ = ("changed", "image", "zk_migration_state")
 

@@ -19,7 +19,10 @@ from blumfeld.protocol.schema import Record
 
 
 class MetadataImage(NamedTuple):
-    """The cluster metadata up to and including `offset` (-1 if empty). `epoch` is the Raft epoch of that offset."""
+    """An immutable view of the cluster metadata at one offset of the metadata log.
+
+    `offset` is that of the last included record, or -1 for the empty image. `epoch` is the Raft epoch of that record.
+    """
 
     offset: int = -1
     epoch: int = -1
@@ -31,7 +34,10 @@ class MetadataImage(NamedTuple):
     security: SecurityImage = SecurityImage()
 
     def to_records(self) -> Iterator[Record]:
-        """Yield the records of a snapshot. Features come first, because they determine how the others are read."""
+        """Yield the metadata records that recreate this image, for writing a snapshot.
+
+        Features come first, because they determine how the other records are read.
+        """
         yield from self.features.to_records()
         yield from self.cluster.to_records()
         yield from self.topics.to_records()

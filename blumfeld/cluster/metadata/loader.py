@@ -46,7 +46,10 @@ class Publisher(Protocol):
     """A callback that receives metadata changes, like Kafka's `MetadataPublisher`."""
 
     def __call__(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Handle a metadata change: `delta` leads to the new `image`. Implementations must not raise."""
+        """Handle a metadata change, given the delta and the resulting image.
+
+        Implementations must not raise.
+        """
         ...
 
 

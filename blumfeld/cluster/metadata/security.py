@@ -23,7 +23,10 @@ QuotaEntity = frozenset[tuple[str, str | None]]
 
 
 class SecurityImage(NamedTuple):
-    """SCRAM credentials by (user, mechanism), ACLs and delegation tokens by id, and quotas by entity and key."""
+    """The SCRAM credentials, ACLs, delegation tokens and client quotas in the cluster metadata.
+
+    Credentials are keyed by user and mechanism, ACLs and tokens by id, and quotas by entity and quota name.
+    """
 
     scram: Mapping[tuple[str, int], UserScramCredentialRecord] = {}
     acls: Mapping[bytes, AccessControlEntryRecord] = {}

@@ -134,7 +134,7 @@ class PartitionRegistration(NamedTuple):
 
 @lru_cache(1024)
 def _intern(values: _Values) -> _Values:
-    """Intern a tuple to save memory, because thousands of partitions share a few distinct values."""
+    """Return a shared copy of the tuple, to save memory when many partitions have equal values."""
     return values
 
 
@@ -152,7 +152,10 @@ class TopicImage(NamedTuple):
 
 
 class TopicsImage(NamedTuple):
-    """All topics by id, and topic ids by name. Images share the `ids` object until a topic is created or deleted."""
+    """The metadata of all topics, indexed by topic id and by name.
+
+    Successive images share the `ids` mapping until a topic is created or deleted.
+    """
 
     ids: Mapping[str, bytes] = {}
     by_id: Mapping[bytes, TopicImage] = {}
@@ -205,7 +208,7 @@ class TopicDelta:
 
 
 class TopicsDelta:
-    """Topic changes on top of `image`.
+    """The topics that were created, modified or deleted, relative to a metadata image.
 
     `changed` holds the created and modified topics by id. `deleted` holds the deleted topics of the base image by id. A
     topic that is created and deleted within one delta is in neither.

@@ -43,8 +43,9 @@ LOST_ELECTION_BACKOFF_MS = 50
 
 
 def on_vote_request(core: RaftCore, request: VoteRequest, token: Any) -> None:
-    """Handle a Vote request: grant or deny the vote, or return FENCED_LEADER_EPOCH, INVALID_REQUEST or
-    INVALID_VOTER_KEY.
+    """Handle a Vote request by granting or denying the vote or pre-vote.
+
+    An invalid request gets FENCED_LEADER_EPOCH, INVALID_REQUEST or INVALID_VOTER_KEY.
     """
 
     def reply(error: ErrorCode, granted: bool = False) -> None:
@@ -161,7 +162,10 @@ def _request_votes(core: RaftCore, role: Prospective | Candidate, *, pre_vote: b
 
 
 def on_vote_response(core: RaftCore, response: VoteResponse, in_flight: InFlight) -> bool:
-    """Count a vote, and return whether the next request to that peer may be sent without backoff."""
+    """Handle a Vote response by counting the vote.
+
+    Return False if the next request to that peer should wait for the retry backoff.
+    """
     handled = core.handle_common_response(response)
     if handled is not None:
         return handled
@@ -211,7 +215,10 @@ def on_begin_quorum_epoch_request(core: RaftCore, request: BeginQuorumEpochReque
 
 
 def send_begin_quorum_epoch(core: RaftCore, role: Leader) -> None:
-    """Periodically send BeginQuorumEpoch to the voters that have not fetched recently."""
+    """Send BeginQuorumEpoch to the voters that have not fetched recently, if the next round is due.
+
+    The request is also sent once to a previous leader that was removed from the voter set.
+    """
     removed, core.removed_leader = core.removed_leader, None
     if removed is not None:
         core.send_to_voter(removed, BeginQuorumEpochRequest(role.epoch, core.key.id, core.own_endpoints, removed.key))

@@ -57,7 +57,7 @@ class RequestFailed(NamedTuple):
 
 
 class Append(NamedTuple):
-    """A request by the leader of `epoch` to append `record_count` records as one batch."""
+    """An event that asks the Raft leader to append one batch of records in the given epoch."""
 
     epoch: int
     record_count: int
@@ -92,13 +92,13 @@ class SnapshotRejected(NamedTuple):
 
 
 class CleanLog(NamedTuple):
-    """A request by log retention to advance the log start offset to this snapshot and delete older snapshots."""
+    """An event that asks the Raft replica to delete the log and snapshots older than this snapshot."""
 
     id: OffsetAndEpoch
 
 
 class PeerUnreachable(NamedTuple):
-    """Evidence that a node's process is down: its connection was lost and a new connection was refused."""
+    """A notification that a node appears to be down, because it refused a reconnection attempt."""
 
     node_id: int
     evidence: str = ""
@@ -117,7 +117,7 @@ class Resign(NamedTuple):
 
 
 class UpgradeKRaftVersion(NamedTuple):
-    """A request by the leader of `epoch` to upgrade kraft.version from 0 to 1."""
+    """An event that asks the Raft leader to upgrade kraft.version from 0 to 1."""
 
     epoch: int
 
@@ -189,33 +189,42 @@ class AppendFetched(NamedTuple):
 
 
 class Truncate(NamedTuple):
-    """Remove all records at and above `offset` from the log."""
+    """An instruction to remove all records at and above `offset` from the log."""
 
     offset: int
 
 
 class ResetLog(NamedTuple):
-    """Empty the log, restart it at the end offset of this snapshot, and delete older snapshots."""
+    """An instruction to empty the log and restart it at the end offset of this snapshot.
+
+    Older snapshots are deleted.
+    """
 
     id: OffsetAndEpoch
 
 
 class AdvanceLogStart(NamedTuple):
-    """Advance the log start offset to `offset` and delete the `obsolete` snapshots."""
+    """An instruction to advance the log start offset and delete the `obsolete` snapshots."""
 
     offset: int
     obsolete: tuple[OffsetAndEpoch, ...]
 
 
 class Flush(NamedTuple):
-    """Flush the log to disk, then post a `Flushed` event. At most one flush is in progress at a time."""
+    """An instruction to flush the log to disk and then post a `Flushed` event.
+
+    At most one flush is in progress at a time.
+    """
 
     generation: int
     up_to: int
 
 
 class Send(NamedTuple):
-    """Send a request to a peer, then post a `ResponseReceived` or `RequestFailed` event."""
+    """An instruction to send a Raft request to a peer.
+
+    The outcome is posted as a `ResponseReceived` or `RequestFailed` event.
+    """
 
     correlation_id: int
     node_id: int | None
@@ -225,14 +234,14 @@ class Send(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """Send the response to the request of a `RequestReceived` event."""
+    """An instruction to send the response to an incoming Raft request, which `token` identifies."""
 
     token: Any
     response: Response
 
 
 class ReplyWithRecords(NamedTuple):
-    """Respond to a Fetch request with up to `max_bytes` of the current log, starting at `offset`."""
+    """An instruction to respond to a Fetch request with up to `max_bytes` of records from `offset`."""
 
     token: Any
     response: FetchResponse
@@ -241,9 +250,10 @@ class ReplyWithRecords(NamedTuple):
 
 
 class ReplyWithSnapshot(NamedTuple):
-    """Respond to a FetchSnapshot request with up to `max_bytes` of a snapshot, starting at `position`.
+    """An instruction to respond to a FetchSnapshot request with a chunk of a snapshot.
 
-    A position beyond the end of the snapshot gives POSITION_OUT_OF_RANGE.
+    The chunk starts at `position` and has at most `max_bytes`. A position beyond the end of the snapshot gives
+    POSITION_OUT_OF_RANGE.
     """
 
     token: Any
@@ -265,13 +275,16 @@ class WriteSnapshotPart(NamedTuple):
 
 
 class InstallSnapshot(NamedTuple):
-    """Validate a downloaded snapshot and make it durable, then post `SnapshotInstalled` or `SnapshotRejected`."""
+    """An instruction to validate a downloaded snapshot and make it durable.
+
+    The outcome is posted as a `SnapshotInstalled` or `SnapshotRejected` event.
+    """
 
     id: OffsetAndEpoch
 
 
 class AbandonSnapshot(NamedTuple):
-    """Discard a downloaded or partially downloaded snapshot."""
+    """An instruction to discard a fully or partially downloaded snapshot."""
 
     id: OffsetAndEpoch
 
@@ -290,7 +303,7 @@ class LeaderChanged(NamedTuple):
 
 
 class LogWarning(NamedTuple):
-    """Log a warning about an invalid or unexpected message from a peer."""
+    """An instruction to log a warning about an invalid or unexpected message from a peer."""
 
     text: str
 

@@ -64,7 +64,10 @@ def on_fetch_response(core: RaftCore, response: FetchResponse, in_flight: InFlig
 
 
 def _maybe_suspect_leader(core: RaftCore, response: FetchResponse, in_flight: InFlight) -> None:
-    """Stop following a leader that reports it no longer leads this epoch, because it resigned or restarted."""
+    """Shorten the fetch timeout if the leader responds that it no longer leads this epoch.
+
+    That happens after the leader has resigned or restarted.
+    """
     role = core.role
     if (
         isinstance(role, Follower)

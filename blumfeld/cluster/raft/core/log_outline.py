@@ -165,7 +165,7 @@ class LogOutline:
     # --- Updates ---
 
     def apply_control_batch(self, batch: BatchInfo) -> None:
-        """Add the voter set and kraft.version of a control batch from the log or a snapshot to the voter history."""
+        """Record the voter set and kraft.version that a control batch sets."""
         last = self._history[-1]
         voters = last.voters if batch.voters is None else batch.voters
         version = last.kraft_version if batch.kraft_version is None else batch.kraft_version

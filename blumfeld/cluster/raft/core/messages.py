@@ -32,8 +32,9 @@ class BatchInfo(NamedTuple):
 
 
 class VoteRequest(NamedTuple):
-    """A request for a vote in `epoch`. A pre-vote (KIP-996) only asks whether a vote would be granted in the next
-    epoch.
+    """A candidate's request for a vote in `epoch`.
+
+    A pre-vote (KIP-996) only asks whether a vote would be granted in the next epoch.
     """
 
     epoch: int

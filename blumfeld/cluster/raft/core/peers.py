@@ -82,7 +82,7 @@ class RequestManager:
                 self.failed(in_flight.peer, now)
 
     def reset(self) -> None:
-        """Discard all in-flight requests and backoffs after a role change."""
+        """Stop tracking all in-flight requests and clear all backoffs. Called after a role change."""
         self._in_flight.clear()
         self._busy.clear()
         self._backoff_until.clear()

@@ -204,9 +204,9 @@ class RaftCore:
         return self.eligibility.awaited(self.log.voters.ids - {self.key.id}, self.now)
 
     def record_peer_log_end(self, node_id: int, end: OffsetAndEpoch) -> None:
-        """Record the log end offset and epoch that another voter sent in a request.
+        """Record another voter's log end offset and epoch, if this replica's own log is empty.
 
-        This matters only while this replica's own log is empty, when it restricts the votes that this replica grants.
+        A replica with an empty log uses these values to restrict the votes that it grants.
         """
         if self.eligibility.is_blank and self.log.end_offset == 0 and node_id in self.log.voters.ids:
             self.eligibility.note_voter(node_id, end)
@@ -255,9 +255,10 @@ class RaftCore:
         self._effects.append(LogWarning(text))
 
     def _finish(self) -> list[Effect]:
-        """Run the timeouts and pending sends of the current role, and return the actions for the caller to execute.
+        """Finish a step of the Raft state machine, and return the effects for the caller to execute.
 
-        If the election state has changed, `PersistElection` is the first action.
+        This checks the timeouts of the current role and queues the requests that are due. If the election state has
+        changed, `PersistElection` is the first effect.
         """
         if self.eligibility.is_blank or self.eligibility.floor is not START:
             self.eligibility.note_own_log(self.log.end)
@@ -416,10 +417,10 @@ class RaftCore:
             role.download = None
 
     def suspect_leader(self, role: Follower) -> None:
-        """Mark the leader as suspected, so that this follower grants pre-votes and starts an election soon.
+        """Mark the leader as probably down, so that this follower grants pre-votes and times out sooner.
 
-        The shortened timeout is random, so that followers do not all run at once. A successful fetch clears the
-        suspicion.
+        The shortened timeout is random, so that the followers do not all start an election at once. A successful fetch
+        clears the mark.
         """
         role.suspected = True
         timeout_ms = self.options.unreachable_timeout_ms * (0.2 + 0.8 * self.random())

@@ -56,7 +56,7 @@ def on_append(core: RaftCore, event: Append) -> None:
 
 
 def after_append(core: RaftCore, role: Leader) -> None:
-    """Flush the leader's log after an append, and complete the delayed fetches."""
+    """Request a flush of the leader's log and complete the delayed fetches after an append."""
     request_flush(core)
     complete_delayed_fetches(core, role)
 
@@ -108,9 +108,10 @@ def advance_high_watermark(core: RaftCore, offset: int) -> None:
 
 
 def on_fetch_request(core: RaftCore, request: FetchRequest, token: Any) -> None:
-    """Handle a Fetch request with records, a diverging epoch or a snapshot id, or delay it if there is no new data.
+    """Handle a Raft Fetch request from a follower or observer.
 
-    The possible errors are INVALID_REQUEST, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER and
+    The response contains records, a diverging epoch or a snapshot id. It is delayed if there is no new data. The
+    possible errors are INVALID_REQUEST, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER and
     BROKER_NOT_AVAILABLE.
     """
     if request.max_wait_ms < 0 or request.offset < 0 or not 0 <= request.last_epoch <= request.epoch:
@@ -140,9 +141,10 @@ def on_fetch_request(core: RaftCore, request: FetchRequest, token: Any) -> None:
 
 
 def validate_leader_request(core: RaftCore, epoch: int, replica: ReplicaKey | None = None) -> ErrorCode | None:
-    """Return the error for a request that only the leader of `epoch` may serve, or None if this replica can serve it.
+    """Check that this replica can serve a request as the leader of `epoch`.
 
-    `replica` is the sender, which must not have the leader's own node id.
+    Return an error code if it cannot, and None otherwise. `replica` is the sender, which must not have the leader's own
+    node id.
     """
     if epoch < core.epoch:
         return ErrorCode.FENCED_LEADER_EPOCH
@@ -186,7 +188,10 @@ def _respond(core: RaftCore, role: Leader, request: FetchRequest, token: Any) ->
 
 
 def _record_fetch(core: RaftCore, role: Leader, request: FetchRequest) -> None:
-    """Update a replica's state from its fetch. It has all records below the fetch offset, on disk if it is a voter."""
+    """Update the leader's record of a replica's progress from its Fetch request.
+
+    A fetch by a voter may also advance the high watermark.
+    """
     voters = core.log.voters
     if request.replica.id < 0 or not _can_track(core, role, request.replica):
         return
@@ -229,7 +234,7 @@ def record_voter_fetch(core: RaftCore, role: Leader, replica: ReplicaKey) -> Non
 
 
 def _complete_earlier_fetch(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
-    """Complete a replica's earlier delayed fetch, whose response would block the new one on the same connection."""
+    """Respond to a replica's earlier delayed fetch, so that it does not block the replica's new fetch."""
     if replica.id >= 0:
         for token, delayed in list(role.delayed_fetches.items()):
             if delayed.request.replica == replica:
