@@ -1,8 +1,8 @@
-"""Regular expressions that clients send, matched in time that grows linearly with the text.
+"""Match regular expressions from clients in time that grows linearly with the text.
 
-Python's own matcher can take exponential time (`(a+)+$`), which would block the event loop. Apache Kafka uses RE2. It
-is used here if the `patterns` extra is installed (it has no wheel for musl); otherwise `automaton.py` is, which lacks
-only rarely used syntax.
+Python's own matcher can take exponential time (`(a+)+$`), which would block the event loop. Like Apache Kafka, this
+module uses RE2, provided that the `patterns` extra is installed (RE2 has no wheel for musl). Otherwise it uses
+`automaton.py`, which lacks only rarely used syntax.
 """
 
 from __future__ import annotations

@@ -84,7 +84,10 @@ class Offsets:
     # --- OffsetCommit ----------------------------------------------------------------------------------------------
 
     def commit(self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int) -> Decision:
-        """Commit offsets. A partition with oversized metadata fails without affecting the others."""
+        """Handle an OffsetCommit request and return the records to write and the response.
+
+        A partition whose metadata is too large fails without affecting the other partitions.
+        """
         error = self._validate_commit(request, version) or self._validate_size(request)
         if error is not ErrorCode.NONE:
             return Decision(responses=[Completion(ticket, commit_response(request, error))])
@@ -99,7 +102,10 @@ class Offsets:
         ticket: Ticket,
         now_ms: int,
     ) -> Decision:
-        """Commit offsets in a transaction. Fencing (KIP-447) applies only if the request identifies a member."""
+        """Handle a TxnOffsetCommit request and return the records to write and the response.
+
+        Stale members are fenced (KIP-447) only if the request identifies a member.
+        """
         error = self._validate_transactional_commit(request) or self._validate_size(request)
         response = commit_response(request, error)
         if error is not ErrorCode.NONE:
@@ -194,10 +200,11 @@ class Offsets:
     # --- OffsetFetch -----------------------------------------------------------------------------------------------
 
     def fetch(self, request: OffsetFetchRequest.Group, ticket: Ticket, *, require_stable: bool) -> Decision:
-        """Return a group's offsets for the given topics, or for all topics if none are given.
+        """Handle OffsetFetch for one group and respond with its committed offsets.
 
-        With `require_stable`, a partition with a pending transactional offset returns UNSTABLE_OFFSET_COMMIT (KIP-447).
-        Every fetch waits for earlier writes to be committed; Kafka does so only with `require_stable`.
+        If the request's topic list is null, all topics are included. With `require_stable`, a partition with a pending
+        transactional offset returns UNSTABLE_OFFSET_COMMIT (KIP-447). Every fetch waits for earlier writes to be
+        committed; Kafka does so only with `require_stable`.
         """
         modern = self._modern.get(request.group_id)
         error = ErrorCode.NONE
@@ -252,7 +259,10 @@ class Offsets:
     # --- OffsetDelete ----------------------------------------------------------------------------------------------
 
     def delete(self, request: OffsetDeleteRequest, ticket: Ticket) -> Decision:
-        """Delete the offsets of topics that the group no longer subscribes to (KIP-496)."""
+        """Handle an OffsetDelete request, which deletes the committed offsets of partitions (KIP-496).
+
+        Partitions of topics that the group still subscribes to fail with GROUP_SUBSCRIBED_TO_TOPIC.
+        """
         group = self._modern.get(request.group_id) or self._groups.get(request.group_id)
         error = ErrorCode.NONE
         if group is None:

@@ -52,7 +52,11 @@ class Overview:
         self._store = store
 
     def describe(self, group_id: str, version: int) -> DescribeGroupsResponse.Group:
-        """Describe a classic group. As in Kafka, the protocol and subscriptions are included only if it is Stable."""
+        """Return the DescribeGroups result for a classic group.
+
+        As in Kafka, the protocol and subscriptions are included only if the group is Stable. A group that is missing or
+        has another type is reported as Dead.
+        """
         group = self._groups.get(group_id)
         if group is None:
             unknown = describe_error(group_id, ErrorCode.NONE)
@@ -74,7 +78,10 @@ class Overview:
         )
 
     def list(self, states: Collection[str], types: Collection[str]) -> Iterator[ListGroupsResponse.Group]:
-        """Yield the groups that match the state and type filters, ignoring case. Empty filters match all (KIP-518)."""
+        """Yield the groups that match the state and type filters of a ListGroups request (KIP-518).
+
+        Matching ignores case, and an empty filter matches every group.
+        """
         wanted_states = {state.strip().lower() for state in states}
         wanted_types = {name.lower() for name in types}
         for group in self._all():
@@ -99,7 +106,10 @@ class Overview:
             )
 
     def delete(self, group_ids: Collection[str], ticket: Ticket) -> Decision:
-        """Delete empty groups and their offsets (KIP-229)."""
+        """Handle a DeleteGroups request, which deletes groups and their offsets (KIP-229).
+
+        A group that is missing or not empty gets an error instead.
+        """
         response = DeleteGroupsResponse(results=[])
         to_write: list[LogRecord] = []
         for group_id in group_ids:

@@ -198,7 +198,11 @@ class Rebalances:
     # --- CompletingRebalance ---
 
     def complete(self, group: ClassicGroup, now_ms: int, responses: list[Completion]) -> Decision:
-        """Complete the join phase. Members that did not rejoin are removed, except for static members."""
+        """End the join phase of a rebalance and start the next generation.
+
+        Dynamic members that did not rejoin are removed. If no members remain, the group becomes Empty. If the remaining
+        members are all static and none has rejoined, the join phase is extended.
+        """
         self._timers.cancel(("join", group.group_id))
         for member in list(group.members.values()):
             if member.join_ticket is None and not member.is_static:
@@ -225,9 +229,10 @@ class Rebalances:
     def _join_responses(
         self, group: ClassicGroup, generation: int, leader: str | None, recipients: list[tuple[Member, Ticket | None]]
     ) -> Iterator[Completion]:
-        """Yield the JoinGroup responses of a generation, starting each member's session as its response is sent.
+        """Yield the JoinGroup responses of a new generation.
 
-        Each member's part of the group record is also encoded here, which shortens the leader's SyncGroup request.
+        Each member's session timer restarts when its response is sent. The member's entry in the group metadata record
+        is encoded at the same time, so that the leader's SyncGroup request is faster to handle.
         """
         for member, ticket in recipients:
             self.on_response_sent(group, member)
@@ -264,7 +269,11 @@ class Rebalances:
     # --- Timers ---
 
     def expire_session(self, group: ClassicGroup, member_id: str, now_ms: int) -> Decision:
-        """Remove a member or a pending member whose session has timed out."""
+        """Remove a member whose session has timed out, and rebalance the group if necessary.
+
+        A member that is waiting for a JoinGroup or SyncGroup response is kept. The timer also expires member IDs that
+        were issued but never used.
+        """
         member = group.members.get(member_id)
         if member is not None and member.is_awaiting_response:
             return NOTHING

@@ -326,7 +326,10 @@ class ShareGroupCoordinator:
         return await reply if isinstance(reply, asyncio.Future) else reply
 
     async def _write(self, group_id: str, decide: Callable[[GroupMachine], Decision]) -> int | RequestRejected:
-        """Write the records that a group operation produced, and wait until they are committed."""
+        """Run an operation on the group's state machine and wait until its records are committed.
+
+        Return 0 on success, or the `RequestRejected` error if the write failed.
+        """
 
         def decide_and_respond(machine: GroupMachine, ticket: RequestTicket[int | RequestRejected], _: int) -> Decision:
             return decide(machine)._replace(responses=[Completion(ticket, 0)], await_commit=True)

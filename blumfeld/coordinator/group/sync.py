@@ -34,7 +34,11 @@ class SyncHandler:
     # --- SyncGroup -------------------------------------------------------------------------------------------------
 
     def sync(self, request: SyncGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
-        """Store the leader's assignment. A follower gets its assignment, or waits until the leader has sent it."""
+        """Handle a SyncGroup request for a classic group.
+
+        The leader's request stores the assignments of all members. Every other member receives its assignment, and
+        waits if the leader has not sent it yet.
+        """
         group = self._groups.get(request.group_id)
         if group is None or group.state is GroupState.EMPTY:
             return _reject_sync(ticket, ErrorCode.UNKNOWN_MEMBER_ID)
@@ -92,7 +96,10 @@ class SyncHandler:
     # --- Heartbeat -------------------------------------------------------------------------------------------------
 
     def heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
-        """Extend the member's session. Return REBALANCE_IN_PROGRESS while the group is in PreparingRebalance."""
+        """Handle a Heartbeat request: renew the member's session and return an error code.
+
+        The code is REBALANCE_IN_PROGRESS while the group is waiting for its members to rejoin.
+        """
         group = self._groups.get(request.group_id)
         if group is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
@@ -108,7 +115,10 @@ class SyncHandler:
     # --- LeaveGroup ------------------------------------------------------------------------------------------------
 
     def leave(self, request: LeaveGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
-        """Remove members by member ID or, as administrators do for static members, by instance ID (KIP-345)."""
+        """Handle a LeaveGroup request: remove the members and rebalance the group.
+
+        A member is identified by its member ID or, if it is static, by its instance ID (KIP-345).
+        """
         group = self._groups.get(request.group_id)
         responses: list[Completion] = []
         response = LeaveGroupResponse(error_code=ErrorCode.NONE)

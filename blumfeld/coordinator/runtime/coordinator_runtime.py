@@ -48,9 +48,10 @@ _MAX_GRACE_PERIOD_MS = 3_600_000
 
 
 class CoordinatorRuntime(Generic[M]):
-    """The coordinator state machines of the partitions of one internal topic that this broker leads.
+    """The runtime that hosts a coordinator's state machines, one per partition that this broker leads.
 
-    Each partition's state machine, log and pending responses together are called a shard.
+    The partitions belong to one internal topic. Each partition's state machine, log and pending responses together are
+    called a shard.
 
     Args:
         topic: The topic's name, for log messages.
@@ -89,7 +90,10 @@ class CoordinatorRuntime(Generic[M]):
     # --- Leadership ---
 
     def elected(self, index: int, log: ShardLog) -> None:
-        """Start loading a partition that this broker now leads. An existing shard is kept unless it failed to load."""
+        """Start loading a partition that this broker now leads.
+
+        If the partition is already loaded or loading, its state is kept. A partition that failed to load is retried.
+        """
         existing = self._shards.get(index)
         if existing is not None and existing.state is State.FAILED:
             self.resigned(index)
@@ -303,7 +307,10 @@ class CoordinatorRuntime(Generic[M]):
     # --- Timers ---
 
     def expire(self, now: int | None = None) -> None:
-        """Run the deadlines that are due. Called by the timer, and by tests that advance the clock manually."""
+        """Fire the timers that are due, up to a fixed number per call.
+
+        The event loop calls this method, and so do tests that advance the clock manually.
+        """
         now = self._now() if now is None else now
         try:
             for _ in range(budgets.COORDINATOR_TIMEOUTS):

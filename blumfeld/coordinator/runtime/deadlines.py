@@ -82,7 +82,10 @@ class DeadlineQueue:
         return [key for key, deadline in self._deadlines.items() if deadline.due_ms <= now_ms]
 
     def next_due(self) -> int | None:
-        """Return the next wake-up time, which is never after the earliest deadline, or None if the queue is empty."""
+        """Return the time at which to check the queue next, or None if the queue is empty.
+
+        The time may be before the earliest deadline, but never after it.
+        """
         if not self._deadlines:
             self._heap.clear()
             return None

@@ -40,7 +40,10 @@ class Completion(NamedTuple):
 
 
 class LogRecord(NamedTuple):
-    """A record of an internal topic in both decoded and encoded form, so that it is replayed without decoding."""
+    """A record of an internal topic, in both decoded and encoded form.
+
+    Keeping both forms lets a new record be written and replayed without decoding it.
+    """
 
     key: Any
     value: Any

@@ -50,15 +50,15 @@ class Replication(NamedTuple):
 
 
 def replication_of(config: Config, cluster: ClusterImage, prefix: str) -> Replication:
-    """Return how an internal topic is replicated if it is created now.
+    """Return the replication factor and related configs with which to create an internal topic.
 
-    A factor that the user set is used as it is. A defaulted one follows the registered brokers, and the controller
-    adds replicas as more brokers join.
+    A replication factor that the user has configured is used unchanged. A default factor depends on the number of
+    registered brokers, and the controller adds replicas as more brokers join.
 
     Args:
         config: The broker's configuration.
         cluster: The registered brokers.
-        prefix: The start of the topic's broker properties, such as `transaction.state.log`.
+        prefix: The prefix of the topic's broker properties, such as `transaction.state.log`.
     """
     factor_name, min_isr_name = f"{prefix}.replication.factor", f"{prefix}.min.isr"
     factor, expands, is_size_known = config.int(factor_name), False, True
@@ -136,7 +136,10 @@ class InternalTopic:
             self._in_metadata.clear()
 
     async def ensure(self, timeout_ms: int) -> bool:
-        """Create the topic if necessary. Return whether it is in the local metadata within `timeout_ms`."""
+        """Create the topic if necessary, and wait up to `timeout_ms` for it to appear in the metadata.
+
+        Return whether the topic exists in this broker's metadata.
+        """
         if self._exists:
             return True
         if self._creation is None or self._creation.done():

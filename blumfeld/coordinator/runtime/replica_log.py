@@ -114,12 +114,12 @@ class ReplicaLog:
         """Do nothing, because a coordinator waits only for records to be committed, not for appends."""
 
     def on_commit(self, partition: Partition) -> None:
-        """Notify the coordinator's partition that the high watermark has advanced."""
+        """Call the callback registered with `watch`, because the high watermark has advanced."""
         if self._on_commit is not None:
             self._on_commit()
 
     def on_leadership(self, partition: Partition) -> None:
-        """Do nothing, because the runtime learns of leadership changes through its coordinator."""
+        """Ignore a leadership change. The coordinator reports these changes to the runtime itself."""
 
     @property
     def _partition(self) -> Partition:

@@ -153,7 +153,7 @@ class _PendingResponses(NamedTuple):
 
 
 class Shard(Generic[M]):
-    """A state machine connected to its log.
+    """The state machine, log and pending responses of one internal topic partition.
 
     Args:
         index: The partition index.
@@ -261,7 +261,8 @@ class Shard(Generic[M]):
     ) -> None:
         """Append the records of a `Decision`, replay them on the state machine and send its responses.
 
-        If the append fails, all of those requests get an error response.
+        If there are records, the responses wait until the records are committed. If the append fails, each request gets
+        an error response instead.
         """
         records, responses, await_commit, atomic, then, committed = decision
         if not records:
@@ -338,7 +339,10 @@ class Shard(Generic[M]):
         return ErrorCode.NONE
 
     def _deliver(self, responses: Iterable[Completion]) -> None:
-        """Send a few responses immediately, or a larger number in time slices."""
+        """Send responses to their waiting requests.
+
+        A short list is sent immediately. A long list or an iterator is sent in time slices.
+        """
         if isinstance(responses, list | tuple) and len(responses) <= RESPONSES_PER_SLICE:
             for completion in responses:
                 _ticket_of(completion).respond(completion.response)

@@ -254,7 +254,7 @@ def _bump_reason(group: ConsumerGroup, member: ConsumerMember, has_names_changed
 
 
 class Assignments:
-    """The assignor input and the target assignment records for consumer groups."""
+    """The adapter that supplies the assignor input and builds the assignment records of consumer groups."""
 
     def __init__(self, shard: GroupShardState) -> None:
         self._shard = shard

@@ -37,7 +37,10 @@ class ShareMember(NamedTuple):
         )
 
     def with_assignment(self, value: log.ShareGroupCurrentMemberAssignmentValue | None) -> ShareMember:
-        """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
+        """Return a copy of the member updated from a current assignment record.
+
+        If `value` is None (a tombstone), the copy has no assignment.
+        """
         if value is None:
             return self._replace(member_epoch=-1, previous_epoch=-1, assigned=NO_PARTITIONS)
         return self._replace(
@@ -59,7 +62,10 @@ StateTopics = Mapping[bytes, StateTopic]
 
 
 class StatePartitionMetadata(NamedTuple):
-    """The status of a group's partitions in the share coordinator (Kafka's ShareGroupStatePartitionMetadata)."""
+    """The topic partitions of a share group whose share state is initializing, initialized or being deleted.
+
+    This corresponds to Kafka's ShareGroupStatePartitionMetadata record.
+    """
 
     initializing: StateTopics
     initialized: StateTopics

@@ -147,7 +147,10 @@ class ShareGroups(ModernGroups[ShareGroup]):
     def _update_metadata(
         self, group: ShareGroup, before: ShareMember, after: ShareMember, to_write: list[LogRecord]
     ) -> tuple[int, bool]:
-        """Append the member metadata records. Return the group epoch and whether it was bumped."""
+        """Append the records for a member's changed metadata, and bump the group epoch if necessary.
+
+        Return the resulting group epoch and whether it was bumped.
+        """
         if after != before or after.member_id not in group.members:
             to_write.append(records.member(group.group_id, after))
         bumps_epoch = after.subscribed_topics != before.subscribed_topics
@@ -204,7 +207,10 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return group.assignment_epoch, group.targets.get(member.member_id, NO_PARTITIONS)
 
     def _may_assign(self, group: ShareGroup, now_ms: int) -> bool:
-        """Return whether the assignment interval has passed. An empty assignment may be replaced at any time."""
+        """Return whether a new target assignment may be computed now.
+
+        This is the case if the assignment interval has passed or the current assignment is empty.
+        """
         interval_ms = self._shard.setting(group.group_id, "share.assignment.interval.ms")
         is_due = not 0 <= now_ms - group.assignment_timestamp_ms < interval_ms  # A future timestamp also counts as due.
         return is_due or not any(group.targets.values())
@@ -282,14 +288,18 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return NOTHING if group is None else self.change_states(group_id, states.mark_initialized(group.states, topics))
 
     def remove_missing_topics(self) -> Decision:
-        """Remove deleted topics from all share groups. This catches deletions from before this broker became
-        coordinator.
+        """Remove topics that no longer exist from the state partition metadata of all share groups.
+
+        This covers topics that were deleted before this broker became the coordinator.
         """
         topic_ids = {topic_id for group in self.all() for topics in group.states for topic_id in topics}
         return self.on_topics_deleted({i for i in topic_ids if self._shard.metadata.topic_by_id(i) is None})
 
     def on_topics_deleted(self, topic_ids: Collection[bytes]) -> Decision:
-        """Remove deleted topics from all groups. The share coordinators delete the topics' state on their own."""
+        """Remove deleted topics from the state partition metadata of all share groups.
+
+        The share coordinators delete the share state of these topics independently.
+        """
         to_write = []
         for group in self.all():
             remaining = states.remove_topics(group.states, topic_ids)
@@ -348,7 +358,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
                 self._renew_session(group.group_id, member_id)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """Handle an expired timer."""
+        """Handle an expired timer by removing a timed-out member or continuing a target assignment."""
         deadline, group_id = key[1], key[2]
         group = self.group(group_id)
         if deadline == "assign":
@@ -382,7 +392,7 @@ def describe_error(group_id: str, error: ErrorCode, message: str | None = None) 
 
 
 class _Assignments:
-    """The assignor input and the target assignment records for share groups."""
+    """The adapter that supplies the assignor input and builds the assignment records of share groups."""
 
     def __init__(self, shard: GroupShardState) -> None:
         self._metadata = shard.metadata

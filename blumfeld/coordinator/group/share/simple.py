@@ -19,7 +19,10 @@ _Shares: TypeAlias = "dict[str, set[_Partition]]"
 
 
 def assign_simple(spec: GroupSpec, assignable: Mapping[bytes, Collection[int]]) -> AssignorRun:
-    """Assign the partitions in `assignable`, which is keyed by topic ID."""
+    """Distribute partitions among the members of a share group. Members may share a partition.
+
+    Only the partitions in `assignable`, which is keyed by topic ID, are assigned.
+    """
     shares: _Shares = {member_id: set() for member_id in spec.members}
     if spec.is_homogeneous:
         topics = next(iter(spec.members.values())).topic_ids if spec.members else ()

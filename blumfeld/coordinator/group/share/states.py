@@ -45,14 +45,14 @@ def mark_initializing(states: StatePartitionMetadata, topics: StateTopics) -> St
 
 
 def mark_initialized(states: StatePartitionMetadata, topics: StateTopics) -> StatePartitionMetadata:
-    """Mark partitions as initialized."""
+    """Return a copy of the metadata that marks the share state of the given partitions as initialized."""
     return states._replace(
         initializing=_without(states.initializing, topics), initialized=_with(states.initialized, topics)
     )
 
 
 def mark_deleting(states: StatePartitionMetadata, topics: Mapping[bytes, str]) -> StatePartitionMetadata:
-    """Mark topics as deleting."""
+    """Return a copy of the metadata that marks the share state of the given topics as being deleted."""
     return StatePartitionMetadata(
         {topic_id: topic for topic_id, topic in states.initializing.items() if topic_id not in topics},
         {topic_id: topic for topic_id, topic in states.initialized.items() if topic_id not in topics},
@@ -61,7 +61,7 @@ def mark_deleting(states: StatePartitionMetadata, topics: Mapping[bytes, str]) -
 
 
 def remove_topics(states: StatePartitionMetadata, topic_ids: Collection[bytes]) -> StatePartitionMetadata:
-    """Remove topics whose share state was deleted or that no longer exist."""
+    """Return a copy of a share group's state partition metadata without the given topics."""
     return StatePartitionMetadata(
         {topic_id: topic for topic_id, topic in states.initializing.items() if topic_id not in topic_ids},
         {topic_id: topic for topic_id, topic in states.initialized.items() if topic_id not in topic_ids},

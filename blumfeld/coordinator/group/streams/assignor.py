@@ -77,9 +77,10 @@ class _Process:
 
 
 class _Quota:
-    """The maximum number of tasks per member, which is recomputed as members reach it.
+    """The maximum number of tasks per member.
 
-    This spreads the remaining tasks evenly over the remaining members.
+    The limit is recomputed whenever a member reaches it, which spreads the remaining tasks evenly over the remaining
+    members.
     """
 
     def __init__(self, tasks: int, members: int) -> None:

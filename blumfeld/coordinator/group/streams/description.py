@@ -1,4 +1,4 @@
-"""Build StreamsGroupDescribe results, and the interactive query endpoints of heartbeat responses."""
+"""Build StreamsGroupDescribe results and the interactive query endpoints for heartbeat responses."""
 
 from __future__ import annotations
 
@@ -50,7 +50,10 @@ def describe_error(group_id: str, error: ErrorCode, message: str | None = None) 
 
 
 def _topology(group: StreamsGroup, topology: Topology) -> _Described.Topology:
-    """Describe a topology, with the partition counts of its internal topics once all topics are ready."""
+    """Convert a topology to its form in a StreamsGroupDescribe response.
+
+    The computed partition counts of internal topics are included only if all topics are ready.
+    """
     is_ready = group.configured is not None and group.configured.is_ready
     counts = group.configured.internal_topics if group.configured is not None and is_ready else {}
     subtopologies = [_subtopology(topology.subtopologies[name], counts) for name in sorted(topology.subtopologies)]
@@ -142,7 +145,10 @@ def _endpoint(topology: Topology, member: StreamsMember, metadata: Metadata) -> 
 
 
 def _partitions(topology: Topology, tasks: Tasks, metadata: Metadata) -> Iterator[_Endpoints.TopicPartition]:
-    """Yield the existing source partitions of the given tasks. A topic may have fewer partitions than tasks."""
+    """Yield the source topic partitions that the given tasks read.
+
+    Partitions that do not exist are skipped, because a topic may have fewer partitions than there are tasks.
+    """
     for name, partitions in tasks.items():
         subtopology = topology.subtopologies.get(name)
         if subtopology is None:

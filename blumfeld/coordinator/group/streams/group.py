@@ -35,7 +35,10 @@ FIRST_ASSIGNMENT_EPOCH = 1
 
 
 class StreamsGroup(ModernGroup[StreamsMember]):
-    """A streams group (KIP-1071). Its target assignments hold tasks; read them with `target_of`."""
+    """A streams group (KIP-1071), whose members are assigned tasks instead of partitions.
+
+    Use `target_of` to read a member's target assignment.
+    """
 
     KIND = "streams"
     PROTOCOL_TYPE = "streams"
@@ -148,7 +151,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         return self.active.get((subtopology, partition), member.member_id) != member.member_id
 
     def is_in_process(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
-        """Return whether another member of the same process has the task in any role."""
+        """Return whether another member in the same process owns the task as active, standby or warm-up."""
         task, own_id = (subtopology, partition), member.member_id
         owner = self.active.get(task, own_id)
         if owner != own_id and self.members[owner].process_id == member.process_id:

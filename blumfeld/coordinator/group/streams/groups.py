@@ -99,7 +99,10 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
     def _fast_heartbeat(
         self, request: StreamsGroupHeartbeatRequest, client: Client
     ) -> StreamsGroupHeartbeatResponse | None:
-        """Return the response to a heartbeat that changes nothing, or None if the request needs full processing."""
+        """Handle a heartbeat that changes nothing: renew the member's session and return the response.
+
+        Return None if the request needs full processing.
+        """
         group = self.group(request.group_id)
         member = None if group is None else group.members.get(request.member_id)
         if (
@@ -206,7 +209,10 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         return Decision(responses=[completion], await_commit=True)
 
     def _join_group(self, group_id: str, to_write: list[LogRecord]) -> StreamsGroup:
-        """Return the group to join. A new group is created if none exists or only an empty classic group does."""
+        """Return the streams group that a member is joining, creating the group if it does not exist.
+
+        An empty classic group with the same ID is replaced. Raise RequestRejected if any other group has the ID.
+        """
         group = self.group(group_id)
         if group is not None:
             return group
@@ -383,7 +389,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
                 self._await_revocation(group.group_id, member)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """Handle an expired timer."""
+        """Handle an expired timer by removing a timed-out member or computing a target assignment."""
         deadline, group_id = key[1], key[2]
         group = self.group(group_id)
         if group is not None and group.configured is None and group.topology is not None:
@@ -440,7 +446,11 @@ def _updated(member: StreamsMember, request: StreamsGroupHeartbeatRequest, clien
 
 
 def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_write: list[LogRecord]) -> Topology:
-    """Return the group's topology, which the first member sets. Other members must send the same or an older one."""
+    """Return the topology to use for a heartbeat, and append its record if the group has none yet.
+
+    Raise RequestRejected if the request's topology differs from the group's and does not have an older epoch, or if
+    neither the group nor the request has a topology.
+    """
     if request.topology is None:
         if group.topology is None:
             raise RequestRejected(ErrorCode.FENCED_MEMBER_EPOCH, "The group has no topology. The member must rejoin.")
@@ -459,7 +469,11 @@ def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_wri
 
 
 def _check_epoch(member: StreamsMember, epoch: int, reported: Target | None) -> None:
-    """Reject a heartbeat with the wrong member epoch. The previous epoch is accepted if a response was lost."""
+    """Raise RequestRejected with FENCED_MEMBER_EPOCH if a heartbeat has the wrong member epoch.
+
+    The member may have missed a response, so its previous epoch is accepted if it reports only tasks that are still
+    assigned to it.
+    """
     if epoch == member.member_epoch:
         return
     if epoch == member.previous_epoch and epoch < member.member_epoch and reported is not None:

@@ -97,7 +97,10 @@ class StreamsMember(NamedTuple):
         )
 
     def with_assignment(self, value: StreamsGroupCurrentMemberAssignmentValue | None) -> StreamsMember:
-        """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
+        """Return a copy of the member updated from a current assignment record.
+
+        If `value` is None (a tombstone), the copy has no assignment.
+        """
         if value is None:
             return self._replace(member_epoch=-1, previous_epoch=-1, owned=NOTHING_OWNED, revoking=NOTHING_OWNED)
         return self._replace(

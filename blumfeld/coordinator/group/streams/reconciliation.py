@@ -29,7 +29,7 @@ class TaskOwners(Protocol):
         ...
 
     def is_in_process(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
-        """Return whether another member of the same process has the task in any role."""
+        """Return whether another member in the same process owns the task as active, standby or warm-up."""
         ...
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def check(request: StreamsGroupHeartbeatRequest) -> None:
-    """Raise RequestRejected if the request is invalid."""
+    """Validate the fields of a StreamsGroupHeartbeat request. Raise RequestRejected if any is invalid."""
     _check_topic_names(request)
     _check_unsupported(request)
     for name, text in (("MemberId", request.member_id), ("GroupId", request.group_id), ("RackId", request.rack_id)):
@@ -57,7 +57,10 @@ def _topics(request: StreamsGroupHeartbeatRequest) -> Iterator[str]:
 
 
 def _check_unsupported(request: StreamsGroupHeartbeatRequest) -> None:
-    """Reject features that the protocol defines but Apache Kafka 4.3 does not support either."""
+    """Raise RequestRejected if a heartbeat uses an unsupported feature, such as static membership.
+
+    Apache Kafka 4.3 rejects the same features.
+    """
     if request.instance_id is not None or request.member_epoch == STATIC_LEAVING_EPOCH:
         raise _invalid("Streams groups do not support static members (InstanceId).")
     if request.task_offsets is not None or request.task_end_offsets is not None:

@@ -1,4 +1,7 @@
-"""The statuses in a StreamsGroupHeartbeat response, which explain a missing assignment or request a shutdown."""
+"""The status codes in StreamsGroupHeartbeat responses.
+
+A status reports a problem with the topology, a delayed assignment or a request to shut down.
+"""
 
 from __future__ import annotations
 

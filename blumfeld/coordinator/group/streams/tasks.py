@@ -20,7 +20,10 @@ NO_ACTIVE_TASKS: ActiveTasks = {}
 
 
 class Target(NamedTuple):
-    """Tasks by role, without epochs: a target assignment, or the tasks that a member reports."""
+    """A set of active, standby and warm-up tasks without assignment epochs.
+
+    It represents either a member's target assignment or the tasks that a member reports owning.
+    """
 
     active: Tasks = NO_TASKS
     standby: Tasks = NO_TASKS
@@ -39,7 +42,7 @@ NOTHING = Target()
 
 
 class Owned(NamedTuple):
-    """A member's current tasks by role, with the assignment epochs of the active tasks."""
+    """A member's active, standby and warm-up tasks, with the epoch in which each active task was assigned."""
 
     active: ActiveTasks = NO_ACTIVE_TASKS
     standby: Tasks = NO_TASKS

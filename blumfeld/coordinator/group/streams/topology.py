@@ -17,7 +17,7 @@ _TopicInfo = Subtopology.TopicInfo
 
 
 class Topology:
-    """A topology record with indexes of its subtopologies and topics."""
+    """The topology of a streams group, with lookup tables for its subtopologies and topics."""
 
     def __init__(self, value: StreamsGroupTopologyValue) -> None:
         self.value = value
