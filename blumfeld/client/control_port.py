@@ -20,19 +20,25 @@ ControlRefused = ControlError
 
 
 def endpoint_url(node: str, control_url: str | None, endpoint: str) -> str:
-    """Return the URL of an endpoint. Raises ControlError, which names `node`, if there is no control port."""
+    """Return the URL of an endpoint on a node's control port.
+
+    Raises ControlError if the node has no control port.
+    """
     if control_url is None:
         raise ControlError(f"{node} has no control port: start it with blumfeld.control.port=0")
     return f"{control_url}/{endpoint}"
 
 
 def no_response(node: str, cause: Exception) -> ControlError:
-    """Return the error for a request that received no valid response."""
+    """Build the ControlError for a control port request that received no valid response."""
     return ControlError(f"the control port of {node} did not respond: {cause}")
 
 
 def decode_response(node: str, status: int, body: bytes) -> Any:
-    """Return the result in a response. Raises ControlError if the response is an error or is not JSON."""
+    """Parse the JSON body of a control port response and return it.
+
+    Raises ControlError if the status is not 200 or the body is not JSON.
+    """
     try:
         result = json.loads(body)
     except ValueError as error:

@@ -135,7 +135,8 @@ class Groups:
     async def summaries(self, end: Callable[[str, int], int | None] | None = None) -> list[Summary]:
         """Return a summary of every group, with its member count and lag.
 
-        `end` optionally supplies known end offsets. A partition for which `end` returns None adds no lag.
+        If the callback `end` is given, it supplies the end offsets, which are otherwise fetched from the brokers. A
+        partition for which `end` returns None adds no lag.
         """
         consumer, ends = Consumer(self._cluster), dict[str, Mapping[int, int]]()
         summaries = []
@@ -210,7 +211,7 @@ class Groups:
         }
 
     async def is_unstable(self, group_id: str, indexes_by_topic: Mapping[str, Sequence[int]]) -> bool:
-        """Return whether an open transaction has pending offset commits of the group for any of the partitions."""
+        """Return whether the group has pending transactional offset commits in any given partition."""
         topics = [
             OffsetFetchRequest.Group.Topic(name=name, partition_indexes=list(found))
             for name, found in indexes_by_topic.items()

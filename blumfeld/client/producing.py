@@ -91,7 +91,10 @@ class Producer:
         return results
 
     async def partitions_for(self, topic: str, messages: Sequence[Message]) -> dict[int, list[int]]:
-        """Return the indexes of `messages` by target partition. The topic is created if auto-creation is enabled."""
+        """Choose a partition for each message, and return the message indexes grouped by partition.
+
+        A missing topic is created if auto-creation is enabled.
+        """
         count = await self._partitions(topic)
         self._round_robin_index += 1
         by_partition: dict[int, list[int]] = {}

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 
 class Observation(NamedTuple):
-    """The result of checking a condition: whether it is met, and a description of the observed state.
+    """The result of checking a condition that a test waits for.
 
-    The description appears in the error message if the wait times out.
+    `observed` describes the observed state, for the error message if the wait times out.
     """
 
     is_met: bool
@@ -40,7 +40,10 @@ async def assigned(cluster: ClusterClient, group: str, members: int) -> Observat
 
 
 async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping[int, int]) -> Observation:
-    """Check whether the group has committed past the last record before each of the given end offsets."""
+    """Check whether the group has consumed a topic up to the given end offsets.
+
+    This is judged by the committed offsets. Trailing transaction markers and aborted records need not be consumed.
+    """
     committed = {p: offset for (name, p), offset in (await Groups(cluster).committed(group)).items() if name == topic}
     observed = f"the group has committed {committed or 'nothing'}"
     for partition, end in ends.items():

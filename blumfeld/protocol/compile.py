@@ -133,7 +133,7 @@ class Source:
         return self.constant("default_", value)
 
     def function(self, name: str, file: str) -> Callable[..., Any]:
-        """Compile the source and return the function called `name`."""
+        """Compile and execute the generated source, and return the function `name` that it defines."""
         code = compile("\n".join(self._lines) + "\n", f"<{file}>", "exec")
         exec(code, self.globals)  # noqa: S102  the source is generated from the schema, never from input
         function: Callable[..., Any] = self.globals[name]
@@ -144,7 +144,10 @@ class Source:
 
 
 def default_of(field: Field) -> Any:
-    """Return a field's default value, or a factory for a mutable default. A struct's default is a shared instance."""
+    """Return a field's default value, or a factory function if the default is mutable.
+
+    The default of a struct field is a shared, immutable instance.
+    """
     if isinstance(field.type, type) and field.default is field.type:
         return shared_default(field.type)
     return field.default

@@ -19,7 +19,10 @@ from blumfeld.protocol.primitives import Buffer
 
 
 class Codec(IntEnum):
-    """A compression codec, with its id in batch attributes. The lower-case name is its `compression.type` value."""
+    """A compression codec. The value is the codec's ID in the attributes of a record batch.
+
+    The lower-case name is the codec's `compression.type` value.
+    """
 
     NONE = 0
     GZIP = 1
@@ -105,7 +108,10 @@ def decompress(codec: int, data: Buffer, max_bytes: int) -> Buffer:
 
 
 def decompress_to_bytes(codec: int, data: Buffer, max_bytes: int) -> bytes:
-    """Decompress like `decompress`, into an immutable buffer. Other threads can run while a large result is copied."""
+    """Decompress `data` like `decompress`, but always return `bytes`.
+
+    A large result is copied in pieces, so that other threads can run in between.
+    """
     result = decompress(codec, data, max_bytes)
     if len(result) <= _MAX_INCREMENTAL_BYTES or isinstance(result, bytes):
         return bytes(result)
@@ -116,7 +122,10 @@ def decompress_to_bytes(codec: int, data: Buffer, max_bytes: int) -> bytes:
 
 
 def _allocate(size: int) -> bytearray:
-    """Allocate a buffer of `size` zero bytes. A large one is filled in parts, because filling holds the GIL."""
+    """Allocate a zero-filled buffer of `size` bytes.
+
+    A large buffer is built in pieces, so that the GIL is not held for long.
+    """
     buffer = bytearray(min(size, _MAX_INCREMENTAL_BYTES))
     while len(buffer) < size:
         buffer += bytes(min(size - len(buffer), _PIECE_BYTES))
@@ -156,7 +165,10 @@ def _decompress_framed(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
 
 
 def _estimated_size(codec: Codec, data: Buffer) -> int:
-    """Estimate the decompressed size from the gzip trailer or the input size. This is only the first buffer size."""
+    """Estimate the decompressed size of `data`, for use as the initial buffer size.
+
+    For gzip, the size is read from the trailer. For other codecs, it is a multiple of the compressed size.
+    """
     if codec is Codec.GZIP and len(data) >= 18:
         size: int = _LITTLE_SIZE.unpack_from(data, len(data) - 4)[0]
         return size

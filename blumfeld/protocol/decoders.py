@@ -40,7 +40,7 @@ def make_decoder(message: type[Message], version: int) -> Decoder:
 
 
 class _Unpackers(dict[int, Any]):
-    """Functions that unpack numeric arrays, by element count. Those for short arrays are cached."""
+    """A cache that maps an element count to the function that unpacks a numeric array of that length."""
 
     def __init__(self, code: str) -> None:
         super().__init__()

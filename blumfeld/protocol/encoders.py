@@ -53,7 +53,10 @@ class _Lengths(dict[int, bytes]):
 
 
 class _Packers(dict[int, Any]):
-    """Functions that pack an array of numbers or UUIDs with its length. Those for short arrays are cached."""
+    """A cache that maps an element count to the function that packs an array of that length.
+
+    The elements are numbers or UUIDs, and the function also packs the length prefix.
+    """
 
     def __init__(self, compact: bool, code: str) -> None:
         super().__init__()
@@ -214,7 +217,10 @@ class _EncoderSource:
             self._flush()
 
     def _tagged_field(self, field: Field, value: str, tags: str) -> None:
-        """Emit the code that encodes a tagged field into the dict `tags`, so that its size can be written first."""
+        """Generate the code that encodes a tagged field and stores its bytes in the dict `tags`.
+
+        The field is encoded separately because its size precedes it on the wire.
+        """
         source = self._source
         saved = self._out, self._pending
         self._pending = []

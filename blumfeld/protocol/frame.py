@@ -121,7 +121,7 @@ class EncodedResponse:
         self.size = sum(map(len, self._parts))
 
     def encode_parts(self, version: int) -> list[Buffer]:
-        """Return the encoded parts like `Response.encode_parts`, in a new list that the caller may modify."""
+        """Return the buffers of the encoded response, in a new list that the caller may modify."""
         return self._parts.copy()
 
     def throttled(self, version: int, throttle_time_ms: int) -> EncodedResponse:

@@ -30,6 +30,10 @@ _cached_hash = lru_cache(_CACHE_SIZE)(java_hash)
 
 
 def partition_for(key: str, partitions: int) -> int:
-    """Return the partition for `key`. As in Kafka's `Utils.abs`, the absolute value of Integer.MIN_VALUE is 0."""
+    """Return the partition of an internal topic to which a group ID or transactional ID maps.
+
+    This is the absolute value of the key's Java hash, modulo `partitions`. As in Kafka's `Utils.abs`, the absolute
+    value of Integer.MIN_VALUE is 0.
+    """
     value = _cached_hash(key) if len(key) <= _MAX_CACHED_KEY_LENGTH else java_hash(key)
     return 0 if value == _INT32_MIN else abs(value) % partitions

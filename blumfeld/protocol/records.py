@@ -148,9 +148,10 @@ def read_records(
 def find_timestamp(
     batch: RecordBatch, timestamp: int, min_offset: int, max_bytes: int, max_records: int
 ) -> tuple[int, int] | None:
-    """Return the offset and timestamp of the first record at or after both `timestamp` and `min_offset`, or None.
+    """Find the first record in a batch whose timestamp is at least `timestamp`.
 
-    Raises CorruptBatch like `read_records`.
+    Records below `min_offset` are skipped. Return the record's offset and timestamp, or None if there is no such
+    record. Raises CorruptBatch like `read_records`.
     """
     data = _decompressed_payload(batch, max_bytes, max_records)
     base = batch.base_timestamp
@@ -278,7 +279,10 @@ def build_batch(
 
 
 def replace_payload(batch: RecordBatch, codec: int, payload: bytes) -> bytes:
-    """Return a copy of a batch whose records are `payload`, which is compressed with `codec`."""
+    """Return a copy of a batch with its records replaced by `payload`.
+
+    `payload` must already be compressed with `codec`. The length, attributes and CRC are updated.
+    """
     header = bytearray(batch.view[:HEADER_SIZE])
     _LENGTH.pack_into(header, _LENGTH_AT, HEADER_SIZE - PREFIX_SIZE + len(payload))
     _ATTRIBUTES.pack_into(header, ATTRIBUTES_AT, batch.attributes & ~CODEC_MASK | codec)

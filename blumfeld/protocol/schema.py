@@ -197,12 +197,11 @@ class Message(Struct):
 
     @classmethod
     def decode(cls, buffer: Buffer, version: int, position: int = 0) -> Self:
-        """Decode the message that starts at `position` and, unless trailing bytes are allowed, fills the rest of
-        `buffer`.
+        """Decode one version of this message from `buffer`, starting at `position`.
 
-        Records remain slices of the buffer, and all other values are copied. Raises ProtocolError for any malformed
-        input, such as truncation, trailing bytes, impossible counts, invalid UTF-8, an illegal null or an unknown
-        version.
+        Records remain slices of the buffer, and all other values are copied. Raises ProtocolError for malformed input,
+        such as truncation, impossible counts, invalid UTF-8, an illegal null or an unknown version. Trailing bytes are
+        also an error, unless the class sets `MAY_BE_FOLLOWED`.
         """
         try:
             decoder = cls._decoders[version]
@@ -256,7 +255,10 @@ class Response(Message):
 
 
 class Record(Message):
-    """The base class of the records of internal topics. `KEY` is the record's type number, if it has one."""
+    """The base class of messages that are stored in internal topics.
+
+    `KEY` is the number of the record type, if it has one.
+    """
 
     KEY: ClassVar[int | None] = None
 

@@ -32,7 +32,11 @@ _MARKER_TYPES: Final = {b"\0\0": Outcome.ABORTED, b"\0\1": Outcome.COMMITTED}
 
 
 def stable_outcomes(batches: Sequence[RecordBatch], aborted: Collection[tuple[int, int]]) -> list[Outcome]:
-    """Return each batch's outcome, given the (producer ID, first offset) of the aborted transactions."""
+    """Return the transaction outcome of each record batch below the last stable offset.
+
+    A batch is aborted if it belongs to a transaction in `aborted`, and committed otherwise. `aborted` holds (producer
+    ID, first offset) pairs from the fetch response.
+    """
     upcoming = sorted(aborted, key=lambda transaction: -transaction[1])
     aborting: set[int] = set()
     outcomes = []
@@ -47,7 +51,11 @@ def stable_outcomes(batches: Sequence[RecordBatch], aborted: Collection[tuple[in
 
 
 def unstable_outcomes(batches: Sequence[RecordBatch]) -> list[Outcome]:
-    """Return each batch's outcome according to its producer's next marker. Without a marker, it is pending."""
+    """Return the transaction outcome of each record batch at or above the last stable offset.
+
+    A transactional batch is committed or aborted if a later marker of its producer in `batches` says so, and pending
+    otherwise. A non-transactional batch always counts as committed.
+    """
     markers: dict[int, Outcome] = {}
     outcomes = []
     for batch in reversed(batches):

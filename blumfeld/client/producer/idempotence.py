@@ -197,10 +197,11 @@ class PartitionQueue(Generic[B]):
         return self._gap >= 0 and not self.in_flight
 
     def bump_epoch_if_needed(self) -> list[tuple[B, DeliveryStatus]]:
-        """Bump the epoch if necessary, and return the batches that this drops, with their status.
+        """Bump the producer epoch if the partition's sequence numbers must restart.
 
-        Each partition has its own epoch, as brokers check it per partition. When the epochs are exhausted, `identity`
-        becomes None. If the epoch may not be bumped, all batches are dropped.
+        Return the batches that are dropped as a result, each with its final status. These are the batches that may
+        already have been written or, if the epoch may not be bumped, all batches. When the epochs are exhausted,
+        `identity` becomes None.
         """
         if not self._needs_new_epoch:
             return []

@@ -122,7 +122,10 @@ class Sender:
         self._producer_id_lock = asyncio.Lock()
 
     def begin(self, identity: ProducerIdAndEpoch, max_version: int | None) -> None:
-        """Switch to a new producer ID or epoch while no batch is pending. `max_version` caps the Produce version."""
+        """Set the producer ID and epoch for subsequent batches. No batch may be pending.
+
+        `max_version` is the highest version of the Produce request to use.
+        """
         if identity != self._identity:
             self._identity = identity
             self._states.clear()
@@ -140,7 +143,10 @@ class Sender:
     def add(
         self, topic: str, partition: int, record: Record, size: int, *, max_batch_bytes: int, codec: Codec = Codec.NONE
     ) -> asyncio.Future[Outcome]:
-        """Queue a record, appending it to the partition's last waiting batch if that stays within `max_batch_bytes`."""
+        """Queue a record for a partition and return a future for its delivery result.
+
+        The record joins the last waiting batch if that stays within `max_batch_bytes`. Otherwise it starts a new batch.
+        """
         state = self._state_for(topic, partition)
         waiting = state.queue.waiting
         batch = waiting[-1] if waiting else None
@@ -206,7 +212,7 @@ class Sender:
         return batch
 
     def _advance(self, state: PartitionState) -> None:
-        """Advance a partition: bump the epoch, look up the leader, or send the batches that are ready."""
+        """Send a partition's ready batches, after bumping the epoch or finding the leader if needed."""
         queue = state.queue
         for batch, status in queue.bump_epoch_if_needed():
             earlier_failure = ClientError(f"an earlier batch for {_name(state)} was not delivered")

@@ -81,7 +81,11 @@ class TransactionalProducer:
         self._failed = False
 
     async def begin(self) -> None:
-        """Fence earlier producers and abort their open transaction. The first write calls this if necessary."""
+        """Initialize the producer ID and epoch, like `initTransactions` in the Java client.
+
+        This fences earlier producers with the same transactional ID and aborts their open transaction. The first write
+        calls this method if necessary.
+        """
         if self._max_versions is None:
             self._max_versions = (
                 TRANSACTION_V2 if await self._transaction_version() >= TRANSACTION_V2_LEVEL else TRANSACTION_V1

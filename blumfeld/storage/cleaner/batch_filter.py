@@ -88,7 +88,9 @@ class BatchFilter:
         self.records_kept = 0
 
     def clean(self, batch: RecordBatch) -> Buffer | None:
-        """Return the cleaned batch: the original buffer if it is unchanged, or None if it is removed.
+        """Remove the obsolete records from a batch and return the resulting batch.
+
+        The result is a view of the original batch if nothing changes, and None if the whole batch is removed.
 
         Raises:
             ProtocolError: The batch is corrupt.
@@ -168,9 +170,10 @@ class BatchFilter:
         return last is not None and last[0] >= 0 and batch.last_offset == last[0]
 
     def _is_last_marker(self, batch: RecordBatch) -> bool:
-        """Return whether a transaction marker is the only record of an active producer's current epoch.
+        """Return whether compaction must keep a transaction marker to preserve a producer's epoch.
 
-        That is the case if the marker is in that epoch and the producer has written no data batch in it.
+        That is the case if the marker is in the current epoch of an active producer that has written no data batch in
+        that epoch.
         """
         last = self.last_batches.get(batch.producer_id)
         return last is not None and last[0] < 0 and batch.producer_epoch == last[1]
@@ -206,7 +209,10 @@ def _timestamp_position(record: bytes) -> int:
 
 
 def _with_base_timestamp(record: bytes, difference: int) -> bytes:
-    """Re-encode a record's timestamp delta after its batch's base timestamp was lowered by `difference`."""
+    """Return an encoded record with `difference` added to its timestamp delta.
+
+    This preserves the record's timestamp when the base timestamp of its batch changes.
+    """
     position = _timestamp_position(record)
     delta, rest = decode_varlong(record, position)
     body = record[position - 1 : position] + encode_varint(_wrap_int64(delta + difference)) + record[rest:]

@@ -45,7 +45,10 @@ class CompactionAborted(Exception):
 
 
 class LogToClean(NamedTuple):
-    """The part of a log that can be compacted: from offset `first_dirty` up to the segment at offset `upper`."""
+    """A log that is a candidate for compaction, with the range and size of its dirty section.
+
+    The dirty section reaches from the offset `first_dirty` up to, but excluding, the segment boundary `upper`.
+    """
 
     log: Log
     first_dirty: int
@@ -84,7 +87,10 @@ Step = Callable[[], object]
 
 
 def find_cleanable_range(log: Log, first_dirty: int, now_ms: int) -> LogToClean | None:
-    """Return the cleanable range of a log whose cleaner checkpoint is `first_dirty`, or None if nothing is dirty."""
+    """Return the section of a log that can be compacted now, or None if it has no dirty data.
+
+    `first_dirty` is the log's cleaner checkpoint.
+    """
     if first_dirty < log.log_start_offset or first_dirty > log.log_end_offset:
         first_dirty = log.log_start_offset
     bound = min(log.last_stable_offset, log.active.base_offset)
@@ -246,9 +252,10 @@ class CompactionRound:
         self._limits.throttle(size)
 
     def _rewrite(self, group: list[Segment], written: list[Segment]) -> None:
-        """Write the surviving records of `group` to one `.cleaned` segment, and add that segment to `written`.
+        """Compact a group of segments into one new `.cleaned` segment, and add it to `written`.
 
-        If the group is a single segment and nothing was removed, `written` stays empty.
+        If the group is a single segment and compaction changed nothing, the copy is discarded and `written` stays
+        empty.
         """
         log = self.log
         self._filter.upper = self._ends[self._segments.index(group[-1])]

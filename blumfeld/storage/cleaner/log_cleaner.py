@@ -55,7 +55,10 @@ class CleanerThrottle:
         self._stopped.set()
 
     def yield_cpu(self) -> None:
-        """Pause the compaction thread briefly if an append is in progress, so that the append gets the GIL back."""
+        """Pause the compaction thread briefly if an append is in progress, to release the GIL.
+
+        Raise `CompactionAborted` if the cleaner is shutting down.
+        """
         if self._log_dir.appending:
             self._wait(YIELD_S)
         elif self._stopped.is_set():

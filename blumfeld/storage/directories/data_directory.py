@@ -145,9 +145,10 @@ class DataDirectory(LogDirectory):
         return self._version
 
     def write_checkpoint(self, name: str, offsets: dict[TopicPartition, int], as_of: int | None = None) -> None:
-        """Write a checkpoint durably, unless it is unchanged or a newer version has been written.
+        """Write a checkpoint file durably, unless its contents are unchanged or already outdated.
 
-        A worker thread must pass `as_of`, the `next_version` value from when the offsets were collected.
+        A worker thread must pass `as_of`, the `next_version` value from when the offsets were collected. The write is
+        skipped if newer contents have been written since.
         """
         with self._write_lock:
             version = self.next_version() if as_of is None else as_of
@@ -202,9 +203,10 @@ class DataDirectory(LogDirectory):
                     self._replace(name, {**self.written[name], key: bound})
 
     def checkpointed_end(self, key: TopicPartition) -> int:
-        """Return the offset that a partition's log reached according to the checkpoints, or 0 if they do not list it.
+        """Return a lower bound on a partition's log end offset, according to the checkpoint files.
 
-        The high watermark counts only after a clean shutdown: otherwise its records may never have been flushed.
+        This is the recovery point or, after a clean shutdown, the high watermark if that is higher. It is 0 if the
+        checkpoints do not list the partition.
         """
         flushed = self.written[checkpoint.RECOVERY_POINTS].get(key, 0)
         if self.clean_epoch is None:

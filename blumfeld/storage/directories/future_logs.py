@@ -55,7 +55,10 @@ def truncate_to_match(future: Log, current: Log) -> None:
 
 
 def append_from(future: Log, current: Log, records: Records) -> None:
-    """Append records read from `current` to `future`, skipping ahead if `current` now starts at a later offset.
+    """Append records that were read from the current log to the future log.
+
+    If the future log ends below the current log's start offset, it is emptied and restarted first. The high watermark
+    is copied too.
 
     Raises:
         StorageError: The future log rejected the records.
@@ -119,7 +122,10 @@ def _transfer_state(future: Log, current: Log) -> None:
 
 
 def _set_topic_id(log: Log, topic_id: bytes) -> None:
-    """Set the topic ID of a log whose partition.metadata was lost in a crash, so it does not become a stray."""
+    """Set a log's topic ID if it has none, for example because a crash lost partition.metadata.
+
+    Without a topic ID, the log would become a stray log.
+    """
     if log.topic_id is None:
         log.topic_id, log.names_changed = topic_id, True
 
@@ -182,7 +188,10 @@ class FutureLogs:
         return [*logs, *self._duplicates.get(key, ())]
 
     def detach(self, log: Log) -> None:
-        """Stop tracking a log. If the partition then has no current log, a duplicate becomes the current one."""
+        """Remove a log from the future, former and duplicate logs of its partition.
+
+        If the partition has no current log, a remaining duplicate becomes the current log.
+        """
         key = (log.topic, log.partition)
         for table in (self._futures, self._former):
             if table.get(key) is log:
@@ -212,8 +221,8 @@ class FutureLogs:
     def choose(self, topic: str, partition: int, topic_id: bytes, directory_id: bytes) -> None:
         """Choose a partition's current log if several log directories contain one. May raise OSError.
 
-        The log of this topic with the highest leader epoch and end offset wins. It is flushed first, because its
-        records may be durable only in another copy. A copy with records that the winner lacks becomes a stray. Of the
+        The copy with this topic ID and the highest leader epoch and end offset is chosen. It is flushed first, because
+        its records may be durable only in another copy. A copy that has additional records becomes a stray log. Of the
         remaining copies, the one in `directory_id` becomes the future log and the others are deleted.
         """
         key = (topic, partition)
@@ -266,7 +275,7 @@ class FutureLogs:
         return future
 
     def truncate(self, topic: str, partition: int, offset: int) -> None:
-        """Truncate a partition's future and former logs, so that neither is longer than the current log."""
+        """Truncate a partition's future and former logs to `offset`, if they extend beyond it."""
         for others in (self._futures, self._former):
             log = others.get((topic, partition))
             if log is not None and log.log_dir.error is None and log.log_end_offset > offset:
@@ -292,7 +301,10 @@ class FutureLogs:
         return future
 
     def finish(self) -> None:
-        """Complete the pending swaps before a clean shutdown. This blocks and may raise OSError."""
+        """Finish replacing logs with their future logs: flush each new log and delete the old one.
+
+        Call this before a clean shutdown. It blocks and may raise OSError.
+        """
         for key in list(self._former):
             self._current[key].flush()
             self.drop_former(*key)

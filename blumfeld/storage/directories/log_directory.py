@@ -94,7 +94,10 @@ class LogDirectory:
         return self.error is not None
 
     def fail(self, error: OSError, action: str) -> None:
-        """Take the directory offline, keeping only the first error. This can be called from any thread."""
+        """Take the log directory offline after a disk error, log the error and call `on_failure`.
+
+        Only the first call has an effect. This can be called from any thread.
+        """
         with self.lock:
             if self.error is not None:
                 return

@@ -91,7 +91,10 @@ def _partitions(directory: DataDirectory) -> list[str]:
 
 
 def _handle_other_entry(directory: DataDirectory, name: str, now_ms: int) -> None:
-    """Handle an entry that is not named like a partition: delete a `-delete` directory and warn about others."""
+    """Handle an entry of a log directory that is not named like a partition.
+
+    A `-delete` directory is scheduled for deletion, any other directory is logged as a warning, and a file is ignored.
+    """
     path = f"{directory.path}/{name}"
     if not directory.disk.is_directory(path):
         return
@@ -144,9 +147,10 @@ def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: Cor
 
 
 def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
-    """Return the checkpointed log start offset of a partition, or 0 if it lies beyond the log end offset.
+    """Return the checkpointed log start offset of a partition, or 0 if it is missing or corrupt.
 
-    A corrupt value must be ignored, because all segments below the log start offset are deleted.
+    After a clean shutdown, a value beyond the checkpointed log end counts as corrupt. Using it would delete all
+    segments.
     """
     start, end = directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0), directory.checkpointed_end(key)
     if directory.clean_epoch is not None and 0 < end < start - 1:

@@ -9,7 +9,10 @@ if TYPE_CHECKING:
 
 
 class StoredLog(NamedTuple):
-    """A current, future or damaged log. A damaged log is not open: `log` is None and `latest_epoch` is -1."""
+    """The identity of a partition's log on disk, which may be a current, future or damaged log.
+
+    A damaged log is not open, so its `log` is None and its `latest_epoch` is -1.
+    """
 
     topic: str
     partition: int

@@ -67,7 +67,11 @@ def append_as_leader(
     transaction_version: int,
     validated: ValidatedRecords | None,
 ) -> AppendResult:
-    """Implement `Log.append_as_leader` for all cases that its fast path does not handle."""
+    """Validate record batches and append them to a leader's log, assigning their offsets.
+
+    This is the general path of `Log.append_as_leader`. Batches from Raft keep their offsets. A duplicate batch is not
+    written again, and a rejected append is reported as an error code in the result.
+    """
     if log.log_dir.error is not None:
         return storage_error(log)
     try:
@@ -197,7 +201,10 @@ def _stage(
     verification: Verification | None,
     transaction_version: int,
 ) -> _Staged:
-    """Validate the batches against copies of their producers' state. Raise `AppendRejected` if one is invalid."""
+    """Validate batches against their producers' state, and return the state changes to apply.
+
+    The log is not modified. Raise `AppendRejected` if a batch is invalid.
+    """
     staged = _Staged()
     states = log.producers
     for batch in batches:
@@ -291,7 +298,11 @@ def _update_producer_state(log: Log, segment: Segment, batches: list[RecordBatch
 
 
 def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
-    """Implement `Log.append_as_follower`."""
+    """Append record batches that were fetched from the leader, keeping their offsets and epochs.
+
+    Only CRCs and offsets are validated, and an incomplete last batch is ignored. Failures are reported as an error code
+    in the result.
+    """
     if log.log_dir.error is not None:
         return storage_error(log)
     try:
@@ -356,10 +367,11 @@ def _stage_fetched(log: Log, batches: list[RecordBatch]) -> _Staged:
 
 
 def roll(log: Log, base_offset: int) -> Segment:
-    """Start a new active segment for batches from `base_offset` on, and write a producer snapshot (KIP-98).
+    """Roll the log to a new active segment, write a producer snapshot, and return the segment.
 
-    The new segment begins at the log end offset even if compaction on the leader left a gap before the next batch,
-    whereas Kafka begins it at that batch. This lets recovery detect a segment that has lost its tail.
+    `base_offset` is the offset of the next batch. The new segment normally begins at the log end offset even if
+    compaction on the leader left a gap before that batch, whereas Kafka begins it at the batch. This lets recovery
+    detect a segment that has lost its tail. An empty active segment that already begins there is reused.
     """
     previous = log.segments[-1]
     if base_offset - log.log_end_offset <= MAX_RELATIVE_OFFSET:

@@ -28,7 +28,10 @@ if TYPE_CHECKING:
 
 
 def flush(log: Log, up_to: int | None = None) -> int:
-    """Implement `Log.flush`."""
+    """Sync a log to disk up to the offset `up_to`, and return the new recovery point.
+
+    By default, the whole log is synced. A disk error takes the log directory offline and raises OSError.
+    """
     with log.flush_lock:
         if not log.is_on_disk:
             return log.recovery_point
@@ -148,7 +151,10 @@ def _replace_file(log: Log, name: str, data: bytes) -> None:
 
 
 def close(log: Log) -> None:
-    """Implement `Log.close`."""
+    """Flush a log, write its indexes and a producer snapshot, and close its files.
+
+    If the log directory is offline or the log was never written to disk, the files are only closed.
+    """
     if log.log_dir.error is not None or not log.is_on_disk:
         abandon(log)
         return
@@ -172,7 +178,7 @@ def close(log: Log) -> None:
 
 
 def abandon(log: Log) -> None:
-    """Implement `Log.abandon`."""
+    """Close a log's files and release its indexes, without flushing or writing anything."""
     for segment in log.segments:
         segment.data.close()
         segment.data.create_directory = None
@@ -191,7 +197,10 @@ class GroupCommit:
         self._waiting: dict[Log, list[tuple[int, Future[int]]]] = {}
 
     def request(self, log: Log, offset: int) -> Future[int]:
-        """Return a future for the recovery point once the log is flushed up to `offset`. It can fail with OSError."""
+        """Request a flush of the log up to `offset`, and return a future for the new recovery point.
+
+        The future fails with OSError if the flush fails.
+        """
         future: Future[int] = Future()
         if log.recovery_point >= offset:
             future.set_result(log.recovery_point)

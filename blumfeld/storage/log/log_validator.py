@@ -57,10 +57,10 @@ class AppendRejected(Exception):
 
 
 def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFields | None:
-    """Return the batch header if `view` holds a single client batch whose header and CRC are valid.
+    """Validate the header and CRC of a produced batch for the fast append path.
 
-    Return None if the batch needs full validation. Use this only for logs that keep the producer's compression and
-    timestamps.
+    Return the header fields if `view` holds exactly one valid batch, or None if full validation is needed. Use this
+    only for logs that keep the producer's compression and timestamps.
     """
     size = len(view)
     if size < HEADER_SIZE:
@@ -88,9 +88,9 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
 def has_plain_records(
     view: memoryview, header: HeaderFields, config: LogConfig, now_ms: int, validated: ValidatedRecords | None
 ) -> bool:
-    """Return whether a batch's records are valid and can be stored unchanged.
+    """Return whether a batch's records are known to be valid and can be stored unchanged.
 
-    The batch must have passed `plain_header`.
+    False means that the batch needs full validation. The batch must have passed `plain_header`.
     """
     if validated is not None:
         return not validated.error and validated.rewritten is None and validated.max_timestamp == header[MAX_TIMESTAMP]
@@ -200,7 +200,10 @@ def _check_client(batch: RecordBatch) -> None:
 def _check_records(
     batch: RecordBatch, config: LogConfig, origin: Origin, now_ms: int, validated: ValidatedRecords | None
 ) -> ValidatedRecords | None:
-    """Return the result of validating a batch's records, or None if its header can be trusted."""
+    """Validate the records of a batch, and raise `AppendRejected` if they are invalid.
+
+    Return the validation result, or None if the records did not have to be read.
+    """
     if batch.attributes & APPEND_TIME_FLAG:
         _check_append_time(batch, config, now_ms)
     from_client = origin == "client"
