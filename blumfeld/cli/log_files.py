@@ -63,11 +63,11 @@ _COMPRESSION_MAGIC = {
 
 
 class UnreadableFileError(Exception):
-    """A file is corrupt as a whole, or is not one of the file types of a log directory."""
+    """An error raised when `dump-log` cannot parse a file because it is corrupt or of an unknown type."""
 
 
 class NotALogFileError(UnreadableFileError):
-    """Neither the name nor the content of a file is that of a log file. The message describes the file."""
+    """An error raised when a file is not recognized as a Kafka log file by its name or its content."""
 
 
 def suffix_of(path: str) -> str:
@@ -91,9 +91,10 @@ def topic_of(path: str) -> str:
 
 
 def read(path: str, *, records: bool = False) -> Iterator[Item]:
-    """Yield the items in a file. A segment with another name, such as a copy, is recognized by its content.
+    """Parse a file from a log directory and yield its batches, index entries or other items as dicts.
 
-    Corruption within a segment is yielded as an item of kind `damage`. Raises `UnreadableFileError` and OSError.
+    If `records` is true, also yield the records of each batch. Corruption within a segment is yielded as an item of
+    kind `damage`. Raises `UnreadableFileError` and OSError.
     """
     suffix = suffix_of(path)
     try:
@@ -136,7 +137,7 @@ def _begins_with_batch(head: bytes) -> bool:
 
 
 def _describe_non_log(head: bytes) -> str | None:
-    """Describe a file that is clearly a compressed archive or text, or return None for any other file."""
+    """Return an error description if the file's first bytes indicate compressed data or text, or else None."""
     for magic_bytes, compression in _COMPRESSION_MAGIC.items():
         if head.startswith(magic_bytes):
             return f"is compressed with {compression}: decompress it first"

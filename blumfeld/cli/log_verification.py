@@ -30,14 +30,17 @@ _DEFAULTS = LogConfig()
 
 
 class Problem(NamedTuple):
-    """A problem found in a file."""
+    """A problem that `dump-log --verify` found: the path of the file and a description."""
 
     path: str
     what: str
 
 
 class SegmentSummary:
-    """The facts collected from one log segment, against which the other files are checked."""
+    """The offsets, timestamps, epochs and aborted transactions found in one log segment.
+
+    Verification compares them with the indexes and checkpoint files.
+    """
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -110,7 +113,7 @@ def _verify_file(path: str) -> Iterator[Problem]:
 
 
 def _verify_metadata_snapshot(path: str, entries: list[Item]) -> Iterator[Problem]:
-    """Check that a metadata snapshot consists of valid batches between a header and a footer."""
+    """Yield a problem for each CRC mismatch and for a missing header or footer in a metadata snapshot."""
     for item in entries:
         if item["kind"] == "batch" and not item["valid"]:
             yield Problem(path, f"batch {item['base_offset']} at byte {item['position']}: CRC mismatch")
@@ -190,7 +193,7 @@ def _verify_directory(
 
 
 def _verify_gaps(disk: RealDisk, directory: str, segments: list[SegmentSummary]) -> Iterator[Problem]:
-    """Check that, in a log that was never compacted, each segment starts where the previous one ends."""
+    """Yield a problem for each offset gap between consecutive segments, unless the log was compacted."""
     name = paths.name(directory)
     compacted = _items(disk, paths.join(paths.parent(directory), checkpoint.CLEANER_OFFSETS))
     if any(segment.has_gaps for segment in segments):
@@ -206,7 +209,7 @@ def _verify_gaps(disk: RealDisk, directory: str, segments: list[SegmentSummary])
 
 
 def _verify_checkpoints(disk: RealDisk, directory: str, ends: dict[str, int]) -> Iterator[Problem]:
-    """Check that no offset in the checkpoint files of a log directory is beyond the end of its log."""
+    """Yield a problem for each checkpointed offset that is beyond the end offset of its partition."""
     for name, action in (
         (checkpoint.RECOVERY_POINTS, "was flushed"),
         (checkpoint.LOG_START_OFFSETS, "was deleted"),
@@ -220,7 +223,7 @@ def _verify_checkpoints(disk: RealDisk, directory: str, ends: dict[str, int]) ->
 
 
 def _verify_segment(segment: SegmentSummary, states: ProducerStates, on_read: ProgressCallback) -> Iterator[Problem]:
-    """Check each batch of a segment and their order, and collect the facts needed to check the other files."""
+    """Yield the problems in the batches of a log segment, and fill in `segment` while reading them."""
     file = RealDisk().open(segment.path, read_only=True)
     largest = -1
     try:
@@ -287,9 +290,10 @@ def _verify_indexes(disk: RealDisk, segment: SegmentSummary) -> Iterator[Problem
 
 
 def _verify_aborted(disk: RealDisk, segment: SegmentSummary, path: str) -> Iterator[Problem]:
-    """Check that the transaction index lists exactly the aborted transactions.
+    """Yield the mismatches between a segment's aborted transactions and its transaction index.
 
-    An entry may start before the transaction's first remaining batch, because compaction can remove earlier batches.
+    An index entry may start before the transaction's first remaining batch, because compaction can remove earlier
+    batches.
     """
     listed = {(item["producer_id"], item["last_offset"]): item["first_offset"] for item in _items(disk, path)}
     for producer_id, first, last in segment.aborted:
@@ -310,7 +314,7 @@ def _items(disk: RealDisk, path: str) -> list[Item]:
 def _verify_snapshot(
     disk: RealDisk, directory: str, offset: int, states: ProducerStates, *, complete: bool
 ) -> Iterator[Problem]:
-    """Check a producer snapshot against the earlier batches that compaction and retention have left."""
+    """Yield the mismatches between a producer state snapshot and the state replayed from the log."""
     path = paths.join(directory, f"{offset:020}.snapshot")
     for item in _items(disk, path):
         producer_id, sequence, last = item["producer_id"], item["last_sequence"], item["last_offset"]

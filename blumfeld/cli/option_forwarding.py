@@ -55,9 +55,9 @@ class ForwardingGroup(click.Group):
 
 
 def _find_command(word: str, context: click.Context | None) -> str | None:
-    """Find the command named `word` in this command group or a parent group, and return its full path.
+    """Return the full path of the command named `word` in this group or a parent group, or None.
 
-    This provides a suggestion for users of Kafka's tools, which write commands as options, such as `--create`.
+    The result is suggested to users who write a command as an option, such as `--create`, as Kafka's tools do.
     """
     while context is not None:
         if isinstance(context.command, click.Group) and word in context.command.list_commands(context):
@@ -67,7 +67,7 @@ def _find_command(word: str, context: click.Context | None) -> str | None:
 
 
 def _forwarded_arguments(context: click.Context, subcommand: click.Command) -> list[str]:
-    """Return the options given to the group as command-line arguments for the subcommand `subcommand`."""
+    """Return the options given to a command group as command-line arguments for its subcommand."""
     arguments = []
     for option in context.command.params:
         if not isinstance(option, click.Option) or option.name not in context.params:

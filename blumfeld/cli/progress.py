@@ -66,7 +66,7 @@ class ProgressBar:
             self._display[0].stop()
 
     def advance(self, amount: int = 1) -> None:
-        """Record additional completed work, and update the bar if an update is due."""
+        """Add `amount` to the completed work and redraw the bar, at most once per `UPDATE_INTERVAL_S`."""
         self.done += amount
         if not self._enabled or (now := self._clock()) < self._next_update:
             return

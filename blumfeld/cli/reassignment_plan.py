@@ -71,7 +71,7 @@ def format_ids(brokers: Iterable[int]) -> str:
 
 
 class ReassignmentPlan:
-    """Reassignments to apply, with the size of each partition where its leader reports it."""
+    """A set of partition reassignments that can be printed, started, awaited and cancelled."""
 
     def __init__(
         self,
@@ -89,7 +89,7 @@ class ReassignmentPlan:
     async def of(
         cls, cluster: ClusterClient, layout: Layout, targets: Mapping[TopicPartition, tuple[int, ...]]
     ) -> ReassignmentPlan:
-        """Build the plan that gives partitions of `layout` their target replicas."""
+        """Build a plan that moves partitions to the `targets` replicas, and fetch the partition sizes."""
         moves = layout.moves(targets)
         leaders = [(key, layout.partitions[key].leader) for key, move in moves.items() if move.adding]
         sizes = await replica_sizes(cluster, leaders)
@@ -149,7 +149,8 @@ class ReassignmentPlan:
     async def wait(self, timeout_s: float | None) -> None:
         """Wait for the reassignments with a progress bar, then elect the preferred leaders.
 
-        Raises ClickException if they do not complete, also on Ctrl-C: a script must not continue as if they had.
+        Raises:
+            ClickException: The reassignments did not complete, or the user pressed Ctrl-C.
         """
         if not self.moves:
             return

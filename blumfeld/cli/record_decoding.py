@@ -20,7 +20,10 @@ MAX_WARNINGS: Final = 10
 
 
 class RecordDecoder:
-    """A decoder that leaves data unchanged, with a warning, if it does not match its schema."""
+    """A decoder that converts record keys and values to JSON with schemas from a schema registry.
+
+    Data that does not match its schema is left unchanged, with a warning.
+    """
 
     def __init__(self, registry: RegistryOptions) -> None:
         client = registry.create_optional_client()

@@ -24,13 +24,15 @@ _SCHEMA_FILE: Final = re.compile(r".*\.(avsc|proto|json)", re.DOTALL)
 
 
 class RecordEncoder:
-    """An encoder for the records of one topic. The constructor blocks, and raises ValueError.
+    """An encoder that serializes JSON keys and values for one topic with schemas from a schema registry.
+
+    The constructor makes blocking registry requests and may raise ValueError.
 
     Args:
         registry: The schema registry.
         topic: The topic, whose subjects provide the default schemas.
-        schemas: The values of `--key-schema` and `--value-schema`, by part.
-        messages: The values of `--key-message` and `--value-message`, by part.
+        schemas: The values of `--key-schema` and `--value-schema`, under "key" and "value".
+        messages: The values of `--key-message` and `--value-message`, under "key" and "value".
         uses_header: Whether to identify the schema in a header instead of a prefix.
     """
 
@@ -137,7 +139,10 @@ class RecordEncoder:
 
 
 def _without_schemas(fields: dict[str, Any], encoded_parts: Container[str]) -> dict[str, Any]:
-    """Remove the decoded values and schema fields from a JSON record, leaving the original bytes if it has them."""
+    """Return a copy of a JSON record without its schema fields, and with schema-encoded values set to None.
+
+    The original bytes in `key_base64` and `value_base64` are kept.
+    """
     plain = dict(fields)
     for part in PARTS:
         plain.pop(f"{part}_message", None)

@@ -22,7 +22,10 @@ SHARED_URL: Final = "SCHEMA_REGISTRY_URL"
 
 
 class RegistryOptions(NamedTuple):
-    """A configured schema registry. `is_selected` is False if only `$SCHEMA_REGISTRY_URL` names it."""
+    """The schema registry URL and TLS files that a command was given.
+
+    `is_selected` is False if the URL comes only from `$SCHEMA_REGISTRY_URL`.
+    """
 
     url: str
     ca_file: str | None
@@ -30,7 +33,7 @@ class RegistryOptions(NamedTuple):
     is_selected: bool
 
     def create_client(self) -> RegistryClient:
-        """Return a client. Raises ClickException if the URL or a TLS file is invalid."""
+        """Create a schema registry client. Raises ClickException if the URL or a TLS file is invalid."""
         from blumfeld.schemas.registry_client import RegistryClient
 
         user_info = os.environ.get(USER_INFO)
@@ -40,7 +43,10 @@ class RegistryOptions(NamedTuple):
             raise click.ClickException(str(error)) from None
 
     def create_optional_client(self) -> RegistryClient | None:
-        """Return a client, or warn and return None if the registry is misconfigured and was not selected."""
+        """Create a schema registry client, or warn and return None if its settings are invalid.
+
+        If the user selected the registry explicitly, invalid settings raise ClickException instead.
+        """
         try:
             return self.create_client()
         except click.ClickException as error:
@@ -51,7 +57,7 @@ class RegistryOptions(NamedTuple):
 
 
 def warn_of_ignored_registry(reason: str) -> None:
-    """Report that a command continues without the registry of `$SCHEMA_REGISTRY_URL`."""
+    """Print a warning that `$SCHEMA_REGISTRY_URL` is ignored, with the reason."""
     click.echo(f"Warning: ${SHARED_URL} is ignored. {reason}", err=True)
 
 

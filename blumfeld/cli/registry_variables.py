@@ -41,7 +41,10 @@ class Listener(NamedTuple):
 
 
 class Variables:
-    """The variables of one process. The methods take names without the prefix, and raise ValueError."""
+    """A reader for the `SCHEMA_REGISTRY_*` environment variables that tracks which ones were used.
+
+    Methods take variable names without the prefix, and raise ValueError for invalid values.
+    """
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._values = {
@@ -52,7 +55,7 @@ class Variables:
         self._read: set[str] = set()
 
     def text(self, name: str, default: str = "") -> str:
-        """Return the value of an environment variable."""
+        """Return the value of the variable `SCHEMA_REGISTRY_<name>`, or `default` if it is unset."""
         self._read.add(name)
         return self._values.get(name, default)
 
@@ -75,12 +78,12 @@ class Variables:
         return int(value)
 
     def compatibility_level(self) -> str:
-        """Return the default compatibility level."""
+        """Return the default schema compatibility level from the environment, or BACKWARD if it is unset."""
         older = self.choice("AVRO_COMPATIBILITY_LEVEL", COMPATIBILITY_LEVELS, "BACKWARD")
         return self.choice("SCHEMA_COMPATIBILITY_LEVEL", COMPATIBILITY_LEVELS, older)
 
     def listener(self) -> Listener | None:
-        """Return the listener, if one is configured."""
+        """Parse `SCHEMA_REGISTRY_LISTENERS` into a listener, or return None if it is unset."""
         value = self.text("LISTENERS")
         if not value:
             return None
@@ -120,7 +123,10 @@ class Variables:
                 raise ValueError(f"The registry cannot enforce {PREFIX}{name}. Remove the variable.")
 
     def unused(self) -> list[str]:
-        """Return the full names of the environment variables that were set but ignored, which cause a warning."""
+        """Return the names of the `SCHEMA_REGISTRY_*` variables that are set but were never read.
+
+        Variables in `_WITHOUT_EFFECT` are left out, because they need no warning.
+        """
         return sorted(
             PREFIX + name for name in self._values.keys() - self._read if not name.startswith(_WITHOUT_EFFECT)
         )

@@ -20,7 +20,10 @@ INTERNAL_REPLICATION_FACTOR: Final = 3
 
 
 class Problem(NamedTuple):
-    """A problem and its fix. `address` is that of the broker concerned, if there is one."""
+    """A cluster problem that `blumfeld doctor` found, with a suggested fix.
+
+    `address` is the address of the affected broker, if there is one.
+    """
 
     check: str
     found: str

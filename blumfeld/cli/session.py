@@ -61,9 +61,10 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON i
 
 
 class _BootstrapOption(click.Option):
-    """`--bootstrap`, which falls back to `bootstrap.servers` in the `--command-config` file.
+    """The `--bootstrap` option, which falls back to `bootstrap.servers` in the `--command-config` file.
 
-    The command line wins over the environment. At each of the two levels, an address wins over a file.
+    The precedence is: `--bootstrap`, a file given on the command line, an address in the environment, and a file named
+    in the environment.
     """
 
     def consume_value(self, ctx: click.Context, opts: Mapping[str, Any]) -> tuple[Any, ParameterSource]:
@@ -132,7 +133,10 @@ def read_client_security(path: str | None) -> ClientSecurity:
 
 
 def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """Turn a coroutine function into a command callback with connection options. Its first argument is the client."""
+    """Wrap an async function as a click callback that passes it a `ClusterClient` as first argument.
+
+    The wrapper adds `--bootstrap` and `--command-config`, and converts client errors to CLI errors.
+    """
 
     @bootstrap_option
     @command_config_option

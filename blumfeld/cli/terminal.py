@@ -1,4 +1,4 @@
-"""Moving this process and its children into their own foreground process group.
+"""Terminal job control that gives this process and its children their own foreground process group.
 
 A parent such as `make` shares the foreground process group, so Ctrl-C would interrupt it too and it would report a
 failure although the broker stopped cleanly. With a separate group, only the broker receives the signal.
@@ -15,7 +15,10 @@ from blumfeld.env.platform import system
 
 @contextmanager
 def own_foreground() -> Iterator[None]:
-    """Take over the terminal's foreground for the duration of the context. Do nothing if not in the foreground."""
+    """Make this process the terminal's foreground process group for the duration of the context.
+
+    Do nothing if the process is not already running in the foreground.
+    """
     hand_back = system.take_foreground(sys.stdin.fileno())
     try:
         yield

@@ -91,7 +91,10 @@ def _from_advertised(config: Config, proposed: list[_Address], advertised: list[
 
 
 def _controllers(config: Config, names: set[str], advertised: list[_Address]) -> list[_Address]:
-    """Return the controller listener. Its port is the one that other nodes use to reach this controller."""
+    """Return the controller listener to bind as a one-element list, or an empty list if there is none.
+
+    The listener uses the port at which other nodes expect to reach this controller.
+    """
     if "controller" not in config.list("process.roles") or not names:
         return []
     ports = {address.name: address.port for address in advertised}

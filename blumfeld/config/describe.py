@@ -74,7 +74,10 @@ def describe_broker(config: Config) -> Iterator[ConfigEntry]:
 
 
 def describe_others(config: Config) -> Iterator[ConfigEntry]:
-    """Yield an entry for each listener-specific or unknown property. Unknown values may be secrets and are hidden."""
+    """Yield a DescribeConfigs entry for each listener-specific or unknown property.
+
+    The values of unknown properties are hidden because they may be secrets.
+    """
     for name in sorted(config.unknown):
         option = find_option(name)
         is_hidden = option is None or option.sensitive

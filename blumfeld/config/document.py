@@ -121,7 +121,7 @@ def _allowed(option: Option) -> str:
 
 
 def describe_option(option: Option) -> str:
-    """Return the few lines of plain text with which `blumfeld config NAME` describes one option."""
+    """Return the plain-text description of an option that `blumfeld config NAME` prints."""
     lines = [
         f"{option.name} ({option.type.name.lower()})",
         f"  {option.text}",

@@ -33,7 +33,7 @@ def milliseconds(text: str) -> int:
 
 
 def duration(text: str) -> int:
-    """Return the milliseconds of a duration that a user typed: ISO 8601, or a short form such as `90m` or `1d12h`.
+    """Parse a duration into milliseconds. Accept ISO 8601 or a short form such as `90m` or `1d12h`.
 
     Raises ValueError if the text is not a duration, or if it uses months or years.
     """

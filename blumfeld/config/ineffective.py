@@ -24,7 +24,7 @@ _SHELL_VARIABLE: Final = r"""(?:^|["'])\$\{[A-Za-z_][\w.]*\}(?:$|["'])"""
 
 
 def ineffective_settings(config: Config) -> Iterator[str]:
-    """Yield the warnings for a configuration that is otherwise valid."""
+    """Yield warnings about user-supplied settings that are accepted but have no effect."""
     given = {
         name: (text if isinstance(text, str) else ",".join(text), layer.origin)
         for layer in config.layers
@@ -57,14 +57,14 @@ def ineffective_settings(config: Config) -> Iterator[str]:
 
 
 def _is_provided(config: Config, option: Option, text: str) -> bool:
-    """Return whether a setting that has no effect only requests the broker's built-in behavior."""
+    """Return whether an ignored setting asks for behavior that the broker already has, such as its default."""
     if text.endswith(".OAuthBearerLoginCallbackHandler"):
         return any(name.endswith("token.endpoint.url") for layer in config.layers for name in layer.properties)
     return text.strip().lower() in ("", (format_value(option, option.default) or "").lower())
 
 
 def _unused_listener_setting(config: Config, name: str, option: Option, text: str) -> str | None:
-    """Return why no listener applies this setting, or None if one does."""
+    """Return the reason why a listener, TLS, SASL or plugin setting has no effect, or None."""
     if name != option.name:
         listener = name.removeprefix(LISTENER_PREFIX).partition(".")[0]
         if listener not in declared_listeners(config):

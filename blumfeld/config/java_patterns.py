@@ -90,7 +90,7 @@ class _Translator:
         return match
 
     def sequence(self) -> str:
-        """Translate up to the end of the enclosing group."""
+        """Translate the Java pattern from the current position to the end of the enclosing group."""
         parts: list[str] = []
         scopes: list[str] = []  # Java's `(?i)` lasts until the group ends; Python needs `(?i:...)` in each branch
         while not self.is_done and self._pattern[self._position] != ")":

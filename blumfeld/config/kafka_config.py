@@ -77,9 +77,10 @@ class Setting(NamedTuple):
 
 
 class Layer(NamedTuple):
-    """The properties from one source. `origin` is the name of the source in error messages.
+    """The configuration properties from one source, such as a file or the environment.
 
-    A list value is passed as a list if its elements are already known, because a path may contain a comma.
+    `origin` is the name of the source in error messages. A value can be a list instead of comma-separated text, because
+    a path may contain a comma.
     """
 
     origin: str
@@ -251,7 +252,7 @@ class Config(Mapping[str, Value]):
     def for_listener(self, listener: _Str, mechanism: _Str | None = None) -> Config:
         """Return this configuration with the `listener.name.<listener>.` overrides applied.
 
-        If `mechanism` is given, the overrides for that SASL mechanism on the listener take precedence over those.
+        If `mechanism` is given, the listener's overrides for that SASL mechanism are applied last.
         """
         prefixes = [f"{LISTENER_PREFIX}{listener.lower()}."]
         if mechanism is not None:

@@ -61,7 +61,7 @@ _STANDARD_PLUGINS = {
 
 
 def is_standard_plugin(name: str, text: str) -> bool:
-    """Return False if a property's value names a custom Java class that would accept or reject clients or requests."""
+    """Return whether a setting can be applied without loading a custom Java security or policy plugin."""
     standard = _STANDARD_PLUGINS.get(name)
     return standard is None or text.strip().rpartition(".")[2].upper() in ("", *standard)
 
@@ -72,7 +72,7 @@ def is_known(name: str) -> bool:
 
 
 def redact_value(name: str, text: str) -> str:
-    """Return a property's value as it may be displayed. A sensitive or unknown property gets a placeholder instead."""
+    """Return a property's value for display, or a placeholder if the property is sensitive or unknown."""
     option = find_option(name)
     return HIDDEN if option is None or option.sensitive else text
 

@@ -46,8 +46,8 @@ def find_placeholders(text: str) -> Iterator[Placeholder]:
 def is_intended(placeholder: Placeholder, text: str) -> bool:
     """Return whether a `${a:b}` in `text` is meant as a config provider placeholder.
 
-    It is if it names a conventional provider or makes up an entire value. Otherwise it may be an accidental part of a
-    randomly generated password.
+    This is assumed if it names a conventional provider or makes up an entire value. Otherwise it may be an accidental
+    part of a randomly generated password.
     """
     before, after = text[placeholder.start - 1 : placeholder.start], text[placeholder.end : placeholder.end + 1]
     before, after = before.strip(), after.strip()

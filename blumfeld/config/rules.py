@@ -80,7 +80,7 @@ def rule_violations(config: Config) -> Iterator[ConfigError]:
 
 
 def config_warnings(config: Config) -> Iterator[str]:
-    """Yield warnings about settings that Apache Kafka also accepts with a warning."""
+    """Yield a warning if the broker heartbeat interval is more than half of the session timeout."""
     interval, session = config.int("broker.heartbeat.interval.ms"), config.int("broker.session.timeout.ms")
     if interval * 2 > session:
         yield (
@@ -100,7 +100,7 @@ def _config_error(config: Config, name: str, allowed: str = "", *, reason: str =
 
 
 def _retention(config: Config) -> Iterator[ConfigError]:
-    """Reject a retention time of 0, which would keep no records."""
+    """Yield a ConfigError if the log retention time is 0, which would keep no records."""
     names = ("log.retention.ms", "log.retention.minutes", "log.retention.hours")
     name = next(name for name in names if config[name] is not None)
     if config[name] == 0:
@@ -184,7 +184,7 @@ def _joining_controllers(config: Config) -> Iterator[ConfigError]:
 
 
 def _dynamic_security(config: Config) -> Iterator[ConfigError]:
-    """Reject placeholders and Java plugins in dynamic configs, because both are handled only at startup."""
+    """Yield a ConfigError for each dynamic config that uses a provider placeholder or a Java plugin."""
     for layer in config.layers:
         for name, text in layer.properties.items() if layer.is_dynamic else ():
             option, value = find_option(name), str(text)

@@ -27,9 +27,9 @@ INTERNAL_TOPIC_SEGMENT_PROPERTIES: Final = (
 
 
 def internal_segment_bytes(config: Config, name: str) -> str:
-    """Return the `segment.bytes` of an internal topic: the broker property `name`, raised to the topic minimum.
+    """Return the segment size for an internal topic, which is at least `MIN_SEGMENT_BYTES`.
 
-    As in Apache Kafka, the broker property itself accepts smaller values.
+    The size comes from the broker property `name`. As in Apache Kafka, that property itself accepts smaller values.
     """
     return str(max(config.int(name), MIN_SEGMENT_BYTES))
 

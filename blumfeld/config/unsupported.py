@@ -73,10 +73,11 @@ def config_warnings(config: Config, *, has_drives: bool = False) -> Iterator[str
 
 
 def _check_zookeeper(config: Config, *, alone: bool) -> None:
-    """Reject a ZooKeeper configuration without `process.roles`, in which each node would form its own cluster.
+    """Raise ConfigError if `zookeeper.connect` is set without `process.roles`.
 
-    The error lists the KRaft properties to use instead. ZooKeeper variables are common in the Compose files of single
-    brokers, so they are rejected only if other settings suggest several brokers.
+    Each such node would form its own cluster. The error lists the KRaft properties to use instead. ZooKeeper
+    environment variables are common in the Compose files of single brokers, so they are rejected only if other settings
+    suggest several brokers.
     """
     layer = next((layer for layer in reversed(config.layers) if layer.properties.get(_ZOOKEEPER)), None)
     if layer is None or _user_setting(config, _ROLES):
@@ -104,7 +105,7 @@ def _check_zookeeper(config: Config, *, alone: bool) -> None:
 
 
 def _multi_broker_hint(config: Config) -> str | None:
-    """Return a setting, as `name=value`, which suggests that the cluster has several brokers, or None."""
+    """Return a `name=value` setting that suggests a multi-broker cluster, or None if there is none."""
     for name in _MULTI_BROKER_HINTS:
         setting = _user_setting(config, name)
         if setting is not None and int(setting.text) > 1:

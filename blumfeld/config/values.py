@@ -42,7 +42,7 @@ class Dynamic(IntEnum):
 
 
 class Between(NamedTuple):
-    """A constraint to an inclusive numeric range. A bound of None means that there is no limit on that side."""
+    """A constraint that limits a number to an inclusive range. A bound of None means unlimited."""
 
     low: float | None = None
     high: float | None = None
@@ -62,7 +62,7 @@ class Between(NamedTuple):
 
 
 class OneOf(NamedTuple):
-    """A constraint to a fixed set of strings."""
+    """A constraint that limits a value to a fixed set of strings."""
 
     choices: tuple[str, ...]
     case_sensitive: bool = True
@@ -77,7 +77,10 @@ class OneOf(NamedTuple):
 
 
 class Members(NamedTuple):
-    """A constraint on a list: duplicates are removed, empty elements are invalid, and `choices` limits the elements."""
+    """A constraint on a list option: elements must be non-empty, and in `choices` if that is given.
+
+    Duplicate elements are removed when the list is parsed.
+    """
 
     choices: tuple[str, ...] = ()
     can_be_empty: bool = True
@@ -93,7 +96,7 @@ class Members(NamedTuple):
 
 
 class Option(NamedTuple):
-    """The definition of one property.
+    """The definition of one configuration property: its name, type, default and constraints.
 
     Attributes:
         text: the description for the reference page and DescribeConfigs.

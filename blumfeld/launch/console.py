@@ -84,7 +84,10 @@ class ConsoleProcess(ServerProcess):
         self.url = url_of(self._socket)
 
     def start(self, ready: Ready, ready_files: Sequence[str] = ()) -> None:
-        """Start the console for a running cluster. `ready_files` are the nodes' own ready files, if they write any."""
+        """Start the console process for the running cluster that `ready` describes.
+
+        `ready_files` are the ready files of the individual nodes. If there are none, a temporary one is written.
+        """
         files = list(ready_files)
         if not files:
             files = [os.path.join(self._temp_dir, "ready.json")]

@@ -12,7 +12,11 @@ from blumfeld.storage.directories.checkpoint import PARTITION_METADATA
 
 
 def check_data_directory(data: str) -> None:
-    """Raise PlanError if `data` is a subdirectory of an existing cluster's or broker's data."""
+    """Raise PlanError if `data` points inside existing data instead of at a data directory.
+
+    This rejects one broker's directory in a multi-broker cluster, a subdirectory of a log directory, and a partition
+    directory.
+    """
     path = os.path.abspath(data)
     parent_directory = os.path.dirname(path)
     if is_cluster_directory(path):

@@ -66,7 +66,7 @@ PRELOADED_MODULES: Final = (
 
 
 class ForkedProcess:
-    """A process forked by the fork server, with the required subset of the `subprocess.Popen` interface."""
+    """A handle for a process that the fork server started, with part of the `subprocess.Popen` interface."""
 
     stdout = None
 
@@ -118,7 +118,10 @@ class ForkedProcess:
         return self._code
 
     def _receive_pid(self, timeout_s: float) -> bool:
-        """Read the child's PID, which is 0 if the fork server exited first. Return False on a timeout."""
+        """Read the child's PID from the fork server, and return whether it arrived before the timeout.
+
+        The PID is stored as 0 if the fork server exited first.
+        """
         if self._lock.acquire(timeout=timeout_s):
             try:
                 if self._pid is None and self._is_readable(timeout_s):
@@ -135,7 +138,10 @@ class ForkedProcess:
 
 
 class ForkServer:
-    """The client of a fork server process, which the constructor starts. Requests queue until its imports finish."""
+    """A client that starts a fork server process and sends fork requests to it.
+
+    Requests are queued until the server has finished its imports.
+    """
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._owner = os.getpid()
@@ -175,7 +181,7 @@ class ForkServer:
         return self._owner == os.getpid() and self._master not in (None, os.getppid())
 
     def supports(self, environment: Mapping[str, str]) -> bool:
-        """Return whether a child can be forked with `environment`, which must have the same startup-only variables."""
+        """Return whether the startup-only variables in `environment` match those of the fork server."""
         return _startup_variables(environment) == self._startup_variables
 
     def fork(self, arguments: Sequence[str], environment: Mapping[str, str], log: int, temp_dir: str) -> ForkedProcess:
@@ -250,10 +256,11 @@ def _startup_variables(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def serve_forks(master: int | None = None, worker: int | None = None) -> list[str] | None:
-    """Fork a child for each request until the client disconnects or the process `master` exits.
+    """Run the fork server's loop, which forks a child process for each request.
 
-    `master` and `worker` are the PIDs of the main pytest process and of its xdist worker, if the client is one. In each
-    child, return the command's arguments. In the server, return None.
+    The loop ends when the client disconnects or the process `master` exits. `master` and `worker` are the PIDs of the
+    main pytest process and of its xdist worker, if the client is one. In each child, return the command's arguments. In
+    the server, return None.
     """
     control = socket.socket(fileno=os.dup(0))
     control.setblocking(True)  # gevent creates socket pairs in non-blocking mode
@@ -375,7 +382,10 @@ def _stop_children(status_sockets: dict[int, socket.socket], control: socket.soc
 
 
 def _signal(parent: int | None, number: signal.Signals) -> None:
-    """Signal `parent` only if it is still the parent process, which guarantees that the PID has not been reused."""
+    """Send a signal to the process `parent`, but only if it is still the parent of this process.
+
+    The check guarantees that the PID has not been reused.
+    """
     if parent == os.getppid():
         with suppress(ProcessLookupError):
             os.kill(parent, number)
@@ -397,7 +407,10 @@ def _is_connected(parent: int | None, control: socket.socket) -> bool:
 
 
 def main() -> None:
-    """Preload the modules and serve fork requests. An import error is left for the child that needs the module."""
+    """Run the fork server: preload the broker's modules, then serve fork requests.
+
+    In a forked child, run the requested `blumfeld` command. Import errors during preloading are ignored.
+    """
     gc.disable()
     for name in PRELOADED_MODULES:
         with suppress(ImportError):

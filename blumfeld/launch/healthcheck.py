@@ -43,7 +43,10 @@ class HealthCheckError(Exception):
 
 
 def health() -> int | None:
-    """Check the nodes listed in `$BLUMFELD_READY_FILE` and return the exit code, or None if there is no ready file."""
+    """Check the health of the nodes in `$BLUMFELD_READY_FILE`, or of a standalone schema registry.
+
+    Print the result and return the exit code. Return None if there is nothing to check.
+    """
     ready_file = os.environ.get(READY_FILE, "")
     url_file = ready_file + REGISTRY_SUFFIX
     try:
@@ -77,8 +80,9 @@ def addresses(ready_file: str | None) -> list[tuple[str, int, bool]]:
 
 
 def check_nodes(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEOUT_S) -> str:
-    """Check that all nodes respond within a total of `timeout_s`, and return their addresses. Raises
-    `HealthCheckError`.
+    """Check that all nodes respond within a total of `timeout_s`, and return their addresses.
+
+    Raises `HealthCheckError` if a node does not respond.
     """
     deadline = time.monotonic() + timeout_s
     checked = []

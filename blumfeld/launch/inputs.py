@@ -33,7 +33,7 @@ _PROTOCOLS: Final = "listener.security.protocol.map"
 
 
 class Inputs(NamedTuple):
-    """The arguments of `config.sources.load` that come from files and variables.
+    """The configuration inputs that were read from files and environment variables.
 
     Attributes:
         environment: The variables, with image-specific ones replaced by the `KAFKA_*` variables they stand for.
@@ -64,7 +64,7 @@ class Inputs(NamedTuple):
 
 
 def read_inputs(config_file: str | None, settings: Sequence[str], original: Mapping[str, str]) -> Inputs:
-    """Read the inputs of one start.
+    """Read the properties file, environment variables and mounted files that configure a node.
 
     Args:
         config_file: The properties file named on the command line, or None to look for a mounted one.
@@ -120,7 +120,7 @@ def _read(path: str) -> tuple[str, bytes]:
 
 
 def _with_file_variables(environment: Mapping[str, str]) -> Mapping[str, str]:
-    """Replace Bitnami's `NAME_FILE` variables with `NAME` and the content of the file."""
+    """Return the environment with each Bitnami `NAME_FILE` variable replaced by `NAME=<file content>`."""
     named = [name for name in FILE_VARIABLES if name in environment]
     if not named:
         return environment
@@ -162,7 +162,7 @@ def _sasl_layers(environment: Mapping[str, str], given: Mapping[str, str | list[
 
 
 def with_placeholders_resolved(layers: Sequence[Layer], environment: Mapping[str, str]) -> Sequence[Layer]:
-    """Apply the config providers, if the layers use any. Raises ConfigError."""
+    """Return the layers with config provider placeholders replaced by their values. Raises ConfigError."""
     if not any(name == PROVIDERS or "${" in text for layer in layers for name, text in layer.properties.items()):
         return layers
     from blumfeld.launch.providers import resolve_layers

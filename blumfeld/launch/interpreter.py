@@ -41,7 +41,7 @@ def prepare() -> None:
 
 
 def resume() -> None:
-    """Enable garbage collection, excluding all objects that exist now."""
+    """Re-enable garbage collection after startup, and exclude all existing objects from future scans."""
     gc.freeze()
     gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, GEN2_THRESHOLD)
     gc.enable()

@@ -35,7 +35,10 @@ LINE_PREFIX: Final = "  kept "
 
 
 class Settings(NamedTuple):
-    """The options of one start, or of several starts combined. None means that the option was not given."""
+    """The `--profile`, `--config`, `--set` and `--unset` options that are saved in a data directory.
+
+    None means that the option was not given.
+    """
 
     profile: str | None = None
     config_file: str | None = None
@@ -58,7 +61,7 @@ class Settings(NamedTuple):
         )
 
     def updated_with(self, newer: Settings) -> Settings:
-        """Return the effective settings of a later start that is given `newer`."""
+        """Return these saved settings merged with `newer`, which takes precedence."""
         older = self.without(newer)
         return Settings(
             newer.profile or older.profile,
@@ -77,7 +80,7 @@ class Settings(NamedTuple):
             )
 
     def describe(self, scope: str = "") -> list[str]:
-        """Return the lines that show these settings at start-up. Unknown properties may be secrets, and are masked."""
+        """Format these settings as lines for the startup banner, masking sensitive and unknown values."""
         lines = [f"profile  {self.profile}"] if self.profile else []
         if self.config_file:
             lines.append(f"config  {self.config_file}  (--no-config removes it)")
@@ -97,7 +100,7 @@ NO_SETTINGS: Final = Settings()
 
 
 class SavedSettings(NamedTuple):
-    """The settings of a start that has a data directory, and the files in which to save them."""
+    """The effective saved settings of a node or cluster, and the files to write them to."""
 
     settings: Settings
     files: Sequence[tuple[str, Settings]] = ()
@@ -117,7 +120,10 @@ class SavedSettings(NamedTuple):
         return lines
 
     def save(self) -> None:
-        """Write the files durably. Raises OSError."""
+        """Write the settings files and sync them to disk.
+
+        Raises OSError if a write fails. If the files are copies of each other, one successful write is enough.
+        """
         errors = []
         for path, settings in self.files:
             try:

@@ -26,7 +26,7 @@ class LogRateLimiter(logging.Filter):
         self._written: dict[tuple[str, int], tuple[float, int]] = {}  # (interval start, line count) by statement
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Return whether the record is within its statement's limit."""
+        """Return whether to emit a log record, which is False if its statement exceeds the rate limit."""
         now = self._monotonic()
         statement = (record.pathname, record.lineno)
         started, count = self._written.get(statement, (now, 0))

@@ -241,7 +241,7 @@ async def start_node(node: Node, stopping: asyncio.Event) -> bool:
 
 
 async def stop_node(node: Node) -> bool:
-    """Stop the node and return whether the shutdown was clean. After a disk error, the next start recovers."""
+    """Stop the node and return whether the shutdown was clean. A disk error is logged, not raised."""
     try:
         await node.stop()
     except OSError as error:

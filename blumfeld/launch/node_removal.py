@@ -13,7 +13,10 @@ from blumfeld.storage.directories.checkpoint import LOCK
 
 
 def check_node(data: str, node_id: int, cluster_id: str | None) -> None:
-    """Raise PlanError unless `data` holds this cluster and the node is one of several in it."""
+    """Raise PlanError if the node cannot be removed from the cluster plan in `data`.
+
+    The plan must belong to the cluster `cluster_id`, and must contain this node and at least one other.
+    """
     if not is_cluster_directory(data):
         raise PlanError(f"{data} has no {PLAN_FILE}. Specify the directory that was given to `blumfeld up --data`")
     plan = Plan.load(os.path.join(data, PLAN_FILE))

@@ -1,4 +1,4 @@
-"""Raising of the process's soft limit on open files to the hard limit.
+"""Open file limits: raises the process's soft limit and caps the number of open segment files.
 
 Shells set a soft limit of 1,024, or 256 on macOS, which a broker with a thousand clients or partitions exceeds. Nothing
 in the process depends on a low limit.

@@ -75,7 +75,10 @@ def jaas_sections(path: str, section: str, environment: Mapping[str, str]) -> di
 
 
 def _expand(option: str, value: str, defined: Mapping[str, str], path: str) -> str:
-    """Replace `${name}` with the system property. A generated password such as `a${b}c` stays as it is."""
+    """Replace each `${name}` in a JAAS option value with that Java system property.
+
+    An undefined property raises ConfigError, unless the text looks like part of a generated password such as `a${b}c`.
+    """
     has_own_text = bool(re.sub(_REFERENCE, "", value))
 
     def replace(match: re.Match[str]) -> str:

@@ -23,7 +23,9 @@ BITNAMI_CONFIG = "/opt/bitnami/kafka/config"
 
 
 def mounted_config(environment: Mapping[str, str]) -> str | None:
-    """Return the properties file mounted for this image, Apache's or Bitnami's, if there is one.
+    """Return the path of the properties file mounted in the container, or None if there is none.
+
+    The locations of this image, Apache's image and Bitnami's image are checked.
 
     Raises:
         ConfigError: Files are mounted for both Apache's and Bitnami's image, so one would be ignored.

@@ -31,7 +31,7 @@ _IMAGE_VARIABLES = frozenset({*_FILES, *_CREDENTIALS, _TYPE, _PASSWORD, _AUTH, _
 
 
 def with_mounted_keys(environment: Mapping[str, str], from_file: Collection[str] = ()) -> Mapping[str, str]:
-    """Return the environment with the variables of `ssl.*` properties in place of the image-specific ones.
+    """Return the environment with image-specific TLS variables translated to `KAFKA_SSL_*` variables.
 
     Args:
         environment: The variables of the process.

@@ -85,9 +85,9 @@ def bitnami_users_layer(
 
 
 def _clients(environment: Mapping[str, str], *, has_plain_file: bool) -> tuple[list[str], list[str]]:
-    """Return the client users and their passwords.
+    """Return the client user names and passwords from the environment variables of Bitnami's image.
 
-    Bitnami's former variables and its default user name never replace the PLAIN users of a JAAS file.
+    If a JAAS file defines PLAIN users, the legacy variables and the default user name are not used.
     """
     users, passwords = environment.get("KAFKA_CLIENT_USERS", ""), environment.get("KAFKA_CLIENT_PASSWORDS", "")
     if has_plain_file and not users:

@@ -1,4 +1,4 @@
-"""Checks that reject a start if a variable or Java option would leave the broker less secure than in other images."""
+"""Startup checks for security settings that other Kafka images enforce but this one would ignore."""
 
 from __future__ import annotations
 

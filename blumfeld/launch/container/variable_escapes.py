@@ -28,7 +28,10 @@ _NOT_AN_ESCAPE: Final = r"""\\(?![tnrf=:#! "']|u[0-9a-fA-F]{4})"""
 
 
 def with_escapes_applied(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment with the values that the broker would see. Raises ConfigError for a malformed `\\u`."""
+    """Return the environment with properties-file escapes decoded in the `KAFKA_*` values.
+
+    Raises ConfigError for a malformed Unicode escape.
+    """
     applied = dict(environment)
     for variable, value in environment.items():
         if "\\" not in value:
