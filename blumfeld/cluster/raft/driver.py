@@ -80,7 +80,9 @@ class NotLeaderError(Exception):
 
 
 class RaftDriver:
-    """A replica of the metadata log: a voter if the voter set has its node id and directory id, otherwise an observer.
+    """Runs one node's Raft replica of the metadata log, including its disk and network I/O.
+
+    The replica is a voter if the voter set contains its node id and directory id. Otherwise it is an observer.
 
     Args:
         directory: the path of `__cluster_metadata-0`, which is created if it is missing.
@@ -238,9 +240,10 @@ class RaftDriver:
         return tuple(found)
 
     async def stop(self, *, timeout_ms: float = 2_000) -> None:
-        """Shut down gracefully: resign the leadership in favor of the best successor, then close the log.
+        """Stop the Raft replica gracefully and close its log.
 
-        If `start` was cancelled, this waits for its disk operations, so that no thread uses the files afterwards.
+        A leader resigns first, and waits up to `timeout_ms` for the other voters to acknowledge that. If `start` was
+        cancelled, this waits for its disk operations, so that no thread uses the files afterwards.
         """
         if self._stopping:
             return
@@ -322,8 +325,9 @@ class RaftDriver:
 
     @property
     def has_leader_contact(self) -> bool:
-        """Whether this replica is the leader or has fetched from it. `leader_id` alone may be stale on an isolated
-        node.
+        """Whether this replica is the leader or has successfully fetched from the current leader.
+
+        `leader_id` alone may be stale on an isolated node.
         """
         role = None if self._core is None else self._core.role
         return isinstance(role, Leader) or (isinstance(role, Follower) and role.has_fetched)
@@ -380,7 +384,7 @@ class RaftDriver:
         return len(down) > len(voters.ids) - voters.majority
 
     def unreachable_controllers(self) -> list[str]:
-        """Describe each other controller that has not responded, with its address and the reason."""
+        """Return a description of each unreachable controller, with its address and the last error."""
         known = [(f"controller {v.id}", v.endpoints[0]) for v in self.voters if v.id != self._key.id and v.endpoints]
         descriptions = []
         for name, end in known or [("a controller", end) for end in self._bootstrap]:
@@ -390,7 +394,7 @@ class RaftDriver:
         return descriptions
 
     def vote_restriction(self) -> str | None:
-        """Explain why this replica withholds its vote, if it does."""
+        """Return a message that explains why this replica's voting is restricted, or None if it is not."""
         core = self._core
         if core is None or not core.may_vote:
             return None
@@ -505,8 +509,10 @@ class RaftDriver:
     def handle(
         self, request: Request, api_version: int | None = None, listener: str | None = None
     ) -> Awaitable[Response]:
-        """Handle a Raft request: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch, FetchSnapshot, DescribeQuorum or a
-        voter change.
+        """Handle an incoming Raft request, and return an awaitable for its response.
+
+        The Raft requests are Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch, FetchSnapshot, DescribeQuorum and the voter
+        changes.
 
         Args:
             request: the decoded Kafka request.
@@ -603,5 +609,5 @@ def _is_anonymous_fetch(request: Request) -> bool:
 
 
 def _is_connectable(endpoint: Endpoint) -> bool:
-    """Return whether peers can connect to the endpoint as written, which rules out wildcard addresses and port 0."""
+    """Return whether the endpoint has a concrete address: no wildcard host, and a port above 0."""
     return not is_wildcard_address(endpoint.host) and endpoint.port > 0

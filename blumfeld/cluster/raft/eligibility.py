@@ -49,7 +49,10 @@ class Eligibility:
             self.floor, self.is_blank = START, False
 
     def note_voter(self, node_id: int, end: OffsetAndEpoch) -> None:
-        """Record the log end of another voter."""
+        """Record that another voter has been heard from, and raise the vote floor to its log end.
+
+        The vote floor is the position that a candidate's log must reach to get this replica's vote.
+        """
         self._heard.add(node_id)
         self.floor = max(self.floor, end, key=in_log_order)
 

@@ -48,13 +48,13 @@ class Verdict(Enum):
 
 
 def rebuild_epoch(last_epoch: int) -> int:
-    """Return the first epoch of a quorum that is rebuilt from a log of `last_epoch`."""
+    """Return the first epoch of a rebuilt quorum, given the last epoch in the recovered log."""
     lowest = last_epoch + _MIN_JUMP + _ELECTIONS_SINCE_REBUILD  # the lost voters may have been in later epochs
     return (lowest // REBUILD_EPOCH_STEP + 1) * REBUILD_EPOCH_STEP
 
 
 def is_rebuilt_since(last_epoch: int, epoch: int) -> bool:
-    """Return whether a quorum in `epoch` was rebuilt after a log of `last_epoch` was written."""
+    """Return whether the jump from `last_epoch` to `epoch` shows that the quorum was rebuilt."""
     return epoch - last_epoch >= _MIN_JUMP and epoch % REBUILD_EPOCH_STEP < _ELECTIONS_SINCE_REBUILD
 
 
@@ -64,7 +64,7 @@ def leader_query() -> FetchRequest:
 
 
 class HistoryChecker:
-    """Compares one replica's log with those of its leaders.
+    """Checks that a leader's metadata log has the same history as the local replica's log.
 
     Args:
         read_batch: returns this replica's batch at an offset.
@@ -78,9 +78,10 @@ class HistoryChecker:
         self._verified_epoch = -1
 
     async def check_response(self, endpoint: Endpoint, response: Response, high_watermark: int) -> Verdict | None:
-        """Return whether the leader that sent a Raft response has the same log history as this replica.
+        """Check whether the sender of a Raft response has the same log history as this replica.
 
-        Call this before the replica acts on the response. Returns None if the leader's log could not be read.
+        Return the verdict, or None if the leader's log could not be read. Call this before the replica acts on the
+        response.
         """
         if self._log.end_offset == 0:
             return Verdict.COMPATIBLE

@@ -29,7 +29,10 @@ class ElectionState(NamedTuple):
 
 
 def encode(state: ElectionState, *, kraft_version: int, voter_ids: list[int]) -> bytes:
-    """Encode the quorum-state file, using data_version 0 if kraft.version is 0."""
+    """Encode an election state as the contents of the quorum-state file.
+
+    The file's data_version is 0 for kraft.version 0, and 1 otherwise.
+    """
     data: dict[str, Any]
     leader_id = -1 if state.leader_id is None else state.leader_id
     voted = state.voted or ReplicaKey(-1)

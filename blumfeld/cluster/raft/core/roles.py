@@ -56,7 +56,7 @@ class VoteTally:
         return len(self.voters) - lost_votes < self.voters.majority
 
     def count(self, voter_id: int, granted: bool) -> None:
-        """Record a voter's response."""
+        """Record whether a voter granted or rejected the vote."""
         self.unreachable.discard(voter_id)
         (self.granted if granted else self.rejected).add(voter_id)
 
@@ -101,7 +101,7 @@ class Candidate:
 
 @dataclass(slots=True)
 class SnapshotDownload:
-    """A snapshot download in progress. `position` is the number of bytes received."""
+    """The progress of a snapshot download. `position` is the number of bytes received so far."""
 
     id: OffsetAndEpoch
     position: int = 0

@@ -47,7 +47,7 @@ def on_snapshot_taken(core: RaftCore, event: SnapshotTaken) -> None:
 
 
 def on_clean(core: RaftCore, event: CleanLog) -> None:
-    """Advance the log start offset to the end offset of the given snapshot, which replaces all earlier records."""
+    """Advance the log start offset to the end of the given snapshot, and delete older snapshots."""
     if event.id in core.log.snapshots and core.log.start_offset < event.id.offset:
         obsolete = core.log.advance_start(event.id)
         core.emit(AdvanceLogStart(event.id.offset, obsolete))
@@ -57,7 +57,7 @@ def on_clean(core: RaftCore, event: CleanLog) -> None:
 
 
 def on_fetch_snapshot_request(core: RaftCore, request: FetchSnapshotRequest, token: Any) -> None:
-    """Handle a FetchSnapshot request with a chunk of the snapshot.
+    """Respond to a FetchSnapshot request with a chunk of the requested snapshot.
 
     The possible errors are those of Fetch, SNAPSHOT_NOT_FOUND and POSITION_OUT_OF_RANGE.
     """
@@ -82,7 +82,10 @@ def on_fetch_snapshot_request(core: RaftCore, request: FetchSnapshotRequest, tok
 
 
 def begin_download(core: RaftCore, role: Follower, snapshot: OffsetAndEpoch) -> bool:
-    """Start downloading the snapshot that the leader named in a fetch response. Return False if its id is invalid."""
+    """Start downloading the snapshot that the leader named in a Fetch response.
+
+    Return False if the snapshot id is invalid or the snapshot does not extend beyond the local high watermark.
+    """
     if snapshot.offset < 0 or snapshot.epoch < 0 or snapshot.offset <= core.high_watermark:
         core.warn(
             f"the leader offered snapshot {snapshot}, but the local high watermark is already {core.high_watermark}"

@@ -69,7 +69,11 @@ def on_add_voter_request(core: RaftCore, request: AddVoterRequest, token: Any) -
 
 
 def on_versions_response(core: RaftCore, response: VersionsResponse, in_flight: InFlight) -> bool:
-    """Add the new voter if its ApiVersions response includes the quorum's kraft.version and it has caught up."""
+    """Continue a pending AddRaftVoter request once the new voter's ApiVersions response arrives.
+
+    The voter is added if it supports the quorum's kraft.version and has caught up with the log. Otherwise the request
+    fails.
+    """
     role = core.role
     change = role.change if isinstance(role, Leader) else None
     if not isinstance(role, Leader) or change is None or change.joining is None:
@@ -254,7 +258,10 @@ def append_voters(core: RaftCore, role: Leader, voters: VoterSet, *, kraft_versi
 
 
 def poll_leader(core: RaftCore, role: Leader) -> bool:
-    """Complete or time out the pending voter change, and return whether this replica should remain the leader."""
+    """Complete the pending voter change if it is committed, or fail it if it has timed out.
+
+    Return False if this leader must resign, because its own removal from the voter set is committed.
+    """
     committed = role.high_watermark or 0
     change = role.change
     if change is not None and change.offset is not None and change.offset < committed:

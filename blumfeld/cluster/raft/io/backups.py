@@ -31,7 +31,7 @@ _COPY_BYTES = 4 << 20
 
 
 def back_up(env: Env, directory: str, reason: str, extra_files: Collection[str] = ()) -> str:
-    """Copy the files of a metadata directory, and the files in `extra_files`, and return the path of the backup."""
+    """Back up the files of a metadata directory, plus `extra_files`, and return the backup's path."""
     disk = env.disk
     time = compact_utc(env.clock.time_ms())
     names = (f"{time}{f'.{number}' if number else ''}-{reason}" for number in count())
@@ -56,10 +56,10 @@ def list_backups(disk: Disk, directory: str) -> list[str]:
 
 
 def clear(disk: Disk, directory: str, keep: Collection[str] = ()) -> None:
-    """Remove the log and the snapshots, leaving an empty segment so that the node does not format a new quorum.
+    """Delete the metadata log and snapshots in a directory, except for the files named in `keep`.
 
-    `flushed-offset` and `superseded` are removed last. If this is interrupted, the next start therefore does not take
-    the remaining files for a complete log.
+    An empty segment is left behind, so that the node does not format a new quorum. `flushed-offset` and `superseded`
+    are removed last, so that a start after an interruption does not mistake the remaining files for a complete log.
     """
     first = f"{0:020d}{LOG_SUFFIX}"
     last = (marks.FLUSHED, marks.SUPERSEDED)

@@ -50,7 +50,10 @@ def file_name(id_: OffsetAndEpoch) -> str:
 
 
 def parse_name(name: str) -> tuple[OffsetAndEpoch, bool] | None:
-    """Return the snapshot id of a checkpoint file name and whether the file is complete, or None for other files."""
+    """Parse a checkpoint file name into its snapshot id and whether the snapshot is complete.
+
+    Return None if the name is not that of a checkpoint file.
+    """
     match = _NAME.fullmatch(name)
     if match is None:
         return None
@@ -118,7 +121,10 @@ class Checkpoint:
     """A reader for a snapshot file. It implements `listener.Snapshot`."""
 
     def __init__(self, disk: Disk, path: str, id_: OffsetAndEpoch) -> None:
-        """Read the snapshot header. Raises CorruptBatch if the file does not begin with one, and OSError."""
+        """Open a snapshot file and read its header.
+
+        Raises CorruptBatch if the header is missing or invalid, and OSError if the file cannot be read.
+        """
         self._disk = disk
         self._path = path
         self._id = id_

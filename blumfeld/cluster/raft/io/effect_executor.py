@@ -88,7 +88,7 @@ class EffectExecutor:
         self._on_bytes = on_bytes
 
     def execute(self, effect: Effect) -> None:
-        """Perform one action that the Raft state machine requested. Raises OSError."""
+        """Perform one action that the Raft state machine requested. A disk failure raises OSError."""
         _ACTIONS[type(effect)](self, effect)
 
     def deliver(self) -> None:

@@ -68,7 +68,10 @@ class EventPump:
         self._run()
 
     def post(self, event: Event) -> None:
-        """Queue an event for the Raft state machine, and start processing the queue unless that is in progress."""
+        """Queue an event for the Raft state machine and process the queue.
+
+        If the queue is already being processed, or the election state is being written, the event waits for its turn.
+        """
         if not self._stopped:
             self._detect_stall()
             self._events.append(event)

@@ -27,11 +27,13 @@ MAX_DAMAGED_BACKUPS = 5
 def discard_damaged_log(
     env: Env, directory: str, error: Exception, *, node_id: int, static_voters: VoterSet, has_other_servers: bool
 ) -> bool:
-    """Back up and clear a damaged log. Returns False, changing nothing, if no other voter can supply the log.
+    """Back up and delete a damaged metadata log, so that it can be fetched again from other voters.
+
+    Return whether that was done. Nothing is changed if no other voter can supply the log.
 
     Args:
         error: the damage that was found.
-        has_other_servers: whether the configuration names other controllers. It counts if no voter set is readable.
+        has_other_servers: whether the configuration names other controllers. It is used if no voter set is readable.
     """
     disk = env.disk
     found = salvage(disk, directory)

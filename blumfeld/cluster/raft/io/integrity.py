@@ -27,7 +27,7 @@ _CONTROL = 0x20
 
 
 class DamagedLogError(InconsistentLogError):
-    """Metadata that had been flushed is damaged or missing."""
+    """Raised when metadata that was already flushed to disk is damaged or missing."""
 
 
 def verify(disk: Disk, directory: str) -> int:
@@ -94,9 +94,9 @@ class _Walk:
 
 
 def _looks_flushed(disk: Disk, path: str, position: int, offset: int) -> bool:
-    """Guess from its bytes whether an invalid batch had been flushed, for a log that has no `flushed-offset` file.
+    """Guess whether an invalid batch is corrupted data rather than an interrupted write.
 
-    Such logs come from earlier releases or from Apache Kafka.
+    This is needed only for logs without a `flushed-offset` file, which come from earlier releases or from Apache Kafka.
     """
     from blumfeld.cluster.raft.io.salvage import is_interrupted_write
 

@@ -45,7 +45,11 @@ class Salvaged:
 
 
 def salvage(disk: Disk, directory: str) -> Salvaged:
-    """Read a metadata directory, starting from the newest snapshot that gives a result without gaps. Raises OSError."""
+    """Read as much as possible from a damaged metadata directory, without changing it.
+
+    Reading starts from the newest snapshot that gives a result without losses, or from the newest one if none does.
+    Raises OSError.
+    """
     if not disk.exists(directory):
         return Salvaged()
     snapshots = snapshot_files(disk, directory)
@@ -159,7 +163,7 @@ def _fits(data: memoryview, position: int, length: int) -> bool:
 
 
 def _syndrome(data: memoryview, position: int, length: int) -> int:
-    """Return the difference between the stored and the computed CRC; 0 if they match."""
+    """Return the XOR of a batch's stored and computed CRCs, which is 0 if they match."""
     computed = crc32c(data[position + ATTRIBUTES_AT : position + PREFIX_SIZE + length])
     return computed ^ _integer(data, position + _CRC_AT, 4)
 
@@ -180,7 +184,10 @@ def _next_valid_batch(data: memoryview, position: int) -> tuple[int, RecordBatch
 
 
 def _corrected_batch(data: memoryview, position: int) -> RecordBatch | None:
-    """Return the batch at `position` if changing a single bit makes it valid."""
+    """Return a repaired copy of the batch at `position`, or None if it cannot be repaired.
+
+    A single flipped bit or a wrong magic byte can be repaired.
+    """
     stored = _length(data, position)
     for length in (stored, *(stored ^ 1 << bit for bit in range(32))):
         if _fits(data, position, length) and not _syndrome(data, position, length):

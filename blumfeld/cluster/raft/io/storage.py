@@ -192,10 +192,10 @@ class RaftStorage:
             self.log.truncate_to(offset)
 
     def reset(self, id_: OffsetAndEpoch) -> None:
-        """Empty the log, restart it at a snapshot that `install_snapshot` has validated, and delete older snapshots.
+        """Replace the metadata log and older snapshots with a snapshot that was fetched from the leader.
 
-        The snapshot is first renamed to `.fetched`, so that the next startup can finish an interrupted reset. Otherwise
-        a log that ends below a snapshot would look damaged.
+        `install_snapshot` must have validated the snapshot. It is first renamed to `.fetched`, so that the next startup
+        can finish an interrupted reset. Otherwise a log that ends below a snapshot would look damaged.
         """
         self._disk.rename(self._path(id_) + checkpoint.PARTIAL, self._path(id_) + checkpoint.FETCHED)
         self._disk.sync_directory(self.directory)
@@ -233,7 +233,10 @@ class RaftStorage:
         log.delete_old_segments(is_below, "a snapshot covers their records")
 
     def roll_large_segment(self) -> None:
-        """Roll a large active segment after a snapshot, so that the records below the snapshot can be deleted."""
+        """Roll the active segment if it has reached 1 MiB.
+
+        This is called after a snapshot, so that retention can delete the records that the snapshot covers.
+        """
         if self.log.active.size >= _ROLL_BYTES:
             self.log.roll()
 
@@ -285,10 +288,10 @@ class RaftStorage:
                 self._disk.remove(self._path(id_))
 
     def read_snapshot(self, id_: OffsetAndEpoch, position: int, max_bytes: int) -> tuple[int, Buffer] | None:
-        """Return a snapshot's file size and up to `max_bytes` from `position` on, or None if the snapshot was deleted.
+        """Read up to `max_bytes` of a snapshot file, starting at `position`.
 
-        Any non-negative `position` is allowed. One beyond the file is not passed to the OS, which rejects very large
-        ones.
+        Return the file's size and the bytes, or None if the snapshot was deleted. A position beyond the end of the file
+        gives no bytes; it is not passed to the OS, which rejects very large positions.
         """
         try:
             file = self._disk.open(self._path(id_), read_only=True)

@@ -60,7 +60,7 @@ class Threads:
         future.add_done_callback(lambda done: self._done(done, then, otherwise))
 
     def result_of(self, work: Callable[..., Any], *arguments: Any) -> asyncio.Future[Any]:
-        """Run `work` and return a future for its result."""
+        """Run blocking `work` in the background and return a future for its result."""
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
 
         def then(result: Any) -> None:

@@ -40,7 +40,10 @@ def read_response(response: Response) -> core.Response:
 
 
 def _read_versions(response: ApiVersionsResponse) -> core.VersionsResponse:
-    """Read the kraft.version range from an ApiVersions response. A node that does not list it supports only 0."""
+    """Read the supported kraft.version range from an ApiVersions response.
+
+    A node that does not list the feature supports only level 0.
+    """
     known = next((feature for feature in response.supported_features if feature.name == KRAFT_VERSION), None)
     error = ErrorCode(response.error_code)
     if known is None:

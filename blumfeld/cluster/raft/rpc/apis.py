@@ -32,7 +32,11 @@ class _ApiCodec(NamedTuple):
 
 
 def read_request(request: Request, cluster_id: str) -> core.Request | ErrorCode:
-    """Convert a wire request to a core request, or return the top-level error with which to reject it."""
+    """Convert a Kafka protocol request to a request for the Raft state machine.
+
+    Return an error code instead if the request has the wrong cluster id or does not refer to the metadata partition
+    alone.
+    """
     request_cluster_id: str | None = getattr(request, "cluster_id", None)
     if request_cluster_id is not None and request_cluster_id != cluster_id:
         return ErrorCode.INCONSISTENT_CLUSTER_ID
@@ -49,12 +53,12 @@ def error_response(request: Request, error: ErrorCode) -> Response:
 
 
 def write_response(request: Request, response: core.Response, version: int) -> Response:
-    """Convert a core response to the wire response for `request` in the given API version."""
+    """Convert a response of the Raft state machine to a Kafka protocol response for `request`."""
     return _codec_for(request).write_response(response, version)
 
 
 def write_request(request: core.Request, cluster_id: str) -> Request:
-    """Convert a core request to a wire request."""
+    """Convert a request of the Raft state machine to a Kafka protocol request."""
     write = _WRITERS.get(type(request))
     if write is None:
         from blumfeld.cluster.raft.rpc.add_remove_voter import WRITERS
@@ -64,7 +68,10 @@ def write_request(request: core.Request, cluster_id: str) -> Request:
 
 
 def read_response(response: Response, listener: str) -> core.Response:
-    """Convert a wire response to a core response. The leader's endpoint is given the name `listener`."""
+    """Convert a Kafka protocol response to a response for the Raft state machine.
+
+    The leader's endpoint is given the listener name `listener`.
+    """
     if isinstance(response, FetchResponse):
         return fetches.read_fetch_response(response, listener)
     if isinstance(response, FetchSnapshotResponse):
