@@ -162,7 +162,7 @@ class PendingResponse:
             self._future.add_done_callback(_retrieve)
 
     def sent(self) -> None:
-        """Record that the response has been sent."""
+        """Do nothing by default. Subclasses override this hook to record when the response was sent."""
 
 
 class Pause(PendingResponse):
@@ -181,7 +181,7 @@ def _retrieve(future: asyncio.Future[AnyResponse | None]) -> None:
 
 
 class Dispatcher:
-    """Routes the requests of one listener through its middleware to their handlers.
+    """A router that passes the requests of one listener through the middleware to their handlers.
 
     Args:
         subject: The first argument of every handler: a `Broker` or a `ControllerNode`.
@@ -208,7 +208,10 @@ class Dispatcher:
         self._routes.clear()
 
     def can_pipeline(self, frame: bytearray) -> bool:
-        """Return whether a request may start while earlier Produce requests wait for replication."""
+        """Return whether a frame is a Produce request, the only type that can be pipelined.
+
+        Such a request may start while earlier Produce requests wait for replication.
+        """
         return bool(_KEY_AND_VERSION.unpack_from(frame)[0] == ApiKey.PRODUCE)
 
     def is_produce_or_fetch(self, frame: bytearray) -> bool:

@@ -27,7 +27,7 @@ def run_in_thread(work: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
 
 
 class ThreadPool:
-    """A dedicated pool whose threads start on first use.
+    """A dedicated thread pool whose threads are started on first use.
 
     Args:
         threads: The source of threads, `env.threads`.
@@ -47,7 +47,10 @@ class ThreadPool:
         return self._executor is not None
 
     def do(self, work: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
-        """Call `work` in this pool and return the future of its result. Cancelling the future skips queued work."""
+        """Run `work` in this thread pool and return a future for its result.
+
+        If the future is cancelled before the work starts, the work is skipped.
+        """
         if self._executor is None:
             self._executor = self._threads.pool(self._size, self._name)
         return asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)

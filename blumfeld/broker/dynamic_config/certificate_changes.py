@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def changes_certificates(context: Context, resource: ConfigResource, names: Iterable[str]) -> bool:
-    """Return whether the request changes a listener's TLS configs on one broker and is authorized to do so.
+    """Return whether a request changes a broker's listener TLS configs and its client is authorized.
 
     No file is read for an unauthorized client, so that error messages cannot reveal anything about files. The
     controller rejects that client's change.

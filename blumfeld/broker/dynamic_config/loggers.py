@@ -59,7 +59,7 @@ def change_levels(
 
 
 def _names() -> set[str]:
-    """Return the names of all `blumfeld` loggers, including their parent packages."""
+    """Return the names of the `blumfeld` logger and all loggers below it."""
     known = (*logging.root.manager.loggerDict, *_RETIRED)
     return {name for name in known if name == _PACKAGE or name.startswith(_PACKAGE + ".")}
 

@@ -53,7 +53,10 @@ _Resource = TypeVar("_Resource", AlterConfigsRequest.Resource, IncrementalAlterC
 
 
 class ConfigChanges(Generic[_Resource]):
-    """The resources of one config change request, split into those to forward and those with a local result."""
+    """The state of one config change request: the resources to forward and the result for each resource.
+
+    A resource that fails this broker's validation gets its result at once and is not forwarded to the controller.
+    """
 
     def __init__(
         self, requested: Sequence[_Resource], validate: Callable[[ConfigResource, _Resource], ApiError | None]

@@ -89,7 +89,10 @@ class FetchEntry:
         self.log_start_offset = requested.log_start_offset
 
     def locate(self, replicas: ReplicaManager, *, by_id: bool) -> Partition | None:
-        """Return the local replica or None. An entry in a session starts watching the replica."""
+        """Look up the local replica of this entry's partition, and return it or None.
+
+        If the entry belongs to a fetch session, it also subscribes to changes of that replica.
+        """
         known = self.partition
         if known is not None and known.role is not Role.OFFLINE:
             return known
@@ -102,13 +105,16 @@ class FetchEntry:
         return found
 
     def unwatch(self, replicas: ReplicaManager) -> None:
-        """Stop watching the partition."""
+        """Unsubscribe from changes of the partition, and clear the cached reference to it."""
         if self.partition is not None and self.session is not None:
             replicas.unwatch(self.partition, self)
         self.partition = None
 
     def on_append(self, partition: Partition) -> None:
-        """Handle an append: in a follower's session, mark the partition as changed and wake the waiting fetch."""
+        """Mark the partition as changed after an append, and wake the waiting fetch.
+
+        This applies only to a follower's session, because consumers must wait for the high watermark.
+        """
         session = self.session
         if session is not None and session.is_follower:
             session.ready[self] = None
@@ -187,7 +193,7 @@ class FetchSession:
         """True if this follower's fetch returns as soon as the high watermark or log start offset changes."""
 
     def notify_changed(self) -> None:
-        """Record a change and wake any waiting fetch, unless it has been woken already."""
+        """Mark the fetch session as changed, and wake its waiting fetch if it was not marked already."""
         if not self.has_changed:
             self.has_changed = True
             self.wake(self.signal)
@@ -233,7 +239,7 @@ class FetchSession:
         self.wake(self.signal)
 
     def release_entries(self, replicas: ReplicaManager, limit: int) -> int:
-        """Remove up to `limit` partitions from a closed session, and return `limit` minus the number removed."""
+        """Remove up to `limit` partitions from a closed session, and return the unused part of the limit."""
         while self.entries and limit:
             self.entries.popitem()[1].unwatch(replicas)
             limit -= 1
@@ -292,10 +298,11 @@ class FetchSessionCache:
         entropy: Entropy,
         now: float,
     ) -> FetchPlan:
-        """Find or create the session for a request, update it, and return the fetch plan.
+        """Find, create or close the fetch session for a request, and return the partitions to read.
 
-        `replica_id` is the follower's ID, or negative for a consumer. `broker_epoch` is the follower's epoch, or -1 if
-        unknown.
+        The result has no session if the request does not use one or the cache is full, and has an error if the session
+        ID or epoch is invalid. `replica_id` is the follower's ID, or negative for a consumer. `broker_epoch` is the
+        follower's epoch, or -1 if unknown.
         """
         by_id = version >= TOPIC_ID_VERSION
         if self._dropped:

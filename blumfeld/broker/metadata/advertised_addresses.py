@@ -88,6 +88,9 @@ class AdvertisedAddresses:
                     yield address
 
     def for_broker_id(self, node_id: int) -> Address | None:
-        """Return the address of a fenced or unfenced broker by ID, or None if it has none."""
+        """Return a broker's advertised address, or None if it is unknown or lacks the client's listener.
+
+        Fenced brokers are included.
+        """
         registration = self._cluster.brokers.get(node_id)
         return None if registration is None else self.for_broker(registration)

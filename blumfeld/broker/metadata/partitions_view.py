@@ -33,8 +33,9 @@ class PartitionsView:
         """The cached lists of offline replicas, keyed by a partition's replicas and log directories."""
 
     def leader(self, partition: PartitionRegistration) -> tuple[ErrorCode, int]:
-        """Return (error, leader ID). The error is LEADER_NOT_AVAILABLE or LISTENER_NOT_FOUND if there is no usable
-        leader.
+        """Return an error code and the ID of the partition's leader.
+
+        If there is no usable leader, the error is LEADER_NOT_AVAILABLE or LISTENER_NOT_FOUND and the ID is -1.
         """
         if partition.leader in self._listening:
             return ErrorCode.NONE, partition.leader
@@ -46,8 +47,10 @@ class PartitionsView:
         return [replica for replica in replicas if replica in self._online]
 
     def offline(self, partition: PartitionRegistration) -> list[int]:
-        """Return the replicas whose broker is unregistered, fenced or lacks the listener, or whose log directory
-        failed.
+        """Return the IDs of a partition's offline replicas.
+
+        A replica is offline if its log directory has failed, or if its broker is unregistered, fenced or lacks the
+        listener.
         """
         placement = partition.replicas, partition.directories
         offline = self._offline.get(placement)

@@ -21,7 +21,10 @@ The change may never appear, because a concurrent request can restore the old va
 
 
 def publish(broker: Broker, image: MetadataImage) -> None:
-    """Start serving `image` and wake its waiters. The replicas and coordinators must already have applied it."""
+    """Make `image` the broker's current metadata, and wake the requests that wait for a metadata change.
+
+    The replicas and coordinators must already have applied the image.
+    """
     broker.image = image
     broker.purgatory.check(METADATA)
 
@@ -41,7 +44,7 @@ async def wait_for_metadata(broker: Broker, condition: Callable[[MetadataImage],
 
 
 async def wait_for_acls(broker: Broker, condition: Callable[[Mapping[bytes, AccessControlEntryRecord]], bool]) -> None:
-    """Wait until the ACLs satisfy `condition`.
+    """Wait until the ACLs in this broker's metadata satisfy `condition`, for at most one second.
 
     There may be many ACLs, so the condition is evaluated again only when they change.
     """
@@ -60,7 +63,10 @@ async def wait_for_acls(broker: Broker, condition: Callable[[Mapping[bytes, Acce
 async def wait_for_changes(
     broker: Broker, before: MetadataImage, parts: Callable[[MetadataImage], Sequence[object]]
 ) -> None:
-    """Wait until every value that `parts` extracts from the metadata differs from its value in `before`."""
+    """Wait up to one second for a set of changes to appear in this broker's metadata.
+
+    `parts` extracts values from a metadata image. The wait ends when each of them differs from its value in `before`.
+    """
     known = parts(before)
 
     def are_changed(image: MetadataImage) -> bool:

@@ -40,7 +40,7 @@ T = TypeVar("T")
 
 
 class ResponseCache:
-    """Encoded responses by key, for the most recently requested metadata image."""
+    """A cache of large encoded responses, which is cleared when the topics or brokers change."""
 
     def __init__(self, threads: Threads) -> None:
         self._basis: Basis = ()
@@ -114,9 +114,10 @@ class _PendingBuild:
         return EncodedResponse(self._to_do.pop()(), self._version)
 
     def retarget(self, basis: Basis, build: Callable[[], Response]) -> bool:
-        """Return whether this queued or running build can produce the response for the metadata in `basis`.
+        """Try to reuse this response build for the metadata in `basis`, and return whether that is possible.
 
-        A build that has not started yet is switched to that metadata.
+        A build that has not started yet is switched to that metadata. A running build is reused only if it has the same
+        metadata.
         """
         if self.future.cancelled():
             return False

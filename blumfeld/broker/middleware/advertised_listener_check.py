@@ -62,7 +62,7 @@ class _TrackedClient(NamedTuple):
 
 
 class AdvertisedListenerCheck(Middleware):
-    """Detects the clients of one dispatcher that never connect to the advertised address."""
+    """Middleware that warns about clients that never connect to the broker's advertised address."""
 
     def __init__(self, broker: Broker, dispatcher: Dispatcher) -> None:
         self._broker = broker

@@ -31,12 +31,15 @@ class Layer(IntEnum):
 
 
 class Middleware:
-    """Code that runs around requests. A subclass overrides one or both methods."""
+    """The base class of request middleware, whose subclasses wrap the decoding or handling of requests."""
 
     def wrap_start(self, api: Api, start: Start) -> Start:
-        """Return the function that receives the undecoded requests of `api`, including unsupported versions."""
+        """Wrap the function that processes an API's requests before they are decoded.
+
+        The wrapper also sees requests with unsupported versions. By default, `start` is returned unchanged.
+        """
         return start
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
-        """Return the function that receives the decoded requests of an API in place of `handler`."""
+        """Wrap the handler of an API's decoded requests. By default, `handler` is returned unchanged."""
         return handler

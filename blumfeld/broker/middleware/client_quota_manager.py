@@ -58,7 +58,7 @@ It takes the response and the processing time in seconds. It returns the respons
 
 
 class Allowance(NamedTuple):
-    """A client's measured usage and its limit for one quota."""
+    """A client's measured usage rate and its configured limit for one quota type."""
 
     used: Rate
     rate: float
@@ -87,7 +87,7 @@ class QuotaEnforcement(Middleware):
         }
 
     def update_quotas(self, quotas: Mapping[Entity, Mapping[str, float]]) -> None:
-        """Replace the quotas. Recorded usage is kept."""
+        """Replace the configured client quotas, keeping the usage that has been recorded so far."""
         by_kind = {kind: Limits(kind, quotas) for kind in KINDS}
         self._limits = {kind: limits for kind, limits in by_kind.items() if limits}
 
@@ -203,7 +203,7 @@ class QuotaEnforcement(Middleware):
     # Shared helpers.
 
     def _handle(self, handler: Handler, subject: Any, context: Context, request: Any, charge: ChargeQuota) -> Any:
-        """Call the handler, measure its time, and charge the quotas when the response is ready."""
+        """Call a request handler, charge the request to the client's quotas, and throttle the client if needed."""
         since = self._monotonic()
         result = handler(subject, context, request)
         spent_s = self._monotonic() - since
@@ -262,7 +262,7 @@ def throttle_response(context: Context, response: AnyResponse | None, wait_ms: i
 
 
 def _frame_bytes(request: ProduceRequest) -> int:
-    """Return the size of a Produce request, taken from the receive buffer that holds its records."""
+    """Return the size in bytes of a Produce request's frame, or 0 if the request contains no records."""
     for topic in request.topic_data:
         for partition in topic.partition_data:
             if isinstance(partition.records, memoryview):
@@ -290,7 +290,7 @@ def _empty_fetch_response(broker: Broker, request: FetchRequest, response: AnyRe
 
 
 class _Timed:
-    """An awaitable wrapper that measures the event loop time spent on the wrapped awaitable."""
+    """An awaitable wrapper that measures how long the wrapped awaitable runs, excluding the time it waits."""
 
     __slots__ = ("_awaitable", "_monotonic", "spent_s")
 

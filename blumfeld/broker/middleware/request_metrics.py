@@ -87,10 +87,10 @@ class RequestStats:
             self.timed[name].append(timed)
 
     def numbers(self) -> list[tuple[str, int, int]]:
-        """Return the request name, version and count for each API version that has been used.
+        """Return a (request name, version, count) tuple for each API version that has been used.
 
-        As in Kafka, Fetch is also reported as FetchFollower and FetchConsumer. The call also makes the next request of
-        each type a latency sample, in case the request rate has dropped.
+        As in Kafka, Fetch is also reported as FetchFollower and FetchConsumer. As a side effect, the latency of the
+        next request of each type is measured, in case the request rate has dropped.
         """
         found = []
         for counted in [counter for of_api in self.counted.values() for counter in of_api if counter.number]:
@@ -157,7 +157,7 @@ class RequestMetrics(Middleware):
 
 
 class _Timed(PendingResponse):
-    """A pending response that records its latency when it is sent. Responses that are never sent are not recorded."""
+    """A pending response that records the request's latency once the response has been sent."""
 
     __slots__ = ("_began", "_done", "_names", "_requests", "_returned", "_taken", "_waited_s")
     is_timed = True

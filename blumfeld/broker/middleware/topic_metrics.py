@@ -42,7 +42,10 @@ MAX_STALE_TOPICS: Final = 100
 
 
 class TopicCounts:
-    """The counters of one topic. As in Apache Kafka, a request counts once for each of its partitions."""
+    """The produce and fetch counters of one topic.
+
+    As in Apache Kafka, a request counts once for each of its partitions.
+    """
 
     __slots__ = (
         "appends",
@@ -85,20 +88,20 @@ class Meter:
         self._others = TopicCounts()
 
     def appended(self, topic: str, size: int, result: AppendResult) -> None:
-        """Count an appended client batch of `size` bytes."""
+        """Update a topic's produce counters after a batch of `size` bytes has been appended."""
         counts = self._by_name.get(topic) or self._counts_of(topic)
         counts.appends += 1
         counts.bytes_in += size
         counts.messages_in += result.last_offset - result.base_offset + 1
 
     def rejected(self, topic: str | bytes, error: int) -> None:
-        """Count a rejected client batch. `topic` is a name or an ID."""
+        """Update a topic's produce counters after a batch has been rejected. `topic` is a name or an ID."""
         counts = self._counts_of(topic)
         counts.refused += 1
         counts.failed_produces += error not in ROUTINE_ERRORS
 
     def fetched(self, topic: str | bytes, size: int, error: int) -> None:
-        """Count one partition of a consumer's fetch response, with `size` bytes of records or an error."""
+        """Update a topic's fetch counters with the result that a consumer receives for one partition."""
         counts = self._counts_of(topic)
         counts.fetches += 1
         counts.bytes_out += size

@@ -57,7 +57,7 @@ MAX_QUEUED_BYTES = 64 << 10
 
 
 class Connection(asyncio.BufferedProtocol):
-    """The asyncio protocol of one accepted socket."""
+    """The asyncio protocol of one client connection, which reads requests and writes responses in order."""
 
     __slots__ = (
         "_arrived",
@@ -153,7 +153,10 @@ class Connection(asyncio.BufferedProtocol):
         self._advance(now, has_more=has_more)
 
     def eof_received(self) -> bool:
-        """Handle a half-close. Pending responses are still sent if they complete soon."""
+        """Handle the end of the client's input, and return whether to keep the connection open.
+
+        The connection stays open for a short time if it has responses left to send.
+        """
         if self.closing:
             return False
         self._send_buffer.flush()
@@ -174,7 +177,11 @@ class Connection(asyncio.BufferedProtocol):
         asyncio.get_running_loop().call_later(CLOSE_GRACE_S, call)
 
     def _stop_waiting(self) -> None:
-        """Abort a half-closed connection whose responses are still not ready after a short wait."""
+        """Abort a half-closed connection whose responses are not ready at the end of the grace period.
+
+        The grace period is extended while the connection waits for the scheduler, for the client to read, or for an
+        acks=0 append.
+        """
         if self.closing:
             return  # already closed, or closing after its last response
         is_appending = any(reply.survives_half_close for reply in self._replies)
@@ -225,7 +232,7 @@ class Connection(asyncio.BufferedProtocol):
         self._send_buffer.resume()
 
     def _on_writable(self) -> None:
-        """Resume work after the client has consumed buffered responses."""
+        """Update the activity time, and resume processing requests if the send buffer is no longer full."""
         self.last_activity = now = self._listener.monotonic()
         if not self._send_buffer.is_full:
             self._advance(now)
@@ -370,10 +377,10 @@ class Connection(asyncio.BufferedProtocol):
     # Requests and responses.
 
     def _advance(self, now: float, *, has_more: bool = False) -> None:
-        """Process requests if the scheduler allows it, flush responses, and pause or resume reading.
+        """Process this connection's requests now, or queue the connection in the scheduler if the loop is busy.
 
-        `has_more` means that the last read filled its buffer. The flush is then deferred, so that it includes the
-        responses to the next requests.
+        Afterwards, flush the responses and pause or resume reading. `has_more` means that the last read filled its
+        buffer. The flush is then deferred, so that it includes the responses to the next requests.
         """
         if not self._is_queued:
             if self._listener.scheduler.may_work(self, now):
@@ -462,7 +469,7 @@ class Connection(asyncio.BufferedProtocol):
         self._release_peer()
 
     def _is_appending(self) -> bool:
-        """Return whether the last request is a Produce request that may not have appended its batches yet."""
+        """Return whether the most recently started request is a Produce that has not finished appending."""
         if not self._replies or self._pending_key != ApiKey.PRODUCE:
             return False
         return not self._replies[-1].is_done and not self._replies[-1].allows_pipelining

@@ -107,7 +107,10 @@ class ConnectionLimits:
         self.configure(config)
 
     def admit(self, connection: Connection | TlsTransport, listener: str, host: str) -> str | None:
-        """Count a new connection and return None, or return the name of the limit that rejects it."""
+        """Admit a new connection if the connection limits allow it.
+
+        Return None if it was admitted, and otherwise the name of the limit that it exceeds.
+        """
         listener_limit = self._max_by_listener.get(listener.lower())
         if listener_limit is not None and self._count_by_listener[listener] >= listener_limit:
             return f"{LISTENER_PREFIX}{listener.lower()}.{_TOTAL}"
@@ -146,7 +149,10 @@ class ConnectionLimits:
 
 
 def _listener_limits(config: Config, option: str) -> dict[str, int]:
-    """Return the value of `listener.name.<listener>.<option>` by listener. Raise ConfigError if one is invalid."""
+    """Return the per-listener values of a connection limit, keyed by listener name.
+
+    The values come from `listener.name.<listener>.<option>`. Raise ConfigError if one is invalid.
+    """
     limits = {}
     for name, text in config.unknown.items():
         if name.startswith(LISTENER_PREFIX) and name.endswith("." + option):

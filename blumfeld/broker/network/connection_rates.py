@@ -29,7 +29,7 @@ _MIN_RATE: Final = 1e-3
 
 
 class ConnectionRates:
-    """The connection creation rates of one broker or controller.
+    """The rate limiter for new connections to one broker or controller.
 
     Args:
         config: The configuration with the quota window settings.
@@ -69,7 +69,7 @@ class ConnectionRates:
         return BROKER_RATE if self._free_at_ms.get(listener, 0) - now_ms > MAX_DELAY_MS else None
 
     def wait_s(self, listener: str, now: float) -> float:
-        """Record an admitted connection and return the seconds for which it must be muted."""
+        """Count a new connection against the rate limits, and return the seconds to delay its requests."""
         now_ms = int(now * MS)
         start_ms = max(now_ms, self._free_at_ms.get(listener, 0))
         wait_ms = 0

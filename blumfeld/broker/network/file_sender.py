@@ -39,7 +39,10 @@ CHUNK_BYTES = 256 << 10
 
 
 class FileSender:
-    """The queue of buffers and file slices for one transport. `on_progress` is called when a stalled write resumes."""
+    """A queue that writes buffers and file slices to one connection, using `sendfile` where possible.
+
+    `on_progress` is called when a stalled write resumes.
+    """
 
     active_count: ClassVar[int] = 0
     """The number of senders that have queued data. `BYTES_PER_ITERATION` is divided among them."""

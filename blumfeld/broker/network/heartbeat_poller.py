@@ -42,7 +42,7 @@ REBALANCING: Final = frozenset((ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP))
 
 
 class HeartbeatPoller:
-    """The batched poller for the group member connections of one listener."""
+    """A poller that reads the connections of group members in batches, to reduce the cost of heartbeats."""
 
     def __init__(self, descriptors: DescriptorSet) -> None:
         self._descriptors = descriptors
@@ -79,7 +79,7 @@ class HeartbeatPoller:
         self._descriptors.remove(descriptor)
 
     def close(self) -> None:
-        """Return all connections to their transports and stop polling."""
+        """Stop polling, and let each connection read through its own transport again."""
         if self._poll_timer is not None:
             self._poll_timer.cancel()
         for connection in list(self._connections.values()):

@@ -22,7 +22,10 @@ _UUID_BYTES: Final = 16
 
 
 def is_slow_to_decode(key: int, version: int, body: memoryview) -> bool:
-    """Return whether decoding a body larger than `LARGE_REQUEST_BYTES` would stall the event loop."""
+    """Return whether a large request must be decoded in a worker thread to avoid blocking the event loop.
+
+    This is true of every large request except a Produce request with at most `MANY_PARTITIONS` partitions.
+    """
     if key != ApiKey.PRODUCE:
         return True
     try:

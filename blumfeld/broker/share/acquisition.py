@@ -22,7 +22,7 @@ MIN_LIMIT_FOR_ISOLATION: Final = 3
 
 
 class AcquireRequest(NamedTuple):
-    """The parameters of a member's request to acquire records."""
+    """The parameters with which a share group member acquires records."""
 
     member: str
     max_records: int
@@ -33,7 +33,7 @@ class AcquireRequest(NamedTuple):
 
 
 class LogBatches(NamedTuple):
-    """The offset ranges of the log batches that were read from `offset`."""
+    """The offset ranges of the record batches that one log read returned, starting at `offset`."""
 
     offset: int
     batches: Sequence[tuple[int, int]]
@@ -53,7 +53,10 @@ class Acquired(NamedTuple):
 def acquire(
     deliveries: DeliveryState, found: LogBatches, request: AcquireRequest, limits: ShareGroupLimits, now_ms: int
 ) -> list[Acquired]:
-    """Acquire records for a member. The result is empty if all records are held by others or were aborted."""
+    """Acquire available records for a share group member, and return the acquired offset ranges.
+
+    The result is empty if no record is available or the limit on in-flight records has been reached.
+    """
     first, last = found.batches[0][0], found.batches[-1][1]
     if found.offset < first:
         deliveries.archive_gap(found.offset, first - 1)
@@ -79,7 +82,10 @@ def acquire(
 
 
 class _Acquisition:
-    """The state of one acquisition. `remaining` is the number of records that it may still acquire."""
+    """The progress of acquiring records for one share fetch of one partition.
+
+    `remaining` is the number of records that may still be acquired.
+    """
 
     def __init__(
         self,
@@ -99,7 +105,11 @@ class _Acquisition:
         self._until_ms = now_ms + limits.lock_duration_ms
 
     def redeliver(self, first: int, last: int) -> None:
-        """Acquire the available in-flight records, grouped by the batches of their first delivery."""
+        """Acquire the available in-flight records in an offset range, so that they are delivered again.
+
+        Records are grouped by the batch of their first delivery. A batch that has failed repeatedly is acquired only in
+        part.
+        """
         known = [run for run in self._deliveries.runs.overlapping(first, last) if run.state is RecordState.AVAILABLE]
         for batch, batch_runs in groupby(known, lambda run: run.batch):
             runs = list(batch_runs)

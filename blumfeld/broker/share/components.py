@@ -30,7 +30,10 @@ SHARES_TOPIC: Final = "__share_group_state"
 
 
 class ShareComponents:
-    """The lazily created share group components. `listener` is the name of the inter-broker listener."""
+    """A container that creates each of the broker's share group components on first use.
+
+    `listener` is the name of the inter-broker listener.
+    """
 
     def __init__(
         self,
@@ -103,7 +106,11 @@ class ShareComponents:
         return self._coordinator is not None and self._coordinator.runtime.is_loading
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Apply a metadata change, after the replica manager has applied it."""
+        """Pass a metadata change to the share coordinator and the persister.
+
+        The replica manager must have applied the change already. The share coordinator is created once this broker
+        hosts a partition of the share state topic.
+        """
         if self._coordinator is not None:
             self._coordinator.apply(delta, image)
         elif self._replicas.partitions_of(SHARES_TOPIC):

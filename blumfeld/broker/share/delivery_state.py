@@ -50,7 +50,7 @@ class StateBatch(NamedTuple):
 
 
 class StateUpdate(NamedTuple):
-    """The contents of one write to the share coordinator."""
+    """The changes to a share-partition's state that are sent to the share coordinator in one write."""
 
     start_offset: int
     complete_count: int
@@ -122,7 +122,11 @@ class DeliveryState:
         return sum(len(run) for run in self.runs if run.is_complete)
 
     def next_offset(self, limits: ShareGroupLimits) -> int | None:
-        """Return the offset to read for the next fetch, or None if the in-flight limit is reached."""
+        """Return the offset at which the next share fetch should read the log.
+
+        This is the first available in-flight record, or else the first new record. Return None if no record is
+        available and the in-flight limit has been reached.
+        """
         for run in self.runs:
             if run.state is RecordState.AVAILABLE:
                 return run.first
@@ -236,7 +240,7 @@ class DeliveryState:
         return change
 
     def complete_write(self, limits: ShareGroupLimits, now_ms: int, *, succeeded: bool) -> None:
-        """Complete the write in flight: apply its changes if it succeeded, otherwise roll them back."""
+        """Apply the pending acknowledgements after a successful state write, or undo them after a failed one."""
         assert self._writing is not None
         saved, self._writing = self._writing, None
         if succeeded:
@@ -261,7 +265,7 @@ class DeliveryState:
     # Changes in the log.
 
     def advance_to_log_start(self, log_start: int) -> None:
-        """Advance to a new log start offset and drop the records before it."""
+        """Move the start offset up to the log start offset, and drop the in-flight records below it."""
         if log_start > self.start:
             self.runs.drop_before(log_start)
             self.start = log_start
@@ -287,7 +291,10 @@ class DeliveryState:
         self.end = last + 1
 
     def archive(self, first: int, last: int) -> None:
-        """Archive the records of an aborted transaction, so that they are never delivered."""
+        """Mark the records in an offset range as archived, so that they are never delivered.
+
+        This is used for aborted transactions. Records that are complete or have a pending acknowledgement are skipped.
+        """
         for run in self.runs.within(max(first, self.start), last):
             if run.change is None and run.state not in TERMINAL:
                 run.set(RecordState.ARCHIVED)

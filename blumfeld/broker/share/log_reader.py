@@ -20,7 +20,7 @@ _header_at = HEADER.unpack_from
 
 
 class Batches(NamedTuple):
-    """Log data with the offset range and byte position of each batch in it."""
+    """The record batches from one log read, with the offset range and byte position of each batch."""
 
     records: Buffer
     found: LogBatches
@@ -42,7 +42,9 @@ class Batches(NamedTuple):
 
 
 def batches_in(records: Buffer, offset: int, last_wanted: int, aborted: Sequence[AbortedTransaction]) -> Batches | None:
-    """Index the batches read from `offset`, stopping after `last_wanted`. Return None if there are no batches.
+    """Parse the batch headers in `records`, and return each batch's offset range and byte position.
+
+    Parsing stops after the batch that contains `last_wanted`. Return None if there are no batches.
 
     Args:
         aborted: The aborted transactions in the range, whose batches must not be delivered.

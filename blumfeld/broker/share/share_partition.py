@@ -158,7 +158,10 @@ class SharePartition:
     # Member requests.
 
     def acknowledge(self, member: str, acknowledgements: Iterable[Acknowledgement]) -> AcknowledgeResult:
-        """Apply a member's acknowledgements. The result is NONE once they are persisted, or an error."""
+        """Apply a member's acknowledgements, and return an error code or a future of one.
+
+        Success is reported only after the acknowledgements have been persisted.
+        """
         if self.deliveries is None:
             return self.error or ErrorCode.INVALID_RECORD_STATE
         error = self.deliveries.acknowledge(member, acknowledgements, self._limits(), self.now_ms)

@@ -77,7 +77,10 @@ class SharePartitionManager:
     # Share-partitions.
 
     def open(self, group_id: str, topic_id: bytes, index: int) -> SharePartition | ErrorCode:
-        """Return a share-partition, creating it if necessary, or an error. It may still be loading."""
+        """Return a group's share-partition, creating it if necessary, or an error code if it is unavailable.
+
+        The share-partition may still be loading its state.
+        """
         if self._is_stopped:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         key = ShareKey(group_id, topic_id, index)
@@ -176,7 +179,7 @@ class SharePartitionManager:
     # Acquisition locks.
 
     def expire(self) -> None:
-        """Expire all locks that are due. Called by the timer and when a test advances the clock."""
+        """Release the records whose acquisition locks have expired, in all share-partitions."""
         self._pace.do(self._expire())
 
     def _expire(self) -> Iterator[None]:

@@ -32,7 +32,7 @@ class MemberKey(NamedTuple):
 
 
 class ShareSession:
-    """The partitions that one member fetches, in the order in which it added them."""
+    """A member's share session: its connection, its epoch and the partitions that it fetches."""
 
     __slots__ = ("connection", "epoch", "key", "partitions")
 
@@ -70,7 +70,10 @@ class ShareSessionCache:
         return session
 
     def advance(self, key: MemberKey, epoch: int) -> ShareSession | ErrorCode:
-        """Validate a request's epoch and advance the session. Return the session or an error."""
+        """Check a request's share session epoch and increment it. Return the session or an error code.
+
+        A request with `FINAL_EPOCH` is always accepted for an existing session and does not change the epoch.
+        """
         session = self._sessions.get(key)
         if session is None:
             return ErrorCode.SHARE_SESSION_NOT_FOUND

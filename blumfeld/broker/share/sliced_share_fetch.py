@@ -28,7 +28,10 @@ async def sliced_share_fetch(
     operation: ShareFetchOperation,
     acknowledging: Generator[None, None, AcknowledgeResults],
 ) -> EncodedResponse:
-    """Apply the acknowledgements, then respond when there are records or errors or the wait time expires."""
+    """Handle a ShareFetch request with many partitions in time slices, and return the encoded response.
+
+    The acknowledgements are applied first. If the request asks for records, it then waits up to `max_wait_ms` for them.
+    """
     acknowledged = await maybe_await(broker.pace.result_of(acknowledging))
     if request.share_session_epoch == FINAL_EPOCH:
         operation.end_session()

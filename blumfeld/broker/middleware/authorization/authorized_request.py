@@ -24,7 +24,7 @@ A = TypeVar("A")
 
 
 class AuthorizedRequest:
-    """A request under authorization, with the client's permissions, the handler and the handler's arguments."""
+    """A request whose ACLs are being checked, together with the client's permissions and the handler."""
 
     __slots__ = ("access", "broker", "context", "handler", "request")
 
@@ -40,7 +40,7 @@ class AuthorizedRequest:
     # Permission checks.
 
     def may(self, operation: Operation, resource_type: ResourceType, name: str) -> bool:
-        """Return whether the client may perform an operation on a resource, and log a denial."""
+        """Return whether the client may perform an operation on a resource. A denial is logged."""
         return self.access.may(operation, resource_type, name)
 
     def may_on_topic(self, operation: Operation, name: str | None) -> bool:
@@ -51,7 +51,7 @@ class AuthorizedRequest:
         return name is None or self.access.may(operation, ResourceType.TOPIC, name)
 
     def may_on_cluster(self, operation: Operation) -> bool:
-        """Return whether the client may perform an operation on the cluster, and log a denial."""
+        """Return whether the client may perform an operation on the cluster. A denial is logged."""
         return self.access.may(operation, ResourceType.CLUSTER, CLUSTER_NAME)
 
     def is_topic_visible(self, name: str) -> bool:

@@ -101,13 +101,19 @@ def _may_with_configs(call: AuthorizedRequest, operation: Operation, resource: A
 
 
 def describe_configs(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE_CONFIGS on each topic and group, and on the cluster for other resources."""
+    """Authorize a DescribeConfigs request, which requires DESCRIBE_CONFIGS for each resource.
+
+    Topics and groups are checked individually. Other resources are checked against the cluster.
+    """
     result_type = DescribeConfigsResponse.Result
     return authorize_config_resources(call, "results", result_type, lambda _: Operation.DESCRIBE_CONFIGS, configs=[])
 
 
 def incremental_alter_configs(call: AuthorizedRequest) -> Any:
-    """Require ALTER_CONFIGS on the cluster for log levels. The controller authorizes all other resources."""
+    """Authorize the log level changes of an IncrementalAlterConfigs request.
+
+    They require ALTER_CONFIGS on the cluster. The controller authorizes all other resources.
+    """
 
     def operation_on(resource_type: int) -> Operation | None:
         return Operation.ALTER_CONFIGS if resource_type == ConfigResourceType.BROKER_LOGGER else None
@@ -140,7 +146,7 @@ def describe_delegation_token(call: AuthorizedRequest) -> Any:
 
 
 def alter_replica_log_dirs(call: AuthorizedRequest) -> Any:
-    """Require ALTER on the cluster."""
+    """Authorize an AlterReplicaLogDirs request, which requires ALTER on the cluster."""
     if call.may_on_cluster(Operation.ALTER):
         return call.handle()
     result_type: Any = type(call.request).RESPONSE

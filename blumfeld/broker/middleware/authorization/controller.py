@@ -129,7 +129,10 @@ class _NotController(Exception):
 
 
 def _create_topics(call: AuthorizedRequest) -> Any:
-    """Require CREATE on the cluster or on each topic. Return a topic's configs only with DESCRIBE_CONFIGS."""
+    """Authorize a CreateTopics request, which requires CREATE on the cluster or on each topic.
+
+    The response includes a topic's configs only if the client has DESCRIBE_CONFIGS on it.
+    """
     rules = call.access.rules
     may_all = rules.allows(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
     counts = Counter(topic.name for topic in call.request.topics)
@@ -159,7 +162,10 @@ def _create_topics(call: AuthorizedRequest) -> Any:
 
 
 def _delete_topics(call: AuthorizedRequest) -> Any:
-    """Require DELETE on the cluster or on each topic. Reveal that a topic exists only to clients with DESCRIBE."""
+    """Authorize a DeleteTopics request, which requires DELETE on the cluster or on each topic.
+
+    Only a client with DESCRIBE on a topic can learn from the response whether the topic exists.
+    """
     request, rules = call.request, call.access.rules
     if rules.allows(Operation.DELETE, ResourceType.CLUSTER, CLUSTER_NAME):
         return call.handle()
@@ -195,7 +201,7 @@ def _delete_topics(call: AuthorizedRequest) -> Any:
 
 
 def _create_partitions(call: AuthorizedRequest) -> Any:
-    """Require ALTER on each topic."""
+    """Authorize a CreatePartitions request, which requires ALTER on each topic."""
     return call.handle_authorized_parts(
         "topics",
         "results",
@@ -205,7 +211,10 @@ def _create_partitions(call: AuthorizedRequest) -> Any:
 
 
 def _alter_configs(call: AuthorizedRequest) -> Any:
-    """Require ALTER_CONFIGS on each topic or group, or on the cluster. Log levels require CLUSTER_ACTION."""
+    """Authorize a config change, which requires ALTER_CONFIGS on each topic or group, or on the cluster.
+
+    Log level changes require CLUSTER_ACTION instead.
+    """
 
     def operation_on(resource_type: int) -> Operation:
         is_logger = resource_type == ConfigResourceType.BROKER_LOGGER
@@ -216,10 +225,10 @@ def _alter_configs(call: AuthorizedRequest) -> Any:
 
 
 def _create_delegation_token(call: AuthorizedRequest) -> Any:
-    """Require CREATE_TOKENS on the owner if the client requests a token for another user.
+    """Authorize a CreateDelegationToken request.
 
-    Anonymous clients and clients that authenticated with a token are not checked here, because they may not request
-    tokens at all.
+    Requesting a token for another user requires CREATE_TOKENS on that user. Anonymous clients and clients that
+    authenticated with a token are not checked here, because they may not request tokens at all.
     """
     request, principal = call.request, call.context.principal
     kind, name = request.owner_principal_type, request.owner_principal_name

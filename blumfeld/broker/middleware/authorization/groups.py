@@ -25,7 +25,10 @@ _HIDDEN = "The group uses topics that you may not describe."
 
 
 def find_coordinator(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE on the group or transactional ID, or CLUSTER_ACTION for a share coordinator."""
+    """Authorize a FindCoordinator request, which requires DESCRIBE on the group or transactional ID.
+
+    Looking up a share coordinator requires CLUSTER_ACTION instead.
+    """
     request = call.request
     key_type, error = request.key_type, _DENIED
     if key_type == CoordinatorType.GROUP:
@@ -63,7 +66,7 @@ def find_coordinator(call: AuthorizedRequest) -> Any:
 
 
 def join_group(call: AuthorizedRequest) -> Any:
-    """Require READ on the group."""
+    """Authorize a JoinGroup request, which requires READ on the group."""
     if call.may(Operation.READ, _GROUP, call.request.group_id):
         return call.handle()
     has_null = call.context.api_version >= FIRST_VERSION_WITH_NULL_PROTOCOL
@@ -71,7 +74,10 @@ def join_group(call: AuthorizedRequest) -> Any:
 
 
 def sync_group(call: AuthorizedRequest) -> Any:
-    """Require READ on the group. A malformed request goes to the handler, which rejects it."""
+    """Authorize a SyncGroup request, which requires READ on the group.
+
+    A malformed request is passed unchecked to the handler, which rejects it.
+    """
     request = call.request
     is_malformed = call.context.api_version >= FIRST_VERSION_WITH_PROTOCOL and None in (
         request.protocol_type,
@@ -81,7 +87,7 @@ def sync_group(call: AuthorizedRequest) -> Any:
 
 
 def _as_member(call: AuthorizedRequest) -> Any:
-    """Require READ on the group."""
+    """Authorize a group member's request, which requires READ on the group."""
     if call.may(Operation.READ, _GROUP, call.request.group_id):
         return call.handle()
     return call.deny(_DENIED)
@@ -91,7 +97,7 @@ heartbeat = leave_group = _as_member
 
 
 def _subscribing(call: AuthorizedRequest) -> Any:
-    """Require READ on the group and DESCRIBE on every subscribed topic."""
+    """Authorize a heartbeat, which requires READ on the group and DESCRIBE on every subscribed topic."""
     names = call.request.subscribed_topic_names
     return _with_topics(call, names or ())
 
@@ -100,9 +106,10 @@ consumer_group_heartbeat = share_group_heartbeat = _subscribing
 
 
 def streams_group_heartbeat(call: AuthorizedRequest) -> Any:
-    """Require READ on the group and DESCRIBE on every topic of the topology.
+    """Authorize a StreamsGroupHeartbeat request.
 
-    The handler checks CREATE before it creates internal topics.
+    It requires READ on the group and DESCRIBE on every topic of the topology. The handler checks CREATE before it
+    creates internal topics.
     """
     topology = call.request.topology
     return _with_topics(call, () if topology is None else _topics_of(topology.subtopologies))
@@ -141,7 +148,7 @@ def list_groups(call: AuthorizedRequest) -> Any:
 
 
 def delete_groups(call: AuthorizedRequest) -> Any:
-    """Require DELETE on each group."""
+    """Authorize a DeleteGroups request, which requires DELETE on each group."""
     return call.handle_authorized_parts(
         "groups_names",
         "results",
@@ -151,22 +158,25 @@ def delete_groups(call: AuthorizedRequest) -> Any:
 
 
 def describe_groups(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE on each group."""
+    """Authorize a DescribeGroups request, which requires DESCRIBE on each group."""
     return _authorize_describe(call, "groups")
 
 
 def consumer_group_describe(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE on each group and on the topics in its current and target assignments."""
+    """Authorize a ConsumerGroupDescribe request.
+
+    It requires DESCRIBE on each group and on the topics in the group's current and target assignments.
+    """
     return _hide_unauthorized_topics(call, lambda group: _assigned(group, "assignment", "target_assignment"))
 
 
 def share_group_describe(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE on each group and on its assigned topics."""
+    """Authorize a ShareGroupDescribe request, which requires DESCRIBE on each group and its topics."""
     return _hide_unauthorized_topics(call, lambda group: _assigned(group, "assignment"))
 
 
 def streams_group_describe(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE on each group and on the topics of its topology."""
+    """Authorize a StreamsGroupDescribe request, which requires DESCRIBE on each group and its topics."""
 
     def topics(group: Any) -> Iterable[str]:
         return () if group.topology is None else _topics_of(group.topology.subtopologies or ())

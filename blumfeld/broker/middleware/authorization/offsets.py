@@ -25,14 +25,17 @@ _TOPIC_DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
 def offset_commit(call: AuthorizedRequest) -> Any:
-    """Require READ on the group and on each topic."""
+    """Authorize an OffsetCommit request, which requires READ on the group and on each topic."""
     if not call.may(Operation.READ, ResourceType.GROUP, call.request.group_id):
         return commit_response(call.request, _GROUP_DENIED)
     return _commit(call, OffsetCommitResponse)
 
 
 def txn_offset_commit(call: AuthorizedRequest) -> Any:
-    """Require WRITE on the transactional ID, and READ on the group and on each topic."""
+    """Authorize a TxnOffsetCommit request.
+
+    It requires WRITE on the transactional ID, and READ on the group and on each topic.
+    """
     request, error = call.request, _GROUP_DENIED
     if not call.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, request.transactional_id):
         error = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
@@ -62,7 +65,10 @@ def _commit_error(response: Any, topic: Any, error: ErrorCode) -> Any:
 
 
 def offset_fetch(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE on each group and topic. A request for all topics omits the unauthorized ones."""
+    """Authorize an OffsetFetch request, which requires DESCRIBE on each group and topic.
+
+    If the request asks for all topics, the unauthorized ones are omitted from the response.
+    """
     request, version = call.request, call.context.api_version
     if version >= FIRST_VERSION_WITH_SEVERAL_GROUPS:
         result_type: Any = OffsetFetchResponse.Group
@@ -116,7 +122,7 @@ def _is_visible(call: AuthorizedRequest, topic: Any) -> bool:
 
 
 def _name(call: AuthorizedRequest, topic: Any) -> str | None:
-    """Return a topic's name. The single-group request format has no topic IDs."""
+    """Return the name of a topic that is given by name or ID, or None if the ID is unknown."""
     return topic.name if not hasattr(topic, "topic_id") else call.topic_name(topic)
 
 
@@ -135,7 +141,7 @@ def _fetch_error(result_type: Any, topic: Any, error: ErrorCode) -> Any:
 
 
 def offset_delete(call: AuthorizedRequest) -> Any:
-    """Require DELETE on the group and READ on each topic."""
+    """Authorize an OffsetDelete request, which requires DELETE on the group and READ on each topic."""
     if not call.may(Operation.DELETE, ResourceType.GROUP, call.request.group_id):
         return call.deny(_GROUP_DENIED)
     result_type = OffsetDeleteResponse.Topic
@@ -157,7 +163,7 @@ def offset_delete(call: AuthorizedRequest) -> Any:
 
 
 def describe_share_group_offsets(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE on each group and topic."""
+    """Authorize a DescribeShareGroupOffsets request, which requires DESCRIBE on each group and topic."""
     result_type = DescribeShareGroupOffsetsResponse.Group
     hidden: list[dict[int, Any] | None] = []  # by position, because a request may name a group more than once
 
@@ -207,7 +213,7 @@ def describe_share_group_offsets(call: AuthorizedRequest) -> Any:
 
 
 def alter_share_group_offsets(call: AuthorizedRequest) -> Any:
-    """Require READ on the group and on each topic."""
+    """Authorize an AlterShareGroupOffsets request, which requires READ on the group and on each topic."""
     if not call.may(Operation.READ, ResourceType.GROUP, call.request.group_id):
         return call.deny(_GROUP_DENIED, error_message=_GROUP_DENIED.text)
     result_type = AlterShareGroupOffsetsResponse.Topic
@@ -229,7 +235,7 @@ def alter_share_group_offsets(call: AuthorizedRequest) -> Any:
 
 
 def delete_share_group_offsets(call: AuthorizedRequest) -> Any:
-    """Require DELETE on the group and READ on each topic."""
+    """Authorize a DeleteShareGroupOffsets request: it needs DELETE on the group and READ on each topic."""
     if not call.may(Operation.DELETE, ResourceType.GROUP, call.request.group_id):
         return call.deny(_GROUP_DENIED, error_message=_GROUP_DENIED.text)
     result_type = DeleteShareGroupOffsetsResponse.Topic

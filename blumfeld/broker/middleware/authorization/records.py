@@ -26,7 +26,10 @@ _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
 def produce(call: AuthorizedRequest) -> Any:
-    """Require WRITE on each topic, and on the transactional ID if any batch is transactional."""
+    """Authorize a Produce request, which requires WRITE on each topic.
+
+    If any batch is transactional, it also requires WRITE on the transactional ID.
+    """
     request: ProduceRequest = call.request
     transactional_id, error = request.transactional_id, _DENIED
     if (
@@ -65,7 +68,7 @@ def _has_transactional(request: ProduceRequest) -> bool:
 
 
 def _close_after(reply: Any, error: ErrorCode) -> Any:
-    """Append the authorized batches and then close the connection.
+    """Wait for the pending `reply`, if any, then raise ProtocolError to close the connection.
 
     With acks=0, closing the connection is the only way to report an authorization error.
     """
@@ -92,7 +95,7 @@ def _produce_error(topic: ProduceRequest.Topic, error: ErrorCode) -> ProduceResp
 
 
 def fetch(call: AuthorizedRequest) -> Any:
-    """Require CLUSTER_ACTION for a follower's fetch.
+    """Authorize a Fetch request, which requires CLUSTER_ACTION if it comes from a follower.
 
     For consumers, the handler checks READ on each topic, because a session has more topics than one request names.
     """
@@ -123,7 +126,7 @@ def denied_fetch_partition(index: int) -> FetchResponse.Topic.Partition:
 
 
 def list_offsets(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE on each topic."""
+    """Authorize a ListOffsets request, which requires DESCRIBE on each topic."""
     result_type = ListOffsetsResponse.Topic
     return call.handle_authorized_parts(
         "topics",
@@ -139,7 +142,10 @@ def list_offsets(call: AuthorizedRequest) -> Any:
 
 
 def offset_for_leader_epoch(call: AuthorizedRequest) -> Any:
-    """Require CLUSTER_ACTION, which followers have, or DESCRIBE on each topic."""
+    """Authorize an OffsetForLeaderEpoch request.
+
+    It requires either CLUSTER_ACTION, which followers have, or DESCRIBE on each topic.
+    """
     if call.access.rules.allows(Operation.CLUSTER_ACTION, ResourceType.CLUSTER, CLUSTER_NAME):
         return call.handle()
     result_type = OffsetForLeaderEpochResponse.Topic
@@ -155,7 +161,7 @@ def offset_for_leader_epoch(call: AuthorizedRequest) -> Any:
 
 
 def delete_records(call: AuthorizedRequest) -> Any:
-    """Require DELETE on each topic."""
+    """Authorize a DeleteRecords request, which requires DELETE on each topic."""
     result_type = DeleteRecordsResponse.Topic
     return call.handle_authorized_parts(
         "topics",
@@ -172,7 +178,10 @@ def delete_records(call: AuthorizedRequest) -> Any:
 
 
 def describe_producers(call: AuthorizedRequest) -> Any:
-    """Require READ on each topic that has a valid name."""
+    """Authorize a DescribeProducers request, which requires READ on each topic.
+
+    Invalid topic names are passed unchecked to the handler, which rejects them.
+    """
     result_type = DescribeProducersResponse.Topic
     return call.handle_authorized_parts(
         "topics",

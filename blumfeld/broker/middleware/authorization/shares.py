@@ -12,7 +12,10 @@ if TYPE_CHECKING:
 
 
 def _as_member(call: AuthorizedRequest) -> Any:
-    """Require READ on the group. The handler checks READ on each topic in the share session."""
+    """Authorize a ShareFetch or ShareAcknowledge request, which requires READ on the group.
+
+    The handler checks READ on each topic in the share session.
+    """
     group_id = call.request.group_id
     if group_id is None or call.may(Operation.READ, ResourceType.GROUP, group_id):
         return call.handle()
@@ -23,7 +26,7 @@ share_fetch = share_acknowledge = _as_member
 
 
 def _as_broker(call: AuthorizedRequest) -> Any:
-    """Require CLUSTER_ACTION on the cluster."""
+    """Authorize a share group state request, which requires CLUSTER_ACTION on the cluster."""
     if call.may_on_cluster(Operation.CLUSTER_ACTION):
         return call.handle()
     error = ErrorCode.CLUSTER_AUTHORIZATION_FAILED

@@ -21,9 +21,10 @@ _CLUSTER_DENIED = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
 
 def init_producer_id(call: AuthorizedRequest) -> Any:
-    """Require WRITE on the transactional ID.
+    """Authorize an InitProducerId request.
 
-    A producer without a transactional ID needs either IDEMPOTENT_WRITE on the cluster or WRITE on any topic.
+    A transactional producer needs WRITE on its transactional ID. Any other producer needs either IDEMPOTENT_WRITE on
+    the cluster or WRITE on any topic.
     """
     transactional_id, rules = call.request.transactional_id, call.access.rules
     if transactional_id is not None:
@@ -36,9 +37,10 @@ def init_producer_id(call: AuthorizedRequest) -> Any:
 
 
 def add_partitions_to_txn(call: AuthorizedRequest) -> Any:
-    """Require WRITE on the transactional ID and on every topic.
+    """Authorize an AddPartitionsToTxn request.
 
-    The versions that only brokers send require CLUSTER_ACTION instead.
+    Clients need WRITE on the transactional ID and on every topic. The versions that only brokers send require
+    CLUSTER_ACTION instead.
     """
     request = call.request
     if call.context.api_version >= FIRST_BATCHED:
@@ -77,7 +79,7 @@ def _not_added(call: AuthorizedRequest, errors: dict[tuple[str, int], ErrorCode]
 
 
 def add_offsets_to_txn(call: AuthorizedRequest) -> Any:
-    """Require WRITE on the transactional ID and READ on the group."""
+    """Authorize an AddOffsetsToTxn request: it needs WRITE on the transactional ID and READ on the group."""
     request = call.request
     if not call.may(Operation.WRITE, _TRANSACTION, request.transactional_id):
         return call.deny(_DENIED)
@@ -87,14 +89,14 @@ def add_offsets_to_txn(call: AuthorizedRequest) -> Any:
 
 
 def end_txn(call: AuthorizedRequest) -> Any:
-    """Require WRITE on the transactional ID."""
+    """Authorize an EndTxn request, which requires WRITE on the transactional ID."""
     if call.may(Operation.WRITE, _TRANSACTION, call.request.transactional_id):
         return call.handle()
     return call.deny(_DENIED)
 
 
 def write_txn_markers(call: AuthorizedRequest) -> Any:
-    """Require CLUSTER_ACTION, which brokers have, or ALTER on the cluster."""
+    """Authorize a WriteTxnMarkers request, which requires CLUSTER_ACTION or ALTER on the cluster."""
     if call.access.rules.allows(Operation.ALTER, ResourceType.CLUSTER, CLUSTER_NAME):
         return call.handle()
     if call.may_on_cluster(Operation.CLUSTER_ACTION):
@@ -121,7 +123,10 @@ def write_txn_markers(call: AuthorizedRequest) -> Any:
 
 
 def describe_transactions(call: AuthorizedRequest) -> Any:
-    """Require DESCRIBE on each transactional ID, and omit the topics that the client may not describe."""
+    """Authorize a DescribeTransactions request, which requires DESCRIBE on each transactional ID.
+
+    Topics that the client may not describe are omitted from the response.
+    """
 
     def filter_visible(response: Any) -> Any:
         for state in response.transaction_states:
