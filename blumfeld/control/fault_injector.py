@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 class FaultInjector(Middleware):
-    """The request faults and the request log of one broker."""
+    """The middleware that injects faults into a broker's client requests and logs the requests."""
 
     def __init__(self, node: Node) -> None:
         if node.set_middleware is None:
@@ -51,7 +51,10 @@ class FaultInjector(Middleware):
         return list(self._faults.values())
 
     def add(self, fault: Fault) -> None:
-        """Activate a fault. It applies only to requests for which no earlier fault fires."""
+        """Activate a request fault.
+
+        If several faults would fire for a request, only the one that was added first is applied.
+        """
         self._faults[fault.id] = fault
         self._update_middleware()
         if not fault.apis or ApiKey.FETCH in fault.apis:
@@ -74,7 +77,10 @@ class FaultInjector(Middleware):
             self.remove(fault.id)
 
     def set_chaos(self, chaos: Chaos | None) -> None:
-        """Start, replace or stop chaos mode. It applies only to requests for which no other fault fires."""
+        """Start or replace chaos mode, or stop it if `chaos` is None.
+
+        Chaos mode affects a request only if no other fault fires for it.
+        """
         self.chaos = chaos
         self._update_middleware()
 
@@ -134,7 +140,10 @@ def is_fetch(attempt: Any) -> bool:
 async def apply_fault(
     fault: Fault, handler: Handler, broker: Broker, context: Context, request: Any
 ) -> AnyResponse | None:
-    """Apply a fault to a request and return the response, if there is one."""
+    """Handle a request with an injected fault, and return the response if there is one.
+
+    Raises ProtocolError if the fault closes the connection.
+    """
     if fault.delay_s:
         await asyncio.sleep(fault.delay_s)
     if fault.drop == REQUEST:

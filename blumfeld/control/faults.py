@@ -1,4 +1,4 @@
-"""The `faults`, `faults/add` and `faults/remove` endpoints."""
+"""The control endpoints that list, add and remove injected request faults."""
 
 from __future__ import annotations
 

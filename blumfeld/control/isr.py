@@ -39,12 +39,15 @@ class FetcherGate:
         return self
 
     def hold(self, partition: Partition) -> None:
-        """Stop fetching a partition."""
+        """Stop replicating a partition from its leader until `release` is called."""
         self._holds[partition.topic, partition.index] += 1
         self._fetchers.unfollow(partition)
 
     def release(self, topic: str, index: int) -> None:
-        """Release one hold on a partition, and resume fetching if no hold remains and this broker still follows it."""
+        """Undo one call to `hold` for a partition.
+
+        Replication resumes if no holds remain and this broker is still a follower of the partition.
+        """
         self._holds[topic, index] -= 1
         partition = self._replicas.find_by_name(topic, index)
         if self._holds[topic, index] or partition is None or partition.is_leader or partition.leader_id < 0:
@@ -93,7 +96,10 @@ async def hold(node: Node, *, topic: str, isr: list[Any], partition: int = 0) ->
 
 
 async def _shrink_isr(node: Node, partition: Partition, isr: set[int]) -> None:
-    """If this broker leads the partition, shrink the ISR to `isr` and wait until the controller has committed it."""
+    """Shrink a partition's ISR to `isr`, and wait until the controller has committed the change.
+
+    Do nothing if this broker is not the partition's leader.
+    """
     clock, leadership = node.member.env.clock, partition.leader_state
     deadline = clock.monotonic() + SHRINK_TIMEOUT_S
     while partition.is_leader and not leadership.isr.committed <= isr:

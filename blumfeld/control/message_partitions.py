@@ -89,7 +89,7 @@ def _split_topic(entry: Any, is_selected: Selector, name_of: NameOf) -> tuple[li
 
 
 def merge_responses(response: Any, other: Any) -> Any:
-    """Merge the topics and partitions of `other` into `response` and return it."""
+    """Merge the topics and partitions of `other` into `response`, and return `response`."""
     for field, entries in _array_fields(other):
         entries_so_far = getattr(response, field)
         known = {_key(entry): entry for entry in entries_so_far if isinstance(entry, Struct)}

@@ -129,7 +129,10 @@ class _FaultyTransport(asyncio.Transport):
         self.write(b"".join(list_of_data))
 
     def apply_faults(self) -> None:
-        """Apply the current faults: pause or resume reading, send the writes that are due and schedule the rest."""
+        """Update this connection to match the active link faults.
+
+        Pause or resume reading, send the buffered writes whose delay has passed, and schedule the rest.
+        """
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

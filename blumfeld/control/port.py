@@ -36,7 +36,7 @@ _RESPONSE_HEADERS: Final = {"Content-Type": "application/json", "Cache-Control":
 
 
 class ControlServer(HttpServer):
-    """The access checks and the JSON encoding that a node's control port and the cluster's control port share.
+    """The base class of the node and cluster control ports, which checks access and handles JSON.
 
     Args:
         secret: The required first segment of every path, or an empty string if there is none.
@@ -87,7 +87,10 @@ class ControlServer(HttpServer):
         connection.send(status, _RESPONSE_HEADERS, encode_json({"error": message}))
 
     def _endpoint_name(self, request: HttpRequest) -> str:
-        """Return the path without the secret. Raises HttpError if the secret is wrong."""
+        """Return the endpoint name from a request's URL path, after removing the leading secret.
+
+        Raises HttpError if the port requires a secret and the path does not start with it.
+        """
         name = request.path.strip("/")
         if self._secret:
             secret, _, name = name.partition("/")

@@ -46,7 +46,10 @@ class ClientIdentity(NamedTuple):
 
     @classmethod
     def from_peer(cls, peer: Peer) -> ClientIdentity:
-        """Copy a peer's identity without keeping a reference to the peer, which would keep its connection alive."""
+        """Create a `ClientIdentity` from a connection's peer.
+
+        The result holds no reference to the peer, which would keep the connection in memory.
+        """
         return cls(peer.listener, peer.connection_id, peer.host, peer.port, peer.principal, peer.client_information)
 
 

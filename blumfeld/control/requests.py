@@ -1,4 +1,4 @@
-"""The `requests` and `requests/forget` endpoints."""
+"""The control endpoints that list and clear a broker's log of client requests."""
 
 from __future__ import annotations
 

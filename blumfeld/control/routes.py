@@ -127,7 +127,7 @@ def _value(text: str) -> Any:
 
 
 def keyword_parameters(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:
-    """Return the arguments that an endpoint accepts."""
+    """Return the keyword-only parameters of an endpoint function, by name."""
     return {
         name: kind for name, kind in inspect.signature(function).parameters.items() if kind.kind is kind.KEYWORD_ONLY
     }
@@ -165,7 +165,7 @@ def _openapi_document(node: Node) -> dict[str, Any]:
 def openapi_document(
     title: str, endpoints: Mapping[str, tuple[Callable[..., Any], Parameters]], read_only: Collection[str]
 ) -> dict[str, Any]:
-    """Describe endpoints in the OpenAPI format, given the function and the arguments of each."""
+    """Build an OpenAPI document from the functions and parameters of control endpoints."""
     return {
         "openapi": "3.1.0",
         "info": {"title": title, "version": "1"},

@@ -189,7 +189,7 @@ def _restore_records(saved: MetadataImage, epoch: int) -> Iterator[Record]:
 
 
 class _LogView:
-    """A record of the segments that a log had at one instant, and of their sizes at that time."""
+    """A point-in-time view of a partition log, which a worker thread later reads for a snapshot."""
 
     def __init__(self, log: Log) -> None:
         assert log.topic_id is not None, "the log belongs to a topic"

@@ -1,4 +1,4 @@
-"""The `faults` and `troubles/end` endpoints, which list and remove a node's link, disk and ISR faults.
+"""The `troubles` and `troubles/end` endpoints, which list and remove a node's link, disk and ISR faults.
 
 This module only tracks these cluster faults. The code that injects a fault supplies the function that removes it.
 """
@@ -23,7 +23,10 @@ class ClusterFaults:
         node.on_stop.append(self.remove_all)
 
     def add(self, details: FaultDescription, undo: Callable[[], None]) -> FaultDescription:
-        """Register a fault with the function that removes it, and return its description with a new ID."""
+        """Record an active fault, and return its description with a newly assigned ID.
+
+        `undo` is called when the fault is removed.
+        """
         description = {"id": self._entropy.token(4).hex(), **details}
         self._active[description["id"]] = description, undo
         return description
@@ -33,7 +36,10 @@ class ClusterFaults:
         return [description for description, _ in self._active.values()]
 
     def remove(self, fault_id: str) -> list[FaultDescription]:
-        """Remove a fault and return it in a list, which is empty if the fault was already removed."""
+        """Undo the fault with the given ID, and return a list that contains its description.
+
+        The list is empty if no active fault has that ID.
+        """
         if fault_id not in self._active:
             return []
         description, undo = self._active.pop(fault_id)

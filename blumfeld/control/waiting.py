@@ -58,7 +58,10 @@ async def consumed(
 
 @asynccontextmanager
 async def cluster_client(node: Node, timeout_s: float) -> AsyncIterator[ClusterClient]:
-    """Connect to the cluster over the inter-broker listener. Client errors are raised as `BadRequest`."""
+    """Yield a client that is connected to the cluster over the inter-broker listener.
+
+    Errors of the client are converted to `BadRequest`.
+    """
     if not 0 <= timeout_s <= MAX_TIMEOUT_S:
         raise BadRequest(f"timeout must be between 0 and {MAX_TIMEOUT_S:g} seconds, got {timeout_s!r}")
     if node.inter_broker is None:

@@ -59,7 +59,10 @@ class ClusterMetrics:
         return self._broker.node_id == min((broker.id for broker in brokers if not broker.fenced), default=None)
 
     async def gather(self) -> ClusterSample:
-        """Collect groups, then offsets, from all brokers, so that no committed offset exceeds an end offset."""
+        """Collect the group offsets and the partition offsets from all brokers.
+
+        Groups are read first, so that no committed offset exceeds its partition's end offset.
+        """
         groups = await self._groups.all()
         assert self._broker.shares is not None
         ends, topics = self._broker.shares.ends, self._broker.image.topics

@@ -42,7 +42,10 @@ _THIS_HOST: Final = "127.0.0.1"
 
 
 class Position(NamedTuple):
-    """A group's offset in one partition. Only share groups have `lag`, which is -1 if it is unknown."""
+    """A group's offset in one partition.
+
+    `lag` is set only for share groups, and is -1 if it is unknown.
+    """
 
     topic: str
     partition: int
@@ -67,7 +70,10 @@ _DESCRIBE: Final[dict[str, tuple[Callable[[list[str]], Request], int]]] = {
 
 
 class GroupCollector:
-    """The collector of group metrics. `listener` is the name of the inter-broker listener."""
+    """A collector that queries the group coordinators for the member counts and offsets of all groups.
+
+    `listener` is the name of the inter-broker listener.
+    """
 
     def __init__(self, broker: Broker, listener: str) -> None:
         self._broker = broker

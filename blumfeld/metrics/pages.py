@@ -1,4 +1,4 @@
-"""The content of the metrics port: the node's own metrics and, on one broker, the cluster-wide metrics."""
+"""Build the `/metrics` response from the node's own metrics and, on one broker, the cluster-wide metrics."""
 
 from __future__ import annotations
 

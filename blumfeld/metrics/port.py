@@ -66,7 +66,10 @@ class Port(HttpServer):
             _log.error("Failed to serve %s", PATH, exc_info=error)
 
     async def _load(self) -> Pages:
-        """Import the metrics code in a thread, so that the import does not delay Kafka clients."""
+        """Create the renderer of the `/metrics` response.
+
+        Its module is imported in a thread, so that the import does not delay Kafka clients.
+        """
         pages = await self._node.member.computing.do(_import_pages)
         return pages(self._node)
 

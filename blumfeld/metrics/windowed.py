@@ -18,7 +18,10 @@ WINDOW_S: Final = 300.0
 
 
 class CounterWindow:
-    """Two samples of a set of counters, at least `apart_s` seconds apart, from which recent growth is computed."""
+    """A sliding window that measures how much a set of counters has grown recently.
+
+    It keeps two samples of the counters, taken at least `apart_s` seconds apart.
+    """
 
     __slots__ = ("_apart_s", "_newer", "_older")
 
@@ -27,7 +30,11 @@ class CounterWindow:
         self._older = self._newer = (now, values)
 
     def growth(self, now: float, values: Sequence[float]) -> tuple[float, list[float]]:
-        """Return the seconds since the older sample and the increase of each counter in that time."""
+        """Return the window's length in seconds and the increase of each counter during the window.
+
+        `values` are the current counter values. They become the newest sample if `apart_s` seconds have passed since
+        the previous one.
+        """
         since, before = self._older
         if now - self._newer[0] >= self._apart_s:
             self._older, self._newer = self._newer, (now, values)

@@ -13,7 +13,7 @@ from blumfeld.web.origin import host_name, is_cross_site, is_rebinding_safe
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The rules that every request must satisfy.
+    """The access rules of the schema registry's REST API.
 
     Attributes:
         credentials: `USER:PASSWORD` for basic authentication, or empty if it is disabled.

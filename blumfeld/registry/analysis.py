@@ -1,4 +1,4 @@
-"""The work on schemas that is too slow for the event loop: parsing, matching and compatibility checks.
+"""Background jobs that parse, match and compare schemas, which is too slow for the event loop.
 
 Queries and decisions are synchronous, so each sees one consistent state. When one needs a job whose result is not known
 yet, `Results.get` raises `Pending`. The caller runs the job in a thread and calls the function again.
@@ -24,7 +24,10 @@ MAX_CACHED_DIGESTS: Final = 20_000
 
 
 class Source(NamedTuple):
-    """A schema's text with the (name, text) of all its references, dependencies first."""
+    """The input for parsing a schema: its type, its text and the schemas that it references.
+
+    `references` holds (name, text) pairs, with dependencies first.
+    """
 
     schema_type: str
     text: str
@@ -32,7 +35,7 @@ class Source(NamedTuple):
 
     @property
     def size(self) -> int:
-        """The total number of characters."""
+        """The total length in characters of the schema and its references."""
         return len(self.text) + sum(len(text) for _, text in self.references)
 
 
@@ -52,7 +55,11 @@ class Parser:
         self._is_abandoned = is_abandoned
 
     def parse(self, source: Source, *, normalize: bool = False) -> Schema:
-        """Parse a schema. Raises InvalidSchemaError, or RegistryError if the registry cannot do the work."""
+        """Parse and validate a schema.
+
+        Raises InvalidSchemaError if it is invalid, and RegistryError if the request has already ended or the library
+        for its format is not installed.
+        """
         if self._is_abandoned():
             raise RegistryError(Code.TIMEOUT, "The request ended before its schemas were parsed.")
         try:

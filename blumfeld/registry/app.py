@@ -37,7 +37,10 @@ _BODY_TYPES: Final = (*_JSON_TYPES, "application/octet-stream", "")
 
 
 class App:
-    """The ASGI application of one registry. With `has_mutable_mode` off, requests cannot change modes."""
+    """The ASGI application that serves the schema registry's REST API.
+
+    If `has_mutable_mode` is false, requests that change a mode are rejected.
+    """
 
     def __init__(self, registry: Registry, access: Access, *, has_mutable_mode: bool = True) -> None:
         self._registry = registry
@@ -88,7 +91,11 @@ class App:
 
 
 def _split_path(raw_path: bytes) -> tuple[str | None, list[str]]:
-    """Return the context of a `/contexts/NAME` prefix and the other segments. A subject may contain `%2F`."""
+    """Split a URL path into a schema context and a list of decoded segments.
+
+    The context comes from a `/contexts/NAME` prefix, and is None if there is no such prefix. The path is split before
+    it is decoded, because a subject may contain `%2F`.
+    """
     path = raw_path.strip(b"/")
     try:
         segments = [unquote_to_bytes(segment).decode() for segment in path.split(b"/")] if path else []
@@ -121,7 +128,10 @@ async def _read_body(request: Request) -> bytes:
 
 
 def _response_type(accept: str) -> str:
-    """Return the first JSON media type in an Accept header, or the registry's own."""
+    """Choose the response's media type from an Accept header.
+
+    Return the first supported JSON type in the header, or `application/vnd.schemaregistry.v1+json` if there is none.
+    """
     return next((name for name in map(_media_type, accept.split(",")) if name in _JSON_TYPES), _JSON_TYPES[0])
 
 

@@ -42,9 +42,10 @@ def register(
     schema_id: int | None = None,
     number: int | None = None,
 ) -> Decision[Version]:
-    """Register a schema under a subject, or return the existing version if it is already registered.
+    """Return the decision that registers a schema under a subject.
 
-    `schema_id` and `number` are the schema ID and version that the request asks for, if any.
+    If the schema is already registered, the decision has no records and its result is the existing version. `schema_id`
+    and `number` are the schema ID and version that the request asks for, if any.
     """
     subject, context = candidate.subject, context_of(candidate.subject)
     check_name(subject)
@@ -122,7 +123,10 @@ def _registration_records(state: State, new: Version, matches: Sequence[Version]
 
 
 def delete_version(state: State, subject: str, number: int, *, permanent: bool) -> Decision[int]:
-    """Soft-delete a version, or permanently delete a soft-deleted one, and return its number."""
+    """Return the decision that deletes one version of a subject. Its result is the version number.
+
+    The version is soft-deleted unless `permanent` is set. A permanent delete requires an earlier soft delete.
+    """
     found = queries.version(state, subject, number, deleted=permanent or number != LATEST)
     _require_writable(state, subject)
     name = f"Version {found.version} of subject '{subject}'"
@@ -136,7 +140,11 @@ def delete_version(state: State, subject: str, number: int, *, permanent: bool) 
 
 
 def delete_subject(state: State, subject: str, *, permanent: bool) -> Decision[list[int]]:
-    """Soft-delete a subject, or permanently delete a soft-deleted one with its settings, and return its versions."""
+    """Return the decision that deletes a subject. Its result lists the deleted version numbers.
+
+    The subject is soft-deleted unless `permanent` is set. A permanent delete requires an earlier soft delete, and also
+    removes the subject's config and mode.
+    """
     stored, live = queries.versions(state, subject, deleted=True), state.versions(subject)
     _require_writable(state, subject)
     name = f"Subject '{subject}'"
@@ -174,7 +182,7 @@ def _require_unreferenced(state: State, versions: Sequence[Version]) -> None:
 
 
 def update_config(state: State, scope: str, changes: Mapping[str, Any]) -> Decision[None]:
-    """Merge fields into the config of a subject, a context or the registry."""
+    """Return the decision that updates the config of a subject, a context or the whole registry."""
     check_name(scope, allow_scope=True)
     _require_writable(state, scope)
     config = {**state.configs.get(scope, {}), **changes}
@@ -182,14 +190,17 @@ def update_config(state: State, scope: str, changes: Mapping[str, Any]) -> Decis
 
 
 def delete_config(state: State, scope: str) -> Decision[dict[str, Any]]:
-    """Delete a config and return it."""
+    """Return the decision that deletes the config of a subject, a context or the whole registry.
+
+    Its result is the deleted config.
+    """
     config = queries.own_config(state, scope)
     _require_writable(state, scope)
     return Decision(state.tombstones(Key(records.CONFIG, scope)), config)
 
 
 def set_mode(state: State, scope: str, mode: str, *, force: bool) -> Decision[None]:
-    """Set the mode of a subject, a context or the registry."""
+    """Return the decision that sets the mode of a subject, a context or the whole registry."""
     check_name(scope, allow_scope=True)
     is_starting_import = mode == "IMPORT" and state.mode(scope) != "IMPORT"
     if is_starting_import and not force and any(map(state.versions, state.subjects_in(scope))):
@@ -198,7 +209,10 @@ def set_mode(state: State, scope: str, mode: str, *, force: bool) -> Decision[No
 
 
 def delete_mode(state: State, scope: str) -> Decision[str]:
-    """Delete a mode and return it."""
+    """Return the decision that removes the mode set on a subject, a context or the whole registry.
+
+    Its result is the removed mode.
+    """
     return Decision(state.tombstones(Key(records.MODE, scope)), queries.own_mode(state, scope))
 
 

@@ -6,7 +6,7 @@ from enum import IntEnum
 
 
 class Code(IntEnum):
-    """An `error_code`. Its first three digits are the HTTP status."""
+    """An error code of the schema registry's REST API. Its first three digits are the HTTP status."""
 
     BAD_REQUEST = 400
     UNAUTHORIZED = 401

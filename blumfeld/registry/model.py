@@ -24,7 +24,10 @@ MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
 
 
 class Reference(NamedTuple):
-    """A reference to a version of another subject. `name` is an Avro full name, an import path or a `$ref`."""
+    """A reference from one schema to a version of another subject.
+
+    `name` is an Avro full name, a Protobuf import path or a JSON Schema `$ref`.
+    """
 
     name: str
     subject: str
@@ -32,7 +35,10 @@ class Reference(NamedTuple):
 
 
 class Content(NamedTuple):
-    """The fields that identify a schema. `metadata` and `rule_set` are JSON texts with sorted keys, or empty."""
+    """The content of a schema: its type, text, references, metadata and rule set.
+
+    `metadata` and `rule_set` are JSON texts with sorted keys, or empty strings.
+    """
 
     schema_type: str
     text: str
@@ -42,7 +48,10 @@ class Content(NamedTuple):
 
     @classmethod
     def from_json(cls, body: Mapping[str, Any]) -> Content:
-        """Read the schema fields of a request or a record. Raises ValueError if one has the wrong type."""
+        """Create a `Content` from the JSON of a REST request or a `_schemas` record.
+
+        Raises ValueError if the schema text is missing or a field has the wrong type.
+        """
         text = field_of(body, "schema", str)
         if text is None:
             raise ValueError('the field "schema" is missing')
@@ -53,7 +62,7 @@ class Content(NamedTuple):
         return cls(schema_type, text, references, _sorted_json(metadata), _sorted_json(field_of(body, "ruleSet", dict)))
 
     def to_json(self) -> dict[str, Any]:
-        """Return the schema fields of a response or a record."""
+        """Return the schema's content as the JSON fields of a REST response or a `_schemas` record."""
         body: dict[str, Any] = {"schemaType": self.schema_type}
         if self.references:
             body["references"] = [reference._asdict() for reference in self.references]
@@ -101,7 +110,10 @@ _JSON_TYPES: Final = {str: "a string", int: "an integer", bool: "a boolean", lis
 
 
 def field_of(body: Mapping[str, Any], name: str, expected: type) -> Any:
-    """Return a field of a JSON object, or None if it is null or missing. Raises ValueError for another type."""
+    """Return a field of a JSON object, or None if it is null or missing.
+
+    Raises ValueError if the field is not of the type `expected`, or is an integer outside the 32-bit range.
+    """
     value = body.get(name)
     if value is not None and type(value) is not expected:
         raise ValueError(f'the field "{name}" must be {_JSON_TYPES[expected]}')
@@ -119,7 +131,10 @@ def _reference(item: object) -> Reference:
 
 
 def _sorted_json(value: Mapping[str, Any] | None) -> str:
-    """Serialize an object without its empty fields, which clients send in different ways."""
+    """Serialize an object as JSON with sorted keys, omitting its null and empty fields.
+
+    Clients represent empty fields in different ways. Return an empty string if no fields remain.
+    """
     present = {name: item for name, item in (value or {}).items() if item not in (None, [], {})}
     return json.dumps(present, sort_keys=True, separators=(",", ":"), allow_nan=False) if present else ""
 

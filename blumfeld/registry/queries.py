@@ -1,4 +1,7 @@
-"""The read-only operations. They do no I/O, and raise RegistryError, InvalidSchemaError or `analysis.Pending`."""
+"""The schema registry's read-only operations.
+
+They do no I/O, and raise RegistryError, InvalidSchemaError or `analysis.Pending`.
+"""
 
 from __future__ import annotations
 
@@ -58,9 +61,10 @@ def version(state: State, subject: str, number: int, *, deleted: bool = False) -
 
 
 def by_id(state: State, schema_id: int, hint: str) -> Version:
-    """Return a schema version that has this schema ID, searching the context of the subject `hint`.
+    """Return a schema version that has the given schema ID. Raises RegistryError if there is none.
 
-    If the default context lacks the ID, an unqualified hint also matches a subject of that name in another context.
+    The ID is looked up in the context of the subject `hint`. If that is the default context and the ID is not found
+    there, subjects with the same name in other contexts are searched too.
     """
     context, name = split(hint)
     found = state.by_id.first((context, schema_id))
@@ -102,7 +106,11 @@ def referrers(state: State, target: Version) -> list[Version]:
 
 
 def formatted(state: State, results: Results, found: Sequence[Version], format_name: str) -> Sequence[Version]:
-    """Return schema versions with their texts converted to the requested format. Only Protobuf has a second format."""
+    """Return schema versions with their texts in the format that the request asks for.
+
+    The format `serialized` converts Protobuf schemas to base64 descriptors. All other schemas and formats are
+    unchanged.
+    """
     if format_name.lower() != "serialized":
         return found
     sources = tuple(
@@ -192,7 +200,10 @@ def incompatibilities(
 
 
 def own_config(state: State, scope: str) -> dict[str, Any]:
-    """Return the config that is set on a subject or context itself, or the registry's effective config."""
+    """Return the config that is set directly on a subject or context, without inherited values.
+
+    Raises RegistryError if none is set. For the global scope, return the global config with its defaults.
+    """
     if scope == GLOBAL:
         return state.config(scope)
     if scope not in state.configs:
@@ -201,7 +212,10 @@ def own_config(state: State, scope: str) -> dict[str, Any]:
 
 
 def own_mode(state: State, scope: str) -> str:
-    """Return the mode that is set on a subject or context itself, or the registry's effective mode."""
+    """Return the mode that is set directly on a subject or context.
+
+    Raises RegistryError if none is set. For the global scope, return the global mode, which defaults to READWRITE.
+    """
     if scope != GLOBAL and scope not in state.modes:
         raise RegistryError(Code.MODE_NOT_FOUND, f"Subject '{scope}' has no mode of its own.")
     return state.modes.get(scope, "READWRITE")

@@ -28,14 +28,17 @@ _TENANT: Final = "default"
 
 
 class Record(NamedTuple):
-    """An encoded record. A value of None is a tombstone."""
+    """The encoded key and value of a `_schemas` record. A value of None is a tombstone."""
 
     key: bytes
     value: bytes | None
 
 
 class Key(NamedTuple):
-    """A decoded key. `subject` is empty for a global setting, and is the context's name in a CONTEXT key."""
+    """The decoded key of a `_schemas` record.
+
+    `subject` is empty for a global setting. In a CONTEXT key, it holds the context's name.
+    """
 
     keytype: str
     subject: str
@@ -43,14 +46,14 @@ class Key(NamedTuple):
 
     @classmethod
     def decode(cls, data: bytes) -> Key:
-        """Decode a key. Raises ValueError."""
+        """Parse the JSON key of a `_schemas` record. Raises ValueError if it is malformed."""
         fields = decode_object(data)
         keytype = field_of(fields, "keytype", str) or ""
         subject = field_of(fields, "context" if keytype == CONTEXT else "subject", str) or ""
         return cls(keytype, qualify(subject), field_of(fields, "version", int) or 0)
 
     def encode(self) -> bytes:
-        """Encode the key."""
+        """Serialize the key as JSON in Confluent's format."""
         if self.keytype == SCHEMA:
             return _encode({"keytype": SCHEMA, "subject": self.subject, "version": self.version, "magic": 1})
         if self.keytype == CONTEXT:

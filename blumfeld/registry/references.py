@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 
 
 def pin(state: State, subject: str, content: Content) -> Content:
-    """Replace the version -1 in schema references with the subject's latest version. Raises InvalidSchemaError."""
+    """Return the content with each reference to version -1 (latest) replaced by a version number.
+
+    Raises InvalidSchemaError if the schema has too many references.
+    """
     if len(content.references) > MAX_REFERENCES:
         raise _too_many()
     pinned = []
@@ -34,7 +37,10 @@ def require_live(state: State, subject: str, content: Content) -> None:
 
 
 def resolve(state: State, subject: str, content: Content) -> Source:
-    """Collect the direct and indirect references of a schema, each name once. Raises InvalidSchemaError."""
+    """Return a schema's text together with the texts of all its direct and indirect references.
+
+    Raises InvalidSchemaError if a reference is missing or a limit is exceeded.
+    """
     texts: dict[str, str] = {}
     depths: dict[str, int] = {}
 

@@ -45,11 +45,14 @@ class ApiRequest:
         return self.query.get(name, [""])[0]
 
     def flag(self, name: str) -> bool:
-        """Return a boolean query parameter. Python clients send `True`."""
+        """Return whether a query parameter is `true`, ignoring case because Python clients send `True`."""
         return self.text(name).lower() == "true"
 
     def page(self, items: Sequence[T]) -> Sequence[T]:
-        """Apply the `offset` and `limit` parameters. A negative limit selects all items."""
+        """Return the slice of `items` that the `offset` and `limit` query parameters select.
+
+        A negative limit means no limit.
+        """
         offset, limit = _integer(self.text("offset") or "0"), _integer(self.text("limit") or "-1")
         if offset is None or limit is None:
             raise RegistryError(Code.BAD_REQUEST, "The offset and limit parameters must be integers.")

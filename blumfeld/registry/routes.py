@@ -188,10 +188,11 @@ def _list_contexts(request: ApiRequest, state: State, results: Results) -> Any:
 
 
 class Route(NamedTuple):
-    """One method on one path. `kind` says how the handler runs.
+    """A REST API route, which maps an HTTP method and a path to a handler.
 
-    A `constant` handler does not use the state, a `cached` one tolerates a state that is a second old, a `read` one
-    needs the current state, and a `write` one returns a `Decision`.
+    `kind` determines how the handler runs. A `constant` handler does not use the state, a `cached` handler accepts a
+    state that is up to one second old, and a `read` handler needs the current state. A `write` handler returns a
+    `Decision`.
     """
 
     method: str

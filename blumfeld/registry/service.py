@@ -1,4 +1,4 @@
-"""Run queries and decisions against the store, and their parsing jobs in threads.
+"""The schema registry service, which runs reads and writes against the store and parses schemas in threads.
 
 Invariants:
 - A change is acknowledged only after it is committed to the topic and applied.
@@ -45,7 +45,10 @@ _STORE_ERRORS: Final = (ClientError, LinkError, ProtocolError)
 
 
 class Registry:
-    """One registry instance. Its methods raise only RegistryError."""
+    """A schema registry instance, which runs reads and writes against the `_schemas` topic.
+
+    Its methods raise only RegistryError.
+    """
 
     def __init__(self, env: Env, store: Store) -> None:
         self._clock = env.clock
@@ -67,7 +70,11 @@ class Registry:
         return query(self._store.state, Results())
 
     async def read(self, query: Callable[[State, Results], T], *, cached: bool = False) -> T:
-        """Run a query on the current state. With `cached`, a successful result may be `CACHED_MAX_AGE_S` old."""
+        """Catch up with the schemas topic, then run a read-only query and return its result.
+
+        If the topic cannot be read in time, a successful result may come from the state in memory. With `cached`, the
+        topic is not read first if that state is at most `CACHED_MAX_AGE_S` seconds old.
+        """
         async with self._request():
             return await self._read(query, Results(), cached=cached)
 

@@ -95,7 +95,10 @@ class State:
         return [Record(data, None) for data in self._key_bytes.get(key, ())]
 
     def apply(self, record: Record) -> None:
-        """Apply one record, ignoring unknown key types. Raises ValueError, without any change, if it is malformed."""
+        """Update the state with one record of the `_schemas` topic.
+
+        Records with an unknown key type are ignored. A malformed record raises ValueError and changes nothing.
+        """
         key = Key.decode(record.key)
         value = records.decode_object(record.value) if record.value else None  # Karapace's tombstones are empty
         if value is None:

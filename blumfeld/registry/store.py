@@ -1,4 +1,4 @@
-"""The `_schemas` topic: read it into a `State`, and append to it only at the offset that a decision was based on.
+"""Store the registry's state in the `_schemas` topic, with conditional appends that detect concurrent writers.
 
 Kafka has no conditional append, but its idempotence check provides one. Each batch uses sequence number 0 and a
 producer ID that is derived from the expected offset. Instances that decided on the same state therefore use the same
@@ -169,7 +169,11 @@ class Store:
         return write.offset is not None
 
     async def _produce(self, leader: _Leader, batch: bytes) -> None:
-        """Send a batch once. Only a fatal error is raised, because the next read shows the outcome."""
+        """Send a record batch to the leader of the schemas topic, without retrying.
+
+        Only fatal errors are raised. Other errors are ignored, because the next read of the topic shows whether the
+        batch was appended.
+        """
         partition = ProduceRequest.Topic.Partition(index=0, records=batch)
         request = ProduceRequest(
             transactional_id=None,
@@ -214,7 +218,10 @@ class Store:
             await self._rebuild(leader, end)
 
     async def _rebuild(self, leader: _Leader, end: int) -> None:
-        """Read the topic from its start. Requests see the previous state until the new one is complete."""
+        """Rebuild the registry's state by reading the schemas topic from its start.
+
+        Requests see the previous state until the new one is complete.
+        """
         state = State(self.state.default_level, self.state.highest_ids)
         position = await self._list_offset(leader, EARLIEST)
         while position < end:
@@ -229,7 +236,7 @@ class Store:
         return int(partition.offset)
 
     async def _fetch(self, leader: _Leader, position: int) -> tuple[list[Consumed], int]:
-        """Return the committed records from `position` on, and the next offset."""
+        """Fetch committed records from the offset `position`, and return them with the next offset."""
         partition = self.topic, 0
         (result,) = await self._consumer.fetch(
             leader.node_id, {self.topic: leader.topic_id}, {partition: position}, epochs={partition: leader.epoch}
@@ -275,7 +282,7 @@ class Store:
         return await self._cluster.topic_now(self.topic)
 
     async def _check_topic(self, topic: MetadataResponse.Topic) -> None:
-        """Raise RegistryError if the topic could reorder or lose schemas."""
+        """Raise RegistryError unless the schemas topic has one partition and `cleanup.policy=compact`."""
         if len(topic.partitions) != 1:
             raise RegistryError(
                 Code.STORE_ERROR,

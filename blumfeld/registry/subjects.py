@@ -62,7 +62,10 @@ def has_prefix(subject: str, prefix: str) -> bool:
 
 
 def check_name(subject: str, *, allow_scope: bool = False) -> None:
-    """Raise RegistryError unless a record may be stored under this name. `allow_scope` permits an empty name."""
+    """Raise RegistryError if a subject name is empty, reserved, too long or has control characters.
+
+    `allow_scope` permits an empty name, which stands for a context or the whole registry.
+    """
     name = split(subject)[1]
     is_reserved = name in ("__GLOBAL", "__EMPTY") or name.startswith((ANY_CONTEXT, ":."))
     is_malformed = len(subject) > MAX_SUBJECT_CHARS or _CONTROL_CHARACTER.search(subject)

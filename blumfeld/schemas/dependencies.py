@@ -16,7 +16,7 @@ def require(format_name: str, *modules: str) -> None:
 
 
 def missing_dependency(format_name: str) -> MissingDependencyError:
-    """Return the error that names the libraries to install."""
+    """Create the `MissingDependencyError` that tells the user which libraries to install."""
     return MissingDependencyError(
         f"{format_name} support requires additional packages. Install them with:"
         " pip install 'fastavro>=1.9' 'googleapis-common-protos>=1.63' 'jsonschema>=4.18' 'protobuf>=4.25'"

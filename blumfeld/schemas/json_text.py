@@ -12,7 +12,11 @@ _TOO_DEEP = f"The schema exceeds the limit of {MAX_JSON_DEPTH} levels of nesting
 
 
 def load(text: str) -> Any:
-    """Parse JSON. Raise `InvalidSchemaError` if it is malformed, nested too deeply, or cannot be written again."""
+    """Parse the JSON text of a schema.
+
+    Raises `InvalidSchemaError` if the text is malformed or nested too deeply, or if it contains NaN, an infinite number
+    or an unpaired surrogate.
+    """
     try:
         value = json.loads(text)
         dump(value).encode()  # rejects NaN, infinite numbers and unpaired surrogates
@@ -30,11 +34,11 @@ def load(text: str) -> Any:
 
 
 def dump(value: Any, *, sort_keys: bool = False) -> str:
-    """Return compact JSON."""
+    """Serialize a value as JSON without whitespace."""
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False, sort_keys=sort_keys)
 
 
 def excerpt(value: Any) -> str:
-    """Return the first characters of a value's JSON text. Error messages quote this excerpt."""
+    """Return a value's JSON text, truncated to 100 characters for use in an error message."""
     text = dump(value)
     return text if len(text) <= 100 else f"{text[:100]}..."

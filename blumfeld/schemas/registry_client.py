@@ -36,7 +36,10 @@ _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
 class RegistryError(ValueError):
-    """A request to the registry failed. `status` is 0 if there was no usable response. `code` is the `error_code`."""
+    """A request to the schema registry failed.
+
+    `status` is the HTTP status, or 0 if there was no usable response. `code` is the `error_code` in the response body.
+    """
 
     def __init__(self, message: str, status: int = 0, code: int = 0) -> None:
         super().__init__(message)

@@ -15,7 +15,7 @@ class ComparisonLimitError(Exception):
 
 
 class Budget:
-    """The remaining work of one compatibility check."""
+    """A limit on the number of steps that one schema compatibility check may take."""
 
     def __init__(self) -> None:
         self._steps = MAX_COMPARISON_STEPS
@@ -36,7 +36,10 @@ class Schema(ABC):
     """The canonical text, which is normalized if the schema was parsed with `normalize`."""
 
     def render(self, format_name: str | None = None) -> str:
-        """Return the schema as the `format` query parameter requests it. An unknown format gives the canonical text."""
+        """Return the schema's text in the format that the REST API's `format` parameter requests.
+
+        Only Protobuf has a second format, `serialized`. In all other cases the canonical text is returned.
+        """
         return self.text
 
     def incompatibilities(self, writer: Schema) -> list[str]:

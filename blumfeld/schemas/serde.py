@@ -59,19 +59,23 @@ class Encoder:
         self._message_type = loaded.codec.write_message_type(message)
 
     def encode(self, value: Any) -> bytes:
-        """Serialize a value after the schema ID prefix."""
+        """Serialize a value in Confluent's wire format, with the schema ID as a prefix."""
         return write_schema_id(self.schema.id) + self._message_type + self._payload(value)
 
     def encode_with_header(self, value: Any, part: str = "value") -> tuple[bytes, tuple[str, bytes]]:
-        """Serialize a key or value without a prefix. Return it and the header that holds the schema's GUID."""
+        """Serialize a key or value whose schema is identified by a record header instead of a prefix.
+
+        Return the serialized bytes and the header, which holds the schema's GUID.
+        """
         if not self.schema.guid:
             raise ValueError(f"The registry has no GUID for {self.title}. Use the schema ID prefix instead.")
         return self._payload(value), (HEADER_NAMES[part], write_schema_id(self.schema.guid) + self._message_type)
 
     def parse(self, text: str) -> Any:
-        """Parse JSON text into a value for this schema.
+        """Parse JSON text into a value that this encoder can serialize.
 
-        If the text matches the schema only as a plain string, it is returned as that string and needs no quotes.
+        If the schema accepts the raw text as a string but not its parsed value, the text is returned unchanged. String
+        values therefore need no quotes.
         """
         try:
             value = json.loads(text)

@@ -23,7 +23,10 @@ _MAX_INDEXES: Final = 100
 
 
 class Frame(NamedTuple):
-    """A schema ID or GUID, and the bytes that follow it: the Protobuf message indexes, if any, and the payload."""
+    """A key or value in Confluent's wire format, split into its schema ID or GUID and its body.
+
+    The body consists of the Protobuf message indexes, if any, and the payload.
+    """
 
     schema_id: int | str
     body: bytes
@@ -68,5 +71,8 @@ def read_indexes(body: bytes) -> tuple[list[int], bytes]:
 
 
 def write_indexes(indexes: Sequence[int]) -> bytes:
-    """Serialize message indexes. The first message of a file has a one-byte short form."""
+    """Serialize the indexes that identify a Protobuf message type in Confluent's wire format.
+
+    The indexes `[0]`, which select the file's first message, are written as a single zero byte.
+    """
     return b"\0" if list(indexes) == [0] else b"".join(map(encode_varint, (len(indexes), *indexes)))

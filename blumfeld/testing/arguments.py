@@ -72,7 +72,7 @@ def data(label: str, argument: object) -> bytes | None:
 
 
 def value(label: str, argument: object) -> bytes | None:
-    """Convert a record value like `data`, but encode a dict or a list as JSON."""
+    """Convert a record value to bytes or None. Text is encoded as UTF-8, and a dict or list as JSON."""
     if not isinstance(argument, Mapping | list):
         return data(label, argument)
     try:
@@ -117,7 +117,10 @@ def number(label: str, argument: object) -> int:
 
 
 def count(label: str, argument: object) -> int:
-    """Return an integer argument like `number`, and raise ValueError if it is negative."""
+    """Return a non-negative integer argument.
+
+    Raises TypeError if it is not an integer, and ValueError if it is negative.
+    """
     if (found := number(label, argument)) < 0:
         raise ValueError(f"{label}: expected at least 0, got {found}")
     return found

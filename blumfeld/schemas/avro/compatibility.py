@@ -1,4 +1,4 @@
-"""The schema resolution rules of the Avro specification, applied to two schemas instead of to data.
+"""Check the compatibility of two Avro schemas with the schema resolution rules of the Avro specification.
 
 Invariant: each pair of named types is compared once, and a union branch is chosen by its kind and name as a decoder
 chooses it. The comparison therefore never backtracks, and it ends for recursive types.
@@ -78,7 +78,10 @@ def _mismatch(reader: Type, written: Type) -> str:
 def _compare_named(
     reader: Type, writer: Type, where: str, pending: deque[tuple[Type, Type, str]], budget: Budget
 ) -> Iterator[str]:
-    """Compare two fixed types, enums or records, and add the types of matching fields to `pending`."""
+    """Yield the incompatibilities between two named Avro types (fixed, enum or record).
+
+    The types of record fields that both schemas have are added to `pending`, to be compared later.
+    """
     if reader.size != writer.size:
         yield f"{where}: {reader.label} has size {reader.size} in the reader's schema, {writer.size} in the writer's."
     missing = [symbol for symbol in writer.symbols if symbol not in reader.symbols]

@@ -24,7 +24,10 @@ class Printer:
         self._printed: set[str] = set()
 
     def print(self, item: Type, namespace: str = "", depth: int = 0) -> Any:
-        """Return the JSON value of a type that occurs within `namespace`."""
+        """Convert an Avro type to its JSON representation.
+
+        `namespace` is the enclosing namespace, which is omitted from the names of the types that belong to it.
+        """
         if depth > MAX_JSON_DEPTH:
             raise InvalidSchemaError(
                 f"The schema with its references exceeds the limit of {MAX_JSON_DEPTH} levels of nesting."

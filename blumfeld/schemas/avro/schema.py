@@ -1,4 +1,4 @@
-"""The Avro implementation of `Schema`."""
+"""The `AvroSchema` class, which parses an Avro schema and checks its compatibility with another."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ class AvroSchema(Schema):
 
     @cached_property
     def definition(self) -> Any:
-        """The schema's JSON value with its references inlined. Raises `InvalidSchemaError` if that nests too deeply."""
+        """The schema as a JSON value, with the types from its references inlined.
+
+        Raises `InvalidSchemaError` if the result is nested too deeply.
+        """
         return Printer().print(self._root)
 
     def _compare(self, writer: Self) -> Iterable[str]:

@@ -29,7 +29,10 @@ _NON_FINITE: Final = ("NaN", "Infinity", "-Infinity")
 
 
 class _Mismatch(ValueError):
-    """A value does not match its type. `path` leads to the value, innermost name first."""
+    """The error raised when a value does not match its Avro type.
+
+    `path` lists the names of the fields that contain the value, innermost first.
+    """
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -40,7 +43,10 @@ class _Mismatch(ValueError):
 
 
 class AvroWriter:
-    """A serializer for one value. `named` holds the named types of a schema that fastavro has parsed."""
+    """A single-use serializer that converts one value to Avro's binary encoding.
+
+    `named` holds the named types of a schema that fastavro has parsed.
+    """
 
     def __init__(self, named: Mapping[str, Any]) -> None:
         self._named = named
@@ -147,7 +153,10 @@ class AvroWriter:
             self._write_child(name, kind, value.get(name, field.get("default")))
 
     def _write_union(self, union: list[Any], value: Any) -> None:
-        """Write the first branch that fits. Avro's JSON encoding, `{"branch name": value}`, selects a branch."""
+        """Serialize a union value, using the first branch that the value matches.
+
+        A value in Avro's JSON encoding, `{"branch name": value}`, can name the branch explicitly.
+        """
         branches = [self._resolve(branch) for branch in union]
         names = [branch.get("name", branch["type"]) for branch in branches]
         # A float would round a value that another branch can hold exactly.
@@ -206,7 +215,10 @@ def _to_underlying(schema: Mapping[str, Any], value: Any) -> Any:
 
 
 def _decimal_bytes(schema: Mapping[str, Any], number: Decimal) -> bytes:
-    """Return the unscaled value in two's complement. Raises ValueError if the number would have to be rounded."""
+    """Encode an Avro decimal as its unscaled integer in big-endian two's complement.
+
+    Raises ValueError if the number does not fit the schema's precision and scale.
+    """
     scale = schema.get("scale", 0)
     if not number.is_finite() or abs(number.adjusted()) + scale > _MAX_DECIMAL_EXPONENT:
         raise ValueError

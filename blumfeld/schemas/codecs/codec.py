@@ -35,13 +35,19 @@ class Codec(ABC):
         """Deserialize a payload to Python values or, with `as_json`, to their JSON form."""
 
     def write_message_type(self, message: str) -> bytes:
-        """Return the bytes that identify a message type after the schema ID."""
+        """Return the Protobuf message indexes that follow the schema ID in Confluent's wire format.
+
+        Other formats return empty bytes, and raise ValueError if `message` is not empty.
+        """
         if message:
             raise ValueError(f"Cannot select the message {message}: only Protobuf schemas have message types.")
         return b""
 
     def read_message_type(self, body: bytes) -> tuple[str, bytes]:
-        """Split the bytes after the schema ID into the name of the message type and the payload."""
+        """Split the bytes after the schema ID into a Protobuf message name and the payload.
+
+        Other formats return an empty name and the unchanged bytes.
+        """
         return "", body
 
 

@@ -27,7 +27,7 @@ def compare_types(reader: Node, written: Written) -> Iterator[str]:
 
 
 def compare_bounds(reader: Node, written: Written, budget: Budget) -> Iterator[str]:
-    """Compare enums, numeric bounds, sizes, patterns and uniqueness."""
+    """Yield the reader's enum, range, size, pattern and uniqueness rules that the writer can violate."""
     if "enum" in reader.values:
         yield from _compare_enum(reader, written)
     for keyword in (*_number_keywords(reader, written), *_other_keywords(reader, written, budget)):

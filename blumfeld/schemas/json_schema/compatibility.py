@@ -1,4 +1,4 @@
-"""The compatibility rule for JSON Schema: the reader's schema must accept every value that the writer's accepts.
+"""Check JSON Schema compatibility: the reader's schema must accept every value that the writer's accepts.
 
 Invariants:
 - A change is compatible only if these rules prove it, apart from the exceptions that

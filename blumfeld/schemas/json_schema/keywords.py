@@ -17,7 +17,7 @@ _DRAFT: Final = re.compile(r"https?://json-schema\.org/(?:draft-0([467])|draft/(
 
 
 class Shape(NamedTuple):
-    """The kinds of value that a JSON Schema keyword can accept."""
+    """A rule for the valid values of a JSON Schema keyword: a description and a predicate."""
 
     description: str
     accepts: Callable[[Any], bool]

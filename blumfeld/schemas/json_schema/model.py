@@ -1,4 +1,4 @@
-"""A parsed JSON schema, as a graph of nodes that use the keywords of one draft."""
+"""The graph of nodes that represents a parsed JSON schema, normalized to the keywords of draft 2020-12."""
 
 from __future__ import annotations
 

@@ -36,7 +36,10 @@ class _Scope(NamedTuple):
 
 
 def parse_document(document: Any, references: Mapping[str, Any]) -> Node:
-    """Return the root node of a schema. `references` holds JSON values by name. Raises `InvalidSchemaError`."""
+    """Validate a JSON schema, convert it to a graph of nodes and return the root node.
+
+    `references` maps names to the JSON values of referenced schemas. Raises `InvalidSchemaError`.
+    """
     return _Parser().parse(document, references)
 
 

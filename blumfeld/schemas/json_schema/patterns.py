@@ -20,9 +20,9 @@ They have no groups and no alternatives.
 
 
 def matches(pattern: str, text: str, budget: Budget) -> bool | None:
-    """Return whether a regular expression matches part of `text`.
+    """Return whether a regular expression matches anywhere in `text`.
 
-    Return None, without evaluating it, if the match could take a long time.
+    Return None, meaning unknown, if the pattern is too complex or the text is too long to evaluate safely.
     """
     budget.spend(5)
     if max(len(pattern), len(text)) > _MAX_CHARS or not text.isprintable():

@@ -1,4 +1,4 @@
-"""The JSON Schema implementation of `Schema`."""
+"""The `JsonSchema` class, which parses a JSON schema and checks its compatibility with another."""
 
 from __future__ import annotations
 

@@ -80,7 +80,11 @@ def _types_match(field: Proto, old: Proto, reader: Compiled, writer: Compiled) -
 
 
 def _changes_repetition(field: Proto, old: Proto, writer: Compiled) -> bool:
-    """Return whether a field stops being repeated, or changes from an explicit `optional` to `repeated`."""
+    """Return whether a Protobuf field changes incompatibly between singular and repeated.
+
+    This is the case if a repeated field becomes singular, or a field with an explicit `optional` or `required` label
+    becomes repeated.
+    """
     if field.label != Field.LABEL_REPEATED:
         return bool(old.label == Field.LABEL_REPEATED)
     has_label = old.proto3_optional or (writer.descriptor.syntax != "proto3" and not old.HasField("oneof_index"))

@@ -93,7 +93,7 @@ def compile_file(text: str, references: Mapping[str, str]) -> Compiled:
 
 @contextmanager
 def library_errors() -> Iterator[None]:
-    """Convert the exceptions that the protobuf library raises for a malformed descriptor."""
+    """Convert the protobuf library's exceptions for a malformed descriptor to `InvalidSchemaError`."""
     try:
         yield
     except InvalidSchemaError:

@@ -16,7 +16,10 @@ _OCTAL_ESCAPES: Final = {code: f"\\{code:03o}" for code in (*range(32), *b'"\\',
 
 
 class Option(NamedTuple):
-    """An option as it is written. The names of extensions in `path` are in parentheses."""
+    """A Protobuf option that has been parsed but not yet applied to its descriptor, `owner`.
+
+    The names of extensions in `path` are in parentheses.
+    """
 
     owner: Proto
     scope: str
@@ -29,7 +32,7 @@ class Option(NamedTuple):
 
 
 def read_option(tokens: Tokens, owner: Proto, scope: str) -> Option:
-    """Parse `name = value`."""
+    """Parse a Protobuf option of the form `name = value` from the tokens."""
     path: list[str] = []
     while not path or tokens.accept("."):
         if tokens.accept("("):
@@ -74,7 +77,10 @@ def set_option(option: Option, pool: Any, resolve: Callable[[str], str]) -> None
 
 
 def print_options(owner: Proto, pool: Any, *, sort: bool) -> list[str]:
-    """Return `name = value` for each option of a descriptor, ordered by name or else by field number."""
+    """Format each option of a Protobuf descriptor as `name = value`.
+
+    The options are ordered by name if `sort` is set, and by field number otherwise.
+    """
     if not owner.HasField("options"):
         return []
     options = _empty_options(owner, pool)

@@ -45,7 +45,10 @@ def parse_text(text: str) -> ParsedFile:
 
 
 class _Parser:
-    """A recursive descent parser. A `scope` is the name of the enclosing message, relative to the package."""
+    """A recursive descent parser for `.proto` files.
+
+    A `scope` argument is the name of the enclosing message, relative to the package.
+    """
 
     def __init__(self, text: str) -> None:
         self._tokens = Tokens(text)
@@ -97,7 +100,7 @@ class _Parser:
                 yield
 
     def _option(self, owner: Proto, scope: str) -> bool:
-        """Parse an option statement if one follows."""
+        """Parse an option statement if it comes next, and return whether it did."""
         if not self._tokens.accept("option"):
             return False
         self._options.append(read_option(self._tokens, owner, scope))
@@ -105,7 +108,7 @@ class _Parser:
         return True
 
     def _definition(self, parent: Proto, messages: Proto, scope: str) -> bool:
-        """Parse a message, an enum or an extend block if one follows."""
+        """Parse a message, an enum or an extend block if it comes next, and return whether it did."""
         tokens = self._tokens
         if tokens.accept("message"):
             self._message(messages.add(name=tokens.name()), scope)
@@ -213,7 +216,7 @@ class _Parser:
             self._tokens.expect("]")
 
     def _default(self, type_name: str) -> str:
-        """Parse a default value and return it as a descriptor stores it."""
+        """Parse a field's default value, and return it in the text form that descriptors use."""
         tokens = self._tokens
         if type_name == "string":
             return tokens.string()

@@ -40,7 +40,7 @@ def print_file(compiled: Compiled, *, normalize: bool) -> str:
 
 
 class _Printer:
-    """A printer whose methods return lists of lines."""
+    """A formatter that converts a compiled Protobuf file to lines of `.proto` text."""
 
     def __init__(self, compiled: Compiled, normalize: bool) -> None:
         self._compiled = compiled
@@ -117,7 +117,10 @@ class _Printer:
         return implicit
 
     def _members(self, message: Proto) -> list[list[Proto]]:
-        """Return the fields in printing order: one list for each oneof, and one for each other field."""
+        """Group a message's fields for printing, and return the groups in order.
+
+        The fields of a oneof form one group. Every other field is a group of its own.
+        """
         members: dict[str | int, list[Proto]] = {}
         # A group declares a message, so sorting groups would change message indexes.
         sort = self._normalize and all(field.type != Field.TYPE_GROUP for field in message.field)
@@ -155,9 +158,10 @@ class _Printer:
         return self._counted(qualified if self._normalize else self._compiled.spellings[scope, qualified])
 
     def _counted(self, text: str) -> str:
-        """Add the length of `text` to the printed size of the type names, and return `text` unchanged.
+        """Count `text` towards the size limit of the printed schema, and return `text` unchanged.
 
-        Fully qualified names can be far longer than the original names, so their total length is limited.
+        Fully qualified names can be far longer than the original names. Raises `InvalidSchemaError` if the limit is
+        exceeded.
         """
         self._name_chars += len(text)
         if self._name_chars > MAX_SCHEMA_CHARS:
@@ -220,7 +224,7 @@ def _flatten(parts: Iterable[list[str]]) -> list[str]:
 
 
 def _sections(*sections: list[str]) -> list[str]:
-    """Join the sections that are not empty with blank lines."""
+    """Join lists of lines with a blank line between them, skipping empty lists."""
     return _flatten(["", *section] for section in sections if section)[1:]
 
 

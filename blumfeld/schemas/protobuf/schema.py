@@ -1,4 +1,4 @@
-"""The Protobuf implementation of `Schema`."""
+"""The `ProtobufSchema` class, which parses a Protobuf schema and checks its compatibility with another."""
 
 from __future__ import annotations
 

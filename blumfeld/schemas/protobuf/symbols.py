@@ -12,7 +12,10 @@ _TYPES: Final = ("message", "enum")
 
 
 class Symbols:
-    """The names that a set of files defines. Files are linked one at a time, imports first."""
+    """The symbol table of a set of Protobuf files, used to resolve type names.
+
+    Files are linked one at a time, imports first.
+    """
 
     def __init__(self) -> None:
         self._definitions: dict[str, tuple[str, str]] = {}

@@ -46,7 +46,10 @@ class Tokens:
         self._tokens += [Token("end", "", len(text))] * 2
 
     def error(self, message: str, position: int | None = None) -> InvalidSchemaError:
-        """Return a syntax error that names the line of a given position, or else of the next token."""
+        """Create a syntax error whose message includes a line number.
+
+        The line is that of the character `position`, or of the next token if no position is given.
+        """
         line = self._text.count("\n", 0, self.peek().start if position is None else position) + 1
         return InvalidSchemaError(f"Invalid Protobuf file: line {line}: {message}")
 
@@ -58,7 +61,7 @@ class Tokens:
         return self._tokens[self._index + ahead]
 
     def take(self, kind: str | None = None) -> Token:
-        """Consume the next token, which must be of the given kind."""
+        """Consume and return the next token. If `kind` is given, the token must be of that kind."""
         token = self.peek()
         if token.kind == "end" or kind not in (None, token.kind):
             raise self.unexpected(f"a {kind or 'value'}")
@@ -79,7 +82,7 @@ class Tokens:
         return self.take("name").text
 
     def dotted_name(self) -> str:
-        """Consume a name that may contain dots and start with one."""
+        """Consume and return a dotted name such as `shop.Order`, which may have a leading dot."""
         parts = ["", self.name()] if self.accept(".") else [self.name()]
         while self.accept("."):
             parts.append(self.name())

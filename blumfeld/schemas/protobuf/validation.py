@@ -14,7 +14,10 @@ _INTERNAL_NUMBERS: Final = range(19_000, 20_000)
 
 
 def validate(file: Proto) -> None:
-    """Raise `InvalidSchemaError` if a linked file breaks a rule."""
+    """Raise `InvalidSchemaError` if a Protobuf file has invalid field numbers, ranges or map entries.
+
+    The file's type names must already be resolved.
+    """
     messages = dict(walk_messages(file))
     for full_name, message in messages.items():
         ranges = [(item.start, item.end - 1) for item in (*message.reserved_range, *message.extension_range)]
