@@ -24,7 +24,10 @@ class ResourceType(IntEnum):
 
 
 class PatternType(IntEnum):
-    """The way an ACL's name is matched. MATCH, used only in filters, selects all ACLs that apply to a resource."""
+    """How the resource name of an ACL is matched: literally or as a prefix.
+
+    ANY and MATCH are used only in filters. MATCH selects all ACLs that apply to a resource.
+    """
 
     UNKNOWN = 0
     ANY = 1

@@ -155,7 +155,10 @@ class AclIndex:
         return table is not None and table.allows_any(1 << operation)
 
     def allows_all(self, operation: int, resource_type: int) -> bool:
-        """Return True only if an operation is certain to be allowed on every resource of a type."""
+        """Return whether an operation is allowed on every resource of a type.
+
+        The check is conservative: it may return False even if every existing resource is allowed.
+        """
         if self._all is not None and resource_type not in self._all._by_type:
             return True
         table = self._by_type.get(resource_type)
@@ -179,7 +182,7 @@ class Permissions:
         self._log_denial = log_denial
 
     def may(self, operation: Operation, resource_type: ResourceType, name: str) -> bool:
-        """Return whether an operation is allowed on a resource, and log a denial."""
+        """Return whether the principal may perform an operation on a resource. Denials are logged."""
         if self.rules.allows(operation, resource_type, name):
             return True
         type_name = resource_type.name.lower().replace("_", " ")
@@ -189,17 +192,17 @@ class Permissions:
         return False
 
     def may_cluster(self, operation: Operation) -> bool:
-        """Return whether an operation is allowed on the cluster, and log a denial."""
+        """Return whether the principal may perform an operation on the cluster. Denials are logged."""
         return self.may(operation, ResourceType.CLUSTER, CLUSTER_NAME)
 
     # Checks used by request handlers.
 
     def may_read(self, topic: str) -> bool:
-        """Return whether the principal may read a topic, and log a denial."""
+        """Return whether the principal may read a topic. Denials are logged."""
         return self.may(Operation.READ, ResourceType.TOPIC, topic)
 
     def may_describe(self, topic: str) -> bool:
-        """Return whether the principal may describe a topic that it named in a request, and log a denial."""
+        """Return whether the principal may describe a topic. Denials are logged."""
         return self.may(Operation.DESCRIBE, ResourceType.TOPIC, topic)
 
     def is_topic_visible(self, name: str) -> bool:
@@ -233,7 +236,7 @@ class Permissions:
 
 
 class Authorizer:
-    """An authorizer that decides from the cluster's ACLs.
+    """The authorizer that determines each principal's permissions from the cluster's ACLs.
 
     Args:
         super_users: The principals, as strings, that are allowed every operation.

@@ -23,7 +23,7 @@ class ClientSecurity(NamedTuple):
     login: ClientLogin | None = None
 
     def current(self) -> ClientSecurity:
-        """Return these security settings themselves, because they never change."""
+        """Return this object, because static security settings never change."""
         return self
 
     def on_authentication_failure(self, reason: str) -> None:
@@ -34,7 +34,10 @@ class ClientSecurity(NamedTuple):
 
 
 class ClientSecurityProvider(Protocol):
-    """A source of client security settings that can change at run time, as they do between nodes."""
+    """A source of client security settings that can change at run time.
+
+    Connections between nodes use one, because their credentials can change.
+    """
 
     def current(self) -> ClientSecurity:
         """Return the settings for the next connection. Raise ValueError if no credentials are available."""

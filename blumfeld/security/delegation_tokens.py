@@ -61,7 +61,10 @@ class DelegationTokens:
         return token_hmac(self._secret, token_id)
 
     def find(self, proof: bytes, token_ids: Collection[str]) -> str | None:
-        """Return the ID among `token_ids` whose HMAC matches, or None."""
+        """Return the ID of the delegation token whose HMAC equals `proof`, or None.
+
+        Only the tokens in `token_ids` are considered.
+        """
         if self._hmacs.keys() != set(token_ids):
             known = self._hmacs
             self._hmacs = {token_id: known.get(token_id) or self.token_hmac(token_id) for token_id in token_ids}

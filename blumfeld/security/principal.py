@@ -21,9 +21,10 @@ ANONYMOUS = Principal("User", "ANONYMOUS")
 
 
 def canonical_address(name: str) -> str | None:
-    """Return the canonical form of an IP address, or None if `name` is not one.
+    """Return the canonical form of an IP address, or None if `name` is not an IP address.
 
-    IPv6 addresses have many spellings, and Java and Python use different ones.
+    `localhost` counts as 127.0.0.1. A canonical form is needed because Java and Python spell IPv6 addresses
+    differently.
     """
     from ipaddress import ip_address  # a few milliseconds, and most brokers have neither quotas nor ACLs
 

@@ -23,7 +23,7 @@ class AppendResult(NamedTuple):
 
 
 class Transaction(NamedTuple):
-    """The transaction in which records are written."""
+    """The producer ID and epoch of the transaction in which a coordinator writes records."""
 
     producer_id: int
     producer_epoch: int

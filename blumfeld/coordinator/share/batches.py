@@ -1,4 +1,4 @@
-"""State batches (offset ranges with the same delivery state) and the merging of newer batches into older ones.
+"""State batches, which are offset ranges with the same delivery state, and how they are merged.
 
 Where two batches overlap, the higher delivery count wins. For equal counts the higher state number wins, because
 records move from available to acknowledged or archived and never back.
@@ -31,7 +31,11 @@ class StateBatch(NamedTuple):
 
 
 def overlay(older: Sequence[StateBatch], newer: Iterable[StateBatch], start_offset: int) -> list[StateBatch]:
-    """Merge newer batches into older ones and drop the offsets below `start_offset`, unless it is -1."""
+    """Merge newer state batches into older ones and return the combined list.
+
+    Where batches overlap, the higher delivery count wins, and then the higher state. Offsets below `start_offset` are
+    dropped, unless `start_offset` is -1.
+    """
     runs = list(older)
     for batch in newer:
         _merge_batch(runs, batch)
@@ -41,7 +45,10 @@ def overlay(older: Sequence[StateBatch], newer: Iterable[StateBatch], start_offs
 
 
 def _merge_batch(runs: list[StateBatch], batch: StateBatch) -> None:
-    """Merge one batch into a sorted list in place, coalescing it with adjacent batches of equal rank."""
+    """Merge one state batch into a sorted list in place.
+
+    Adjacent batches with the same delivery state and count are combined.
+    """
     low = bisect_left(runs, batch.first, key=_last)
     high = bisect_right(runs, batch.last, key=_first)
     if low and _are_contiguous(runs[low - 1], batch):
@@ -81,7 +88,7 @@ def _join(runs: list[StateBatch], run: StateBatch) -> None:
 
 
 def _are_contiguous(one: StateBatch, other: StateBatch) -> bool:
-    """Return whether the second batch directly follows the first and has the same rank."""
+    """Return whether `other` directly follows `one` and has the same delivery state and count."""
     return one.last + 1 == other.first and one.rank == other.rank
 
 

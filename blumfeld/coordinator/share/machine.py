@@ -211,7 +211,7 @@ class ShareMachine:
         return self.on_topics_deleted({i for i in topic_ids if not self._context.has_partition(i, 0)})
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """Handle an expired "prune" or "snapshot" timer."""
+        """Handle an expired timer by pruning the log or rewriting old snapshots."""
         if not self.states:
             self._timers_running = False
             return NOTHING
@@ -298,7 +298,7 @@ class ShareMachine:
         )
 
     def replay_end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """Do nothing, because this log has no transactions."""
+        """Do nothing, because `__share_group_state` has no transactional records."""
 
     # --- Records and validation ---
 
@@ -338,7 +338,11 @@ class ShareMachine:
     def _validate_leader(
         self, key: ShareKey, current: ShareState | None, leader_epoch: int
     ) -> tuple[ErrorCode, str | None]:
-        """Validate a leader's read or write, checking in the same order as Apache Kafka."""
+        """Validate a partition leader's request to read or write share state.
+
+        Return an error code, which is NONE for a valid request, and an optional message. The checks run in the same
+        order as in Apache Kafka.
+        """
         if key.partition < 0:
             return self._validate_partition(key)
         if current is None:

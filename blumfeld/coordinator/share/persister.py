@@ -77,7 +77,9 @@ _DELETE = _Api(DeleteShareGroupStateRequest, DeleteResult, ShareCoordinator.dele
 
 
 class SharePersister:
-    """One broker's access to the share state of the whole cluster (Kafka's Persister).
+    """The client with which a broker reads and writes share state on any share coordinator.
+
+    It corresponds to Kafka's Persister.
 
     Args:
         env: The network and clock to use.
@@ -132,7 +134,10 @@ class SharePersister:
         )
 
     async def initialize(self, starts: Mapping[ShareKey, int], state_epoch: int) -> dict[ShareKey, InitializeResult]:
-        """Initialize share partitions at the given start offsets. With -1, the partition leader picks the offset."""
+        """Initialize share partitions at the given start offsets and return the result for each.
+
+        A start offset of -1 lets the partition leader choose the offset.
+        """
         partition_type = InitializeShareGroupStateRequest.Topic.Partition
         parts = {
             key: partition_type(partition=key.partition, state_epoch=state_epoch, start_offset=start)
@@ -148,7 +153,10 @@ class SharePersister:
     # --- Routing and retries ---
 
     def _send(self, api: _Api[R], key: ShareKey, part: Any) -> Reply[R]:
-        """Send a request for one partition. The result is immediate if the local coordinator can respond directly."""
+        """Send a request to the coordinator of one share partition and return the result or a future.
+
+        The result is immediate only if the coordinator is on this broker and does not have to wait.
+        """
         if self._leader_of(key) == self._replicas.membership.node_id:
             reply = api.handle_locally(self._coordinator, key, part)
             if not isinstance(reply, asyncio.Future) and reply.error_code not in RETRIABLE_ERRORS:
@@ -187,7 +195,7 @@ class SharePersister:
         return results
 
     async def _route(self, api: _Api[R], parts: Mapping[ShareKey, Any]) -> list[Any]:
-        """Return one coroutine for each broker that coordinates some of the partitions."""
+        """Group share partitions by coordinator, and return one coroutine per broker to send its requests."""
         by_broker: dict[int, dict[ShareKey, Any]] = {}
         async for key, part in yield_every(parts.items(), budgets.SHARE_STATE_LOOKUPS):
             by_broker.setdefault(self._leader_of(key), {})[key] = part

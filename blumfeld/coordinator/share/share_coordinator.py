@@ -105,7 +105,10 @@ class ShareCoordinator:
             self.runtime.elected(partition.index, ReplicaLog(self._replicas, partition, self._clock))
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
-        """Unload the shard if this broker has stopped leading a `__share_group_state` partition."""
+        """Unload a `__share_group_state` partition that this broker no longer leads.
+
+        Partitions of other topics are ignored.
+        """
         if topic == SHARES_TOPIC:
             self.runtime.resigned(index)
 
@@ -164,7 +167,7 @@ class _ShardContext:
 
 
 def _topic(config: Config, replicas: ReplicaManager, controller: ControllerChannel) -> InternalTopic:
-    """Define `__share_group_state`. Its default replication adapts to the cluster size, so one broker is enough."""
+    """Return the definition of the `__share_group_state` topic, which is created on first use."""
     return InternalTopic(
         SHARES_TOPIC,
         partitions=config.int("share.coordinator.state.topic.num.partitions"),

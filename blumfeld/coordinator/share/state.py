@@ -19,8 +19,9 @@ class ShareKey(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The text form of this key, which FindCoordinator requests use. Its hash selects the `__share_group_state`
-        partition.
+        """The key as a `group:topic ID:partition` string, as used in FindCoordinator requests.
+
+        The hash of this string selects the `__share_group_state` partition.
         """
         return f"{self.group_id}:{uuid_to_text(self.topic_id)}:{self.partition}"
 

@@ -114,10 +114,11 @@ class MarkerSender:
         return len(self._pending)
 
     def send(self, markers: Markers, done: Callable[[], None]) -> None:
-        """Write markers to all their partitions, then call `done`. This replaces pending markers of the same ID.
+        """Start writing a transaction's markers to its partitions, and call `done` when all are written.
 
-        Sending starts in the next loop iteration, so that the producer's response goes out first. Any request that
-        arrives after that response still sees the markers in the local partitions.
+        Markers that are still pending for the same transactional ID are replaced. Sending starts in the next loop
+        iteration, so that the producer's response goes out first. Any request that arrives after that response still
+        sees the markers in the local partitions.
         """
         before = self._pending.pop(markers.transactional_id, None)
         if before is not None:
@@ -126,7 +127,10 @@ class MarkerSender:
         asyncio.get_running_loop().call_soon(self._route, pending, markers.partitions)
 
     def cancel_partition(self, partition: int) -> None:
-        """Drop the markers of a `__transaction_state` partition that this broker no longer leads."""
+        """Stop sending markers for the transactions stored in one `__transaction_state` partition.
+
+        This is called when the broker stops leading that partition.
+        """
         for transactional_id in [
             pending_id for pending_id in self._pending if self._partition_for(pending_id) == partition
         ]:
@@ -142,7 +146,10 @@ class MarkerSender:
                     self._retry(pending)
 
     async def stop(self) -> None:
-        """Stop sending. The next coordinator resends all pending markers."""
+        """Stop sending transaction markers and close the connections to other brokers.
+
+        The next coordinator of each transaction resends its pending markers.
+        """
         all_pending, self._pending = self._pending, {}
         for pending in all_pending.values():
             pending.finish()
@@ -209,7 +216,7 @@ class MarkerSender:
             self._schedule_retry(pending, partitions & pending.remaining)
 
     async def _drain_queue(self, broker_id: int, queue: _Batch) -> None:
-        """Send requests to a broker until its queue is empty."""
+        """Send WriteTxnMarkers requests to a broker until no markers are queued for it."""
         try:
             while queue:
                 batch = _take(queue)

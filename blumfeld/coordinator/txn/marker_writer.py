@@ -132,7 +132,10 @@ class _MarkerWrites:
         self.offsets: dict[TopicPartition, Awaitable[ErrorCode]] = {}
 
     def try_commit(self, key: Hashable) -> bool | None:
-        """Return True once every marker append is committed, has failed or has timed out. The purgatory calls this."""
+        """Return True if no marker is still waiting for replication, and None otherwise.
+
+        The purgatory calls this method. It records an error for each append that has failed or timed out.
+        """
         for topic_partition, (partition, end) in list(self.uncommitted.items()):
             state = partition.commit_state(end)
             if state is None and key is EXPIRED:

@@ -82,7 +82,9 @@ class _Verification(NamedTuple):
 
 
 class TransactionVerifier:
-    """The transaction verifier of one broker (Kafka's AddPartitionsToTxnManager).
+    """The component that checks with the coordinator that a partition is part of a transaction.
+
+    It corresponds to Kafka's AddPartitionsToTxnManager.
 
     Args:
         env: The network and clock to use.
@@ -114,10 +116,11 @@ class TransactionVerifier:
         *,
         add: bool,
     ) -> Errors | Awaitable[Errors]:
-        """Return the coordinator's error code for each partition; NONE means that it is in the transaction.
+        """Check that partitions are part of a transaction, and return an error code for each.
 
-        The result is immediate if the coordinator is local and need not wait. PRODUCER_FENCED is mapped to
-        INVALID_PRODUCER_EPOCH, which producers expect.
+        NONE means that the partition is in the transaction. The result is immediate if the coordinator is local and
+        need not wait; otherwise it is an awaitable. PRODUCER_FENCED is mapped to INVALID_PRODUCER_EPOCH, which
+        producers expect.
 
         Args:
             add: Add the partitions to the transaction instead of only verifying them.
@@ -181,7 +184,7 @@ class TransactionVerifier:
         return queue
 
     async def _drain_queue(self, broker_id: int, queue: list[_Verification]) -> None:
-        """Send requests to a broker until its queue is empty."""
+        """Send AddPartitionsToTxn requests to a broker until no verifications are queued for it."""
         batch: dict[str, _Verification] = {}
         try:
             while queue:

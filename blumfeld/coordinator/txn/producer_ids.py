@@ -13,7 +13,10 @@ if TYPE_CHECKING:
 
 
 class SpareProducerId:
-    """A holder of one unused producer ID. Invariant: each ID is handed out only once."""
+    """A cache of one producer ID that was prefetched from the controller.
+
+    Invariant: each ID is handed out only once.
+    """
 
     def __init__(self, controller: ControllerChannel) -> None:
         self._controller = controller

@@ -103,7 +103,10 @@ class Transaction(NamedTuple):
     def prepared(
         self, *, committed: bool, epoch: int, next_producer_id: int, client_version: int, now_ms: int
     ) -> Transaction:
-        """Return the state after deciding to commit or abort. If no transaction was open, its start time is now."""
+        """Return the transaction in the PREPARE_COMMIT or PREPARE_ABORT state.
+
+        If no transaction was open, the start time is set to `now_ms`.
+        """
         return self._next(
             TransactionState.PREPARE_COMMIT if committed else TransactionState.PREPARE_ABORT,
             now_ms,
@@ -114,7 +117,10 @@ class Transaction(NamedTuple):
         )
 
     def completed(self, now_ms: int) -> Transaction:
-        """Return the state after all markers are written."""
+        """Return the transaction in the COMPLETE_COMMIT or COMPLETE_ABORT state.
+
+        This transition follows the writing of all markers.
+        """
         committed = self.state is TransactionState.PREPARE_COMMIT
         state = TransactionState.COMPLETE_COMMIT if committed else TransactionState.COMPLETE_ABORT
         producer_id, epoch = self.next_identity

@@ -141,7 +141,11 @@ class TransactionCoordinator:
         self.verifier.apply(delta)
 
     def on_elected(self, partition: Partition) -> None:
-        """Load a `__transaction_state` partition that this broker leads, or resend its markers in the new epoch."""
+        """Start loading a `__transaction_state` partition that this broker now leads.
+
+        If the partition is already loaded, resend its pending markers with the new coordinator epoch. Partitions of
+        other topics are ignored.
+        """
         if partition.topic == TRANSACTIONS_TOPIC:
             self.runtime.elected(partition.index, ReplicaLog(self._replicas, partition, self._clock))
             self.runtime.execute(partition.index, lambda machine, now_ms: machine.resend_markers())
@@ -338,7 +342,7 @@ class _ShardContext:
 
 
 def _topic(config: Config, replicas: ReplicaManager, controller: ControllerChannel) -> InternalTopic:
-    """Define `__transaction_state`. Its default replication adapts to the cluster size, so one broker is enough."""
+    """Return the definition of the `__transaction_state` topic, which is created on first use."""
     return InternalTopic(
         TRANSACTIONS_TOPIC,
         partitions=config.int("transaction.state.log.num.partitions"),

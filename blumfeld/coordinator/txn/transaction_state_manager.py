@@ -92,10 +92,11 @@ class TransactionMachine:
     # --- Requests ---
 
     def initialize(self, request: InitProducerIdRequest, ticket: Ticket, now_ms: int) -> Decision:
-        """Handle InitProducerId by bumping the epoch, which fences earlier producers.
+        """Handle InitProducerId by assigning a producer ID and epoch, which fences earlier producers.
 
-        An open transaction is aborted first. A request with a producer ID and epoch comes from the current producer,
-        which is recovering from an error (KIP-360).
+        A known transactional ID normally keeps its producer ID and gets the next epoch. If a transaction is open, it is
+        aborted and the client must retry. A request with a producer ID and epoch comes from the current producer, which
+        is recovering from an error (KIP-360).
         """
         transactional_id = request.transactional_id
         assert transactional_id is not None
@@ -171,7 +172,10 @@ class TransactionMachine:
         partitions: Collection[TopicPartition],
         ticket: Ticket,
     ) -> Decision:
-        """Check that partitions are in the transaction, before their leader accepts its first batch (KIP-890)."""
+        """Check that partitions are part of a transaction, without adding them (KIP-890).
+
+        A partition leader requests this check before it accepts the transaction's first batch.
+        """
         current = self.transactions.get(transactional_id)
         error = _validate_producer(current, producer_id, producer_epoch)
         if error is not ErrorCode.NONE:
@@ -279,14 +283,17 @@ class TransactionMachine:
             self._open.discard(transactional_id)
 
     def replay_end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """Do nothing, because this log has no transactional records."""
+        """Do nothing, because `__transaction_state` has no transactional records."""
 
     # --- Ending transactions ---
 
     def _abort(
         self, transactional_id: str, current: Transaction, now_ms: int, ticket: Ticket | None = None
     ) -> Decision:
-        """Abort an open transaction on the coordinator's initiative, and bump the epoch to fence its producer."""
+        """Abort an open transaction and bump the producer epoch, which fences the producer.
+
+        This happens when the transaction times out or InitProducerId is called for its transactional ID.
+        """
         version, next_id = self._context.transaction_version, NO_ID
         if version < EPOCH_BUMP_VERSION:
             version = 0
@@ -396,7 +403,7 @@ class TransactionMachine:
         return records.transaction_record(transactional_id, transaction, self._context.transaction_version)
 
     def _previous_epoch(self, transactional_id: str, current: Transaction) -> int:
-        """Return the producer's previous epoch, which is still accepted if it retries its last request."""
+        """Return the producer's previous epoch, which identifies a retried InitProducerId request."""
         if current.client_version >= EPOCH_BUMP_VERSION and current.state is not TransactionState.EMPTY:
             return current.producer_epoch - 1 if current.producer_epoch else MAX_ISSUED_EPOCH
         return self._previous_epochs.get(transactional_id, NO_EPOCH)

@@ -1,6 +1,7 @@
-"""Client-side sources of bearer tokens: a fixed value, a file, an OAuth token endpoint, or unsecured tokens.
+"""Client-side sources of OAuth bearer tokens.
 
-All connections of a client share a token from an endpoint until most of its lifetime has passed. Both Apache Kafka's
+A token comes from a fixed value, a file or an OAuth token endpoint, or is generated locally without a signature. All
+connections of a client share a token from an endpoint until most of its lifetime has passed. Both Apache Kafka's
 properties and the older OAuthBearerLoginModule options are supported.
 """
 

@@ -10,7 +10,11 @@ if TYPE_CHECKING:
 
 
 def issuer_tls_context(options: Mapping[str, str]) -> SSLContext | None:
-    """Return the TLS context for HTTPS requests, or None to use the system defaults. May raise ConfigError."""
+    """Return the TLS context for HTTPS requests to an OAuth token issuer.
+
+    Return None if the options contain no `ssl.*` settings, in which case the system defaults apply. Raise ConfigError
+    if the settings are invalid.
+    """
     ssl_options = {name: value for name, value in options.items() if name.startswith("ssl.")}
     if not ssl_options:
         return None

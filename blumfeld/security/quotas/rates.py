@@ -67,9 +67,10 @@ class Rate:
         return total * MS / elapsed, elapsed
 
     def _effective_window_ms(self, elapsed_ms: int) -> int:
-        """Return the period over which the rate is computed, which is at least all complete samples of a window.
+        """Return the length in milliseconds of the period over which the rate is computed.
 
-        As a result, a new client can use the quota of a whole window in one burst.
+        The period is never shorter than the window minus one sample, so a new client can use that much quota in one
+        burst.
         """
         missing = self._window.samples - 1 - elapsed_ms // self._window.sample_ms
         return max(elapsed_ms + max(missing, 0) * self._window.sample_ms, 1)
@@ -86,7 +87,10 @@ class Rate:
 
 
 class SimpleRate(Rate):
-    """A rate measured since the first use, which allows no initial burst."""
+    """A rate that is averaged over the time since its first use instead of over a full window.
+
+    This prevents a new client from using a whole window's quota in one burst.
+    """
 
     __slots__ = ()
 

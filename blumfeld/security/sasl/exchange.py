@@ -64,7 +64,10 @@ class ServerExchange(Protocol):
     """The server side of one SASL authentication."""
 
     def step(self, token: bytes) -> Step | Awaitable[Step]:
-        """Process the client's next token and return the reply or an awaitable. May raise AuthenticationError."""
+        """Process the client's next SASL token and return the server's reply.
+
+        The reply may be returned as an awaitable. Raise AuthenticationError if authentication fails.
+        """
         ...
 
 

@@ -76,9 +76,10 @@ def parse_jaas_file(text: str) -> dict[str, list[LoginModule]]:
 
 
 def login_module(config: Config, module_name: str, property_name: str) -> LoginModule | None:
-    """Return the login module with the given short class name, or None if `sasl.jaas.config` is not set.
+    """Return the login module in `sasl.jaas.config` that has the given short class name.
 
-    Raise a ConfigError for `property_name` if the value is invalid or does not contain that module.
+    Return None if the property is not set. Raise a ConfigError for `property_name` if the value is invalid or does not
+    contain that module.
     """
     name = "sasl.jaas.config"
     text = config.optional_str(name)
@@ -188,9 +189,9 @@ class _Parser:
 
 
 def _describe_option(word: str, options: dict[str, str]) -> str:
-    """Return the words by which an error message refers to a JAAS option.
+    """Return a description of a JAAS option for use in an error message.
 
-    They never include text that may be part of an unquoted secret.
+    The description never includes text that may be part of an unquoted secret.
     """
     return f"the option after {list(options)[-1]} (is its value quoted?)" if options else f"option {word}"
 

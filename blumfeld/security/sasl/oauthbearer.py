@@ -45,7 +45,11 @@ TokenValidator = Callable[[str], Awaitable[ValidatedToken]]
 
 
 def serve(context: SaslServerContext) -> Callable[[], ServerExchange]:
-    """Return a factory for server exchanges that verify tokens with the key set, or accept unsecured tokens."""
+    """Set up the server side of OAUTHBEARER and return a factory for its exchanges.
+
+    Depending on the configuration, the exchanges either verify token signatures with a JSON Web Key Set or accept
+    unsigned tokens. Raise ConfigError if neither is configured.
+    """
     config = context.config
     module = login_module(config, MODULE, context.jaas_property)
     handler = config.optional_str(HANDLER) or ""

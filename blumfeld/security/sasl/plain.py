@@ -54,7 +54,10 @@ def _digest(password: str) -> bytes:
 
 
 class PlainServer:
-    """The server side of a PLAIN exchange. `users` maps names to password digests; `source` names their property."""
+    """The server side of a SASL/PLAIN exchange.
+
+    `users` maps usernames to password digests. `source` is the name of the property that defines the users.
+    """
 
     def __init__(self, users: Mapping[str, bytes], source: str) -> None:
         self._users = users

@@ -198,7 +198,10 @@ class ScramServer:
         return Step(first.encode())
 
     def _find(self, name: str) -> ScramIdentity | None:
-        """Return a user's credential or None, and record the reason to log if authentication fails."""
+        """Return a user's SCRAM credential and principal, or None if the user has no credential.
+
+        The method also stores the reason that is logged if authentication fails later.
+        """
         found = self._credential_store.scram.get((name, self._kind.number))
         if found is not None:
             self._failure_reason = f"wrong password for user {name[:100]!r}"

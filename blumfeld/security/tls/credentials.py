@@ -58,7 +58,8 @@ class Credentials:
     def replacement_error(self, before: Credentials) -> str | None:
         """Return the reason why this certificate may not replace the one in `before`, or None if it may.
 
-        By default, the new certificate must keep the subject and the alternative names, because clients verify them.
+        By default, the new certificate must keep the subject and all subject alternative names, because clients verify
+        them.
         """
         new, old = self.certificate, before.certificate
         if new.subject.lower() != old.subject.lower() and not self._config.bool("ssl.allow.dn.changes"):

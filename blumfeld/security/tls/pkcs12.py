@@ -1,8 +1,8 @@
-"""Find the certificates that Java trusts in a PKCS12 store with a private key (RFC 7292).
+"""Find the certificates that Java would trust in a PKCS12 store that also holds a private key.
 
 Java trusts the certificate of each key entry and each certificate marked as trusted, but not the issuers that merely
-complete a key's chain. Only bag attributes tell these apart, and `cryptography` does not expose them. The caller has
-already verified the password and the integrity of the store with that package.
+complete a key's chain. Only bag attributes (RFC 7292) distinguish these, and `cryptography` does not expose them. The
+caller has already verified the password and the integrity of the store with that package.
 """
 
 from __future__ import annotations
@@ -30,7 +30,10 @@ _SHA1_BLOCK: Final = 64
 
 
 def trusted_certificates(data: bytes, password: str) -> list[bytes]:
-    """Return the trusted certificates in DER. Raises ValueError for an unsupported encoding or cipher."""
+    """Return the trusted certificates of a PKCS12 store in DER format.
+
+    Raise ValueError if the store uses an unsupported encoding or cipher.
+    """
     try:
         return list(_trusted(data, password))
     except (IndexError, KeyError) as error:

@@ -64,7 +64,10 @@ class PrincipalMapper:
         self._rules = tuple(_rules(config))
 
     def from_certificate(self, certificate: bytes | None) -> Principal:
-        """Return the principal for a DER certificate, or ANONYMOUS for None. May raise NoMatchingRuleError."""
+        """Return the principal for a client's DER certificate, or ANONYMOUS if there is no certificate.
+
+        Raise NoMatchingRuleError if no mapping rule matches the certificate's subject.
+        """
         if certificate is None:
             return ANONYMOUS
         return self.from_subject(read_certificate(certificate).subject)

@@ -168,7 +168,10 @@ def _password_of_pem(config: Config, name: str) -> ConfigError:
 
 
 def _content(config: Config, store: _Store, path: str) -> str | bytes:
-    """Read a store file, as text if PEM and as bytes otherwise. Raise ConfigError if it does not match its type."""
+    """Read a key store or trust store file. Return text for PEM, and bytes for JKS or PKCS12.
+
+    Raise ConfigError if the file cannot be read or its format does not fit the configured store type.
+    """
     name = store.location
     kind = config.str(store.type).upper()
     if kind not in _TYPES:
@@ -194,7 +197,10 @@ def _content(config: Config, store: _Store, path: str) -> str | bytes:
 
 
 def _blocks(text: str) -> list[tuple[str, str]]:
-    """Return the label and body of each PEM block. Line breaks may be missing, as in properties and variables."""
+    """Return the label and base64 body of each PEM block in the text.
+
+    Line breaks are optional, because values from properties and environment variables often lack them.
+    """
     return [(" ".join(label.split()), "".join(_HEADER.sub("", body).split())) for label, body in _BLOCK.findall(text)]
 
 
@@ -287,7 +293,10 @@ def _jks_keys(data: bytes, password: str, key_password: str) -> KeyStore:
 
 
 def _jks_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
-    """Return a JKS store's trusted certificates. As in Java, a key entry adds its certificate but not its issuers."""
+    """Return the trusted certificates of a JKS store.
+
+    As in Java, the certificate of a key entry is trusted too, but the rest of its chain is not.
+    """
     store = read_jks(data, password)
     return tuple(dict.fromkeys((*store.trusted, *(key.chain[0] for key in store.keys if key.chain))))
 
@@ -303,7 +312,10 @@ def _pkcs12_keys(data: bytes, password: str) -> KeyStore:
 
 
 def _pkcs12_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
-    """Return a PKCS12 store's trusted certificates. As in Java, these exclude the issuers of key entries."""
+    """Return the trusted certificates of a PKCS12 store.
+
+    As in Java, the certificate of a key entry is trusted too, but the rest of its chain is not.
+    """
     key, leaf, others = _pkcs12(data, password)
     trusted = [] if leaf is None else [leaf]
     if key is not None and others:

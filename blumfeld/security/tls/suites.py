@@ -44,7 +44,10 @@ class Suites(NamedTuple):
 
 
 def to_openssl_suites(names: Iterable[str]) -> Suites:
-    """Convert Java or OpenSSL suite names into OpenSSL names. Skip Java suites that OpenSSL lacks."""
+    """Convert Java or OpenSSL cipher suite names to OpenSSL names.
+
+    Java suites whose cipher is missing from this module's translation table are skipped.
+    """
     new, old = [], []
     for name in names:
         if name in _OF_TLS_1_3:
