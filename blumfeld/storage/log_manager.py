@@ -255,10 +255,11 @@ class LogManager:
         directory_id: bytes | None = None,
         holds_data: bool = False,
     ) -> Log:
-        """Return a partition's log, creating it in `directory_id` or else in the directory with the fewest logs.
+        """Return a partition's log with the topic's configuration applied, creating it if necessary.
 
-        If `holds_data` is true, the replica is known to have records. An empty log is then not created in place of one
-        in a directory that is offline or no longer in log.dirs.
+        A new log is placed in the directory `directory_id` if one is assigned, and otherwise normally in the directory
+        with the fewest logs. If `holds_data` is true, the replica is known to have records. An empty log is then not
+        created in place of one in a directory that is offline or no longer in log.dirs.
 
         Raises:
             StorageError: No directory is online, or the log is damaged, is unavailable or has another topic ID.
@@ -368,7 +369,10 @@ class LogManager:
             self._logs[key], self._counts = log, None
 
     def mark_recreated(self, log: Log, leader_epoch: int) -> None:
-        """Write an empty log and its leader epoch to disk, so that it takes precedence if the lost log reappears."""
+        """Create the files of an empty log that replaces a lost one, and record its leader epoch.
+
+        The epoch makes this log take precedence if the lost log reappears. The log is flushed in the background.
+        """
         log.assign_epoch(leader_epoch, log.log_end_offset)
         try:
             new_logs.create_on_disk(log)
@@ -416,9 +420,10 @@ class LogManager:
         return {(topic.lower(), partition): (topic, partition) for topic, partition in self._logs}
 
     def _reserve_name(self, key: TopicPartition) -> None:
-        """Raise StorageError if an existing log's name differs from the new partition's name only in case.
+        """Reserve a new partition's directory name on a case-insensitive file system.
 
-        The controller can allow such topic names if it runs on a node with a case-sensitive file system.
+        Raise StorageError if the name of an existing log differs only in case. The controller can allow such topic
+        names if it runs on a node with a case-sensitive file system.
         """
         lowercase = (key[0].lower(), key[1])
         other = self._by_lowercase_name.get(lowercase)
@@ -442,9 +447,10 @@ class LogManager:
         return self._futures.promote(*key)
 
     def _check_newest(self, log: Log, directory_id: bytes | None) -> None:
-        """Raise an error if the replica was moving to a directory that is now offline or has a damaged log.
+        """Raise an error if another log directory may hold a newer copy of `log` that is unusable.
 
-        The move may have completed, in which case that directory has newer records than `log`.
+        That is the case if the replica is assigned to a different directory, which is offline or whose copy is damaged.
+        A move to that directory may have completed.
         """
         key = (log.topic, log.partition)
         for directory in self.directories:
@@ -822,7 +828,10 @@ class LogManager:
         return bool(self._retention_queue)
 
     def _remove_segments(self, deadline: float) -> bool:
-        """Delete segments below checkpointed start offsets. Return whether some were deleted and more remain."""
+        """Delete segments that lie below their log's checkpointed start offset, until the deadline.
+
+        Return True if some segments were deleted and more are waiting.
+        """
         deleted_count = 0
         for log in list(self._removals):
             if self._clock.monotonic() > deadline:

@@ -1,4 +1,4 @@
-"""AlterPartition (key 56): a partition leader proposes a new ISR (KIP-497)."""
+"""AlterPartition (key 56): propose a partition's new ISR to the controller (KIP-497)."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ class BeginQuorumEpochRequest(Request, key=ApiKey.BEGIN_QUORUM_EPOCH, versions="
 
 
 class BeginQuorumEpochResponse(Response, key=ApiKey.BEGIN_QUORUM_EPOCH, versions="0-1", flexible="1+"):
-    """The leader and epoch that the voter knows.
+    """A voter's response to a leader's announcement, with the leader and epoch that the voter knows.
 
     Version 1 adds node endpoints (KIP-853).
     """

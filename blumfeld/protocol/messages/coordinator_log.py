@@ -27,7 +27,10 @@ def encode_versioned(message: Message, version: int) -> bytes:
 
 
 def decode_versioned(declaration: type[_Message], buffer: Buffer) -> _Message:
-    """Decode a message that is preceded by its int16 version. Raises ProtocolError, also for an unknown version."""
+    """Decode a message that is preceded by its int16 version.
+
+    Raises ProtocolError if the data is malformed or the version is unknown.
+    """
     return declaration.decode(memoryview(buffer)[2:], _int16(buffer))
 
 

@@ -8,7 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DescribeClientQuotasRequest(Request, key=ApiKey.DESCRIBE_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
-    """The filter components. The match type is 0 for an exact name, 1 for the default entity and 2 for any name."""
+    """A request for the client quotas that match all components of a filter.
+
+    A component's match type is 0 for an exact name, 1 for the default entity and 2 for any name.
+    """
 
     components: Array[Component]
     strict: Bool

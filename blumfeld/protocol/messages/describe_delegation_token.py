@@ -1,4 +1,4 @@
-"""DescribeDelegationToken (key 41): list tokens (KIP-48)."""
+"""DescribeDelegationToken (key 41): list delegation tokens (KIP-48)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DescribeDelegationTokenRequest(Request, key=ApiKey.DESCRIBE_DELEGATION_TOKEN, versions="1-3", flexible="2+"):
-    """The owners whose tokens to describe. Null requests all tokens that the requester may see."""
+    """A request for the delegation tokens of the given owners.
+
+    If `owners` is null, all tokens that the requester may see are returned.
+    """
 
     owners: Array[Owner] | None
 

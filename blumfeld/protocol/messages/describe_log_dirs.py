@@ -8,7 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DescribeLogDirsRequest(Request, key=ApiKey.DESCRIBE_LOG_DIRS, versions="1-5", flexible="2+"):
-    """The partitions to describe. Null topics request all partitions."""
+    """A request to describe a broker's log directories and the given partitions in them.
+
+    If `topics` is null, all partitions are described.
+    """
 
     topics: Array[Topic] | None
 

@@ -14,7 +14,10 @@ The field holds the number of records that members have currently acquired, for 
 
 
 class DescribeShareGroupOffsetsRequest(Request, key=ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, versions="0-1", flexible="0+"):
-    """The share groups and partitions to describe. Null topics request all of a group's partitions."""
+    """A request for the start offsets of share groups in the given partitions.
+
+    If a group's `topics` is null, all of its partitions are described.
+    """
 
     groups: Array[Group]
 

@@ -39,7 +39,7 @@ class EndQuorumEpochRequest(Request, key=ApiKey.END_QUORUM_EPOCH, versions="0-1"
 
 
 class EndQuorumEpochResponse(Response, key=ApiKey.END_QUORUM_EPOCH, versions="0-1", flexible="1+"):
-    """The leader and epoch that the voter knows.
+    """A voter's response to a leader's resignation, with the leader and epoch that the voter knows.
 
     Version 1 adds node endpoints (KIP-853).
     """

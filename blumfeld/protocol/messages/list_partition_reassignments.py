@@ -8,7 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ListPartitionReassignmentsRequest(Request, key=ApiKey.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"):
-    """The partitions whose reassignments to list. Null topics request all partitions."""
+    """A request for the reassignments in progress of the given partitions.
+
+    If `topics` is null, the reassignments of all partitions are listed.
+    """
 
     timeout_ms: Int32 = 60000
     topics: Array[Topic] | None = None

@@ -28,7 +28,10 @@ class OffsetForLeaderEpochRequest(Request, key=ApiKey.OFFSET_FOR_LEADER_EPOCH, v
 
 
 class OffsetForLeaderEpochResponse(Response, key=ApiKey.OFFSET_FOR_LEADER_EPOCH, versions="2-4", flexible="4+"):
-    """The largest epoch of each partition that is not above the requested one, and its end offset."""
+    """The end offset of the requested leader epoch in each partition.
+
+    If the log does not have that epoch, the response has the closest earlier epoch and its end offset.
+    """
 
     throttle_time_ms: Int32 = 0
     topics: Array[Topic]

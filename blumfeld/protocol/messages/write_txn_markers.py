@@ -1,4 +1,4 @@
-"""WriteTxnMarkers (key 27): have partition leaders write a transaction's commit or abort markers (KIP-98)."""
+"""WriteTxnMarkers (key 27): write a transaction's commit or abort markers to its partitions (KIP-98)."""
 
 from __future__ import annotations
 

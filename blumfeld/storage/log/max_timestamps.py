@@ -47,7 +47,8 @@ NO_TIMESTAMP: Final = -1
 def is_unset(attributes: int, base_timestamp: int, max_timestamp: int) -> bool:
     """Return whether a producer left the max timestamp in a batch header unset.
 
-    It counts as unset if it is negative or lower than the timestamp of the first record.
+    It counts as unset if it is negative or lower than the timestamp of the first record. In a batch with LogAppendTime,
+    it always counts as set.
     """
     if attributes & APPEND_TIME_FLAG:
         return False
@@ -67,7 +68,10 @@ def from_records(batch: RecordBatch, config: LogConfig) -> int:
 
 
 def of_batch(batch: RecordBatch, config: LogConfig) -> int:
-    """Return the max timestamp of a stored batch: the header's if it is set, otherwise that of the records."""
+    """Return the max timestamp of a stored batch, reading its records if the header lacks it.
+
+    If the records cannot be decoded, return the larger of the two timestamps in the header.
+    """
     if not is_unset(batch.attributes, batch.base_timestamp, batch.max_timestamp):
         return batch.max_timestamp
     try:

@@ -46,7 +46,11 @@ _Read = Callable[[int, int], "Buffer | None"]
 def read(
     log: Log, offset: int, max_bytes: int, upper: int | None, at_least_one: bool, in_file: bool = False
 ) -> ReadResult:
-    """Implement `Log.read`."""
+    """Read up to `max_bytes` of complete record batches from one segment, starting at `offset`.
+
+    Errors are reported in the result. If the read would block on the disk, the result holds a `blocking_read` function
+    to call in a thread instead of records. `Log.read` describes the arguments.
+    """
     end = log.log_end_offset
     if upper is None or upper > end:
         upper = end
@@ -136,7 +140,7 @@ def _damaged(request: _SegmentRead, error: BadBatch) -> ReadResult:
 
 
 def has_segment_between(log: Log, offset: int, end: int) -> bool:
-    """Implement `Log.has_segment_between`."""
+    """Return whether the offsets from `offset` up to `end` (exclusive) span several segments."""
     segments = log.segments
     return segments[-1].base_offset > offset and segments[_index_of(segments, end - 1)].base_offset > offset
 
@@ -258,7 +262,11 @@ class _SegmentRead:
         return min(size, headers) if self.in_file and size > IN_FILE_FROM_BYTES else size
 
     def _find(self) -> tuple[int, int, Buffer]:
-        """Find the requested batch. Return (file position of the data, batch position in the data or -1, data)."""
+        """Locate the batch that contains or follows the requested offset.
+
+        Return a tuple of the file position at which data was read, the batch's position within that data, and the data.
+        The batch's position is -1 if the segment has no such batch.
+        """
         offset, file_end, read = self.offset, self.file_end, self._read
         max_size = min(self.max_bytes, file_end)
         start = self.start
@@ -301,7 +309,10 @@ class _SegmentRead:
             return 0, -1
 
     def _find_end(self, start: int, data: Buffer, position: int) -> tuple[int, int]:
-        """Return the end position and next offset of the batches within the limits. The first batch must fit."""
+        """Find the end of the last batch that fits within the read's size and offset limits.
+
+        Return that file position and the offset that follows the batch. The first batch must fit.
+        """
         limit = min(self.file_end, position + self.max_bytes)
         all_of_file = limit == self.file_end
         if all_of_file and self.end_offset <= self.upper:
@@ -349,7 +360,7 @@ def _read_or_raise(read: _Read, position: int, size: int) -> Buffer:
 
 
 def aborted_transactions(log: Log, start: int, end: int) -> list[AbortedTransaction]:
-    """Implement `Log.aborted_transactions`."""
+    """Return the aborted transactions that overlap the offsets from `start` up to `end` (exclusive)."""
     found: list[AbortedTransaction] = []
     for index in _transaction_indexes(log, start):
         if index.collect(start, end, found):
@@ -358,7 +369,11 @@ def aborted_transactions(log: Log, start: int, end: int) -> list[AbortedTransact
 
 
 def preload_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
-    """Implement `Log.preload_aborted`."""
+    """Return a function that completes a read and loads the transaction indexes for its offsets.
+
+    Call the function in a worker thread, so that `aborted_transactions` does not block afterwards. Return None if
+    neither the read nor the indexes need disk access.
+    """
     read = result.blocking_read
     if read is None and (not len(result.records) or not _has_unloaded_index(log, start, result.next_offset)):
         return None

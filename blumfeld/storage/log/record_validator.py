@@ -54,7 +54,7 @@ class Budget:
         self.steps_left = _BUDGET_STEPS
 
     def spend(self, steps: int, size: int) -> None:
-        """Charge validation work against the limit, and raise WouldBlock if the limit is exceeded.
+        """Charge validation work against the budget, and raise WouldBlock if it is exhausted.
 
         `steps` is a number of records or record headers, and `size` is a number of bytes.
         """
@@ -64,9 +64,9 @@ class Budget:
             raise WouldBlock
 
     def pause(self) -> None:
-        """Charge the records that were validated since the last call to this validation budget.
+        """Charge a fixed number of steps to the budget, and raise WouldBlock if it is exhausted.
 
-        The validation loop calls this method periodically.
+        The validation loop calls this method each time it has processed that many records and headers.
         """
         self.spend(kernel.STEPS_PER_PAUSE, 0)
 
@@ -106,9 +106,10 @@ def must_validate(batch: RecordBatch, config: LogConfig, now_ms: int, *, from_cl
 def validate_records(
     batch: RecordBatch, config: LogConfig, now_ms: int, *, from_client: bool, budget: Budget | None = None
 ) -> ValidatedRecords:
-    """Check the structure, keys and timestamps of a batch's records.
+    """Validate the structure, keys and timestamps of a batch's records, and return the result.
 
-    Raises WouldBlock if the work would exceed `budget`, in which case the caller must validate the batch in a thread.
+    The result holds the error for an invalid batch, or a rewritten batch if recompression or renumbering was needed.
+    Raises WouldBlock if the work would exceed `budget`; the caller must then validate the batch in a thread.
     """
     count = batch.record_count
     if count > MAX_DECODED_RECORDS:

@@ -241,7 +241,10 @@ def _load_segments(log: Log, names: list[str]) -> list[Segment]:
 
 
 def _drop_below(log: Log, start_offset: int) -> None:
-    """Delete the segments below the log start offset. A crash can restore them, possibly with unflushed data."""
+    """Delete the segments that lie entirely below the log start offset.
+
+    Such segments can reappear if a crash undoes their deletion.
+    """
     while len(log.segments) > 1 and log.segments[1].base_offset <= start_offset:
         for path in log.segments.pop(0).paths():
             if log.log_dir.disk.exists(path):
@@ -250,7 +253,10 @@ def _drop_below(log: Log, start_offset: int) -> None:
 
 
 def _load_clean_end_offset(log: Log, expected_end: int) -> None:
-    """Find the log end offset after a clean shutdown, reading only the tail of the active segment."""
+    """Set the log end offset after a clean shutdown, by reading the tail of the active segment.
+
+    Raise `CorruptLog` if the tail is damaged or the log ends before `expected_end`.
+    """
     try:
         log.log_end_offset = log.segments[-1].next_offset()
     except BadBatch as error:
@@ -274,7 +280,11 @@ def _first_to_scan(log: Log, recovery_point: int) -> int:
 
 
 def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, high_watermark: int) -> None:
-    """Scan the segments from index `first` on, and truncate the log at the first bad batch."""
+    """Recover a log after an unclean shutdown, by scanning its segments from index `first` on.
+
+    The scan rebuilds the indexes, leader epochs and producer state, and truncates the log at the first bad batch. Raise
+    `CorruptLog` instead if flushed data is damaged or missing.
+    """
     flushed = recovery_point if recovery_point > log_start_offset else 0  # Ignore deleted records.
     end_offset = log.segments[first].base_offset
     stored_starts = dict(log.epochs.entries)
@@ -353,10 +363,10 @@ def _prepare_producers(log: Log, first: int, log_start_offset: int) -> None:
 def _recover_segment(
     log: Log, segment: Segment, expected: int, stored_starts: dict[int, int]
 ) -> tuple[BadBatch | None, int]:
-    """Validate and index a segment's batches. Return the first error, if any, and the end offset of the good ones.
+    """Validate a segment's batches, and rebuild the indexes, epochs and producer state from them.
 
-    `stored_starts` has the epoch start offsets from the leader epoch file. They are used for epochs whose first batches
-    were removed by compaction.
+    Return the first error, or None, and the end offset of the valid batches. `stored_starts` has the epoch start
+    offsets from the leader epoch file. They are used for epochs whose first batches were removed by compaction.
     """
     segment.reset_indexes()
     base_offset = segment.base_offset
@@ -405,7 +415,10 @@ def _recover_segment(
 
 
 def _next_base_offset(log: Log, segment: Segment, file: Readable, position: int) -> int:
-    """Return the base offset of the batch at `position`, or of the next segment if the file ends there; else -1."""
+    """Return the base offset of the batch at byte `position` of a segment.
+
+    At the end of the file, return the base offset of the next segment, or -1 if there is none.
+    """
     if position < segment.size:
         return int.from_bytes(file.read_at(position, 8), "big")
     return next((later.base_offset for later in log.segments if later.base_offset > segment.base_offset), -1)

@@ -31,7 +31,11 @@ _logger = logging.getLogger("blumfeld.storage.removal")
 
 
 def advance_log_start_offset(log: Log, offset: int) -> ErrorCode:
-    """Implement `Log.advance_log_start_offset`."""
+    """Raise the log start offset to `offset` if it is lower, and return an error code.
+
+    The code is OFFSET_OUT_OF_RANGE if `offset` is above the high watermark, and KAFKA_STORAGE_ERROR if the log
+    directory is offline. No segments are deleted here.
+    """
     if log.log_dir.error is not None:
         return ErrorCode.KAFKA_STORAGE_ERROR
     if offset > log.high_watermark:
@@ -45,7 +49,11 @@ def advance_log_start_offset(log: Log, offset: int) -> ErrorCode:
 
 
 def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None], bool], reason: str) -> int:
-    """Implement `Log.delete_old_segments`."""
+    """Delete a log's oldest segments while `deletable` accepts them, and return their number.
+
+    `deletable` receives a segment and its successor, or None. A segment with offsets at or above the high watermark is
+    never deleted. The log start offset advances past the deleted segments.
+    """
     count = 0
     segments = log.segments
     while count < len(segments):

@@ -61,17 +61,27 @@ class _View(Protocol):
 
 
 def offset_for_timestamp(log: Log, timestamp: int) -> LookupResult:
-    """Implement `Log.offset_for_timestamp`."""
+    """Find the first record in a log whose timestamp is at least `timestamp`.
+
+    If the lookup would block, the result holds a `blocking_read` function to call in a thread.
+    """
     return _look_up(log, timestamp)
 
 
 def offset_of_max_timestamp(log: Log) -> LookupResult:
-    """Implement `Log.offset_of_max_timestamp`."""
+    """Find the record with the largest timestamp in a log.
+
+    If the lookup would block, the result holds a `blocking_read` function to call in a thread.
+    """
     return _look_up(log, None)
 
 
 def _look_up(log: Log, timestamp: int | None) -> LookupResult:
-    """Run a lookup on the event loop, or defer it to a thread. A `timestamp` of None finds the largest one."""
+    """Find the first record at or after `timestamp`, or the record with the largest timestamp.
+
+    The second case applies if `timestamp` is None. If the lookup would block the event loop, the result holds a
+    function that performs it in a thread.
+    """
     if log.log_dir.error is not None:
         return LookupResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
     try:
@@ -225,7 +235,7 @@ class _ThreadLookup:
         return LookupResult(found)
 
     def _is_stale(self) -> bool:
-        """Return whether the log was truncated, was deleted or lost a segment, which invalidates the data read."""
+        """Return whether the log was truncated, deleted or lost a segment since the lookup began."""
         log = self._log
         return log.generation != self._generation or log.deleted or not set(self._segments) <= set(log.segments)
 

@@ -26,7 +26,10 @@ _logger = logging.getLogger("blumfeld.storage.truncation")
 
 
 def truncate_and_save(log: Log, offset: int) -> str:
-    """Implement `Log.truncate_and_save`. Whole segments are moved; only a partly truncated one is copied."""
+    """Truncate a log to `offset`, save the removed records as a stray log, and return its path.
+
+    Whole segments are moved to the stray log; only the tail of a partly truncated segment is copied.
+    """
     keeps_nothing = offset <= log.segments[0].base_offset
     try:
         saved = SavedTail(log)
@@ -51,7 +54,11 @@ def truncate_and_save(log: Log, offset: int) -> str:
 
 
 def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
-    """Implement `Log.truncate_to`. Segments that are removed entirely are moved to `saved`, if it is given."""
+    """Remove the batches that contain or follow `offset`, and return whether the log was truncated.
+
+    If `saved` is given, whole segments are moved to that stray log instead of being deleted. A disk error takes the log
+    directory offline and raises OSError.
+    """
     assert offset >= 0, f"cannot truncate {log.topic_partition} to the negative offset {offset}"
     if offset >= log.log_end_offset:
         # An epoch that began at the end without a record may conflict with the new leader's (KIP-101).
@@ -79,7 +86,11 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
 
 
 def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None) -> None:
-    """Implement `Log.truncate_and_start_at`."""
+    """Remove all records from a log, and set its start offset and end offset to `offset`.
+
+    If `saved` is given, the segments are moved to that stray log instead of being deleted. A disk error takes the log
+    directory offline and raises OSError.
+    """
     _logger.info("Truncating %s fully and restarting it at offset %d", log.topic_partition, offset)
     try:
         new_logs.create_on_disk(log)
@@ -115,7 +126,10 @@ def _end_before(log: Log, offset: int) -> int:
 
 
 def _begin_truncation(log: Log, offset: int) -> None:
-    """Invalidate the operations running in threads, and lower the recovery point and checkpoints to `offset`."""
+    """Prepare a log for truncation by lowering its recovery point and checkpoints to `offset`.
+
+    This also invalidates the results of operations that are running in worker threads.
+    """
     with log.log_dir.lock:
         log.generation += 1
         log.recovery_point = min(log.recovery_point, offset)
@@ -141,7 +155,10 @@ def _finish_truncation(log: Log) -> None:
 
 
 def drop_segment(log: Log, index: int, saved: SavedTail | None = None) -> None:
-    """Remove a segment from the log, rename its files and schedule their deletion."""
+    """Remove a segment from the log, rename its files and schedule their deletion.
+
+    If `saved` is given, the data file is moved to that stray log instead of being deleted.
+    """
     segment = log.segments.pop(index)
     segment.data.close()
     segment.offset_index.release()

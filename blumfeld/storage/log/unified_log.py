@@ -507,7 +507,10 @@ class Log:
         return append.roll(self, self.log_end_offset)
 
     def truncate_to(self, offset: int) -> bool:
-        """Remove every batch that contains or follows `offset`, and return whether any was. May raise OSError."""
+        """Remove the batches that contain or follow `offset`, and return whether there were any.
+
+        May raise OSError.
+        """
         return truncation.truncate_to(self, offset)
 
     def truncate_and_save(self, offset: int) -> str:
@@ -519,9 +522,10 @@ class Log:
         truncation.truncate_and_start_at(self, offset)
 
     def delete_old_segments(self, deletable: Callable[[Segment, Segment | None], bool], reason: str) -> int:
-        """Delete the oldest segments while they are below the high watermark and `deletable(segment, next)` is true.
+        """Delete the oldest segments while `deletable(segment, next)` is true, and return their number.
 
-        Return their number. The files are removed after file.delete.delay.ms. May raise OSError.
+        A segment with offsets at or above the high watermark is never deleted. The files are removed after
+        file.delete.delay.ms. May raise OSError.
         """
         return removal.delete_old_segments(self, deletable, reason)
 

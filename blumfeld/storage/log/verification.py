@@ -116,7 +116,10 @@ def check_batches(log: Log, max_bytes: int) -> None:
 
 
 def find_damage_after(log: Log, offset: int, max_bytes: int) -> CorruptLog | None:
-    """Return the first damage in about `max_bytes` of the segment that contains `offset`, starting at that offset."""
+    """Check the batches from `offset` on for damage, and return the first error or None.
+
+    Only about `max_bytes` of the segment that contains `offset` are read.
+    """
     segment = next(
         (candidate for candidate in reversed(log.segments) if candidate.base_offset <= offset), log.segments[0]
     )

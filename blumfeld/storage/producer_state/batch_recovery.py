@@ -45,7 +45,11 @@ The batches that were in flight at shutdown are near the end of the log.
 
 
 def recover_batches(log: Log, producer: Producer) -> None:
-    """Prepend a producer's earlier batches from the log to its state. Raise `AppendRejected` on a disk error."""
+    """Read a producer's earlier batches from the log and add them to its state.
+
+    Duplicate detection needs the last five batches, but a snapshot stores only one. Raise `AppendRejected` on a disk
+    error.
+    """
     producer.has_all_batches = True
     known = producer.batches
     if not known or known[0].last_sequence < 0:

@@ -105,7 +105,10 @@ class Snapshots:
         return True
 
     def load(self, states: ProducerStates, limit: int, lowest: int) -> None:
-        """Restore the newest valid snapshot at or below `limit`, or else reset the state to empty at `lowest`."""
+        """Load the producer state from the newest valid snapshot at or below the offset `limit`.
+
+        If there is no such snapshot, the state is cleared and positioned at the offset `lowest`.
+        """
         for offset in [offset for offset in reversed(self.offsets) if offset <= limit]:
             try:
                 producers = decode(self._disk.read_file(self.path(offset)))

@@ -328,7 +328,7 @@ class ProducerStates:
         del self.verifications[batch.producer_id]
 
     def get_or_create(self, producer_id: int) -> Producer:
-        """Return a producer's current state, for replaying a batch that is already in the log."""
+        """Return the state of a producer, creating an empty one if the producer ID is unknown."""
         producer = self.by_id.get(producer_id)
         if producer is None:
             producer = self.by_id[producer_id] = Producer(producer_id)
@@ -384,10 +384,11 @@ def stage_data(
     fenced: bool = True,
     verification: Verification | None = None,
 ) -> Rejection | None:
-    """Apply a data batch to a copy of its producer's state, or return the error code and message that reject it.
+    """Validate a data batch and apply it to its producer's state.
 
-    `sequences` enables the sequence checks, for client batches. `fenced` enables the epoch and transaction checks,
-    which are skipped for batches that a leader has already accepted.
+    Return an error code and message if the batch is rejected, and None otherwise. `sequences` enables the sequence
+    checks, for client batches. `fenced` enables the epoch and transaction checks, which are skipped for batches that a
+    leader has already accepted.
     """
     epoch = batch.producer_epoch
     if fenced and epoch < producer.epoch:
@@ -469,7 +470,10 @@ def stage_marker(
 
 
 def read_marker(batch: RecordBatch) -> tuple[bool, int, int] | None:
-    """Return (aborted, coordinator epoch, timestamp) for a transaction marker, or None for other control batches."""
+    """Parse a transaction marker into the tuple (aborted, coordinator epoch, timestamp).
+
+    Return None if the control batch is empty or is not a transaction marker.
+    """
     is_nonstandard = batch.attributes & (CODEC_MASK | APPEND_TIME_FLAG)
     if batch.length == STANDARD_MARKER_SIZE and batch.record_count == 1 and not is_nonstandard:
         lengths, kind, value_length, coordinator_epoch, headers = _unpack_standard_marker(batch.buffer, batch.position)

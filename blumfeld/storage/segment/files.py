@@ -44,7 +44,10 @@ class DataFile:
         """A callback that creates the log's directory. It is set while neither the directory nor the file exists."""
 
     def use(self, *, create: bool = False) -> File:
-        """Return the open file, creating it if `create` is true. Call this only on the event loop."""
+        """Return the open segment file, opening it first if necessary.
+
+        A missing file is created if `create` is true or the log has no directory yet. Call this only on the event loop.
+        """
         self.recent = True
         if self.file is not None:
             return self.file

@@ -178,7 +178,8 @@ class Index:
     def _content(self, nonblocking_bytes: int | None = None) -> bytearray:
         """Return the index entries that are stored in the file, loading them if necessary.
 
-        If `nonblocking_bytes` is set, they are loaded only if that is possible without blocking.
+        If `nonblocking_bytes` is set, raise `WouldBlock` instead of loading a file that is larger than that or is not
+        in the page cache.
         """
         if self._rebuilding and self._original is not None:
             raise CorruptIndex(f"{self.path} is being rebuilt")
@@ -327,10 +328,10 @@ class OffsetIndex(Index):
             self.write()
 
     def position_for(self, offset: int, nonblocking_bytes: int | None = None) -> tuple[int, int]:
-        """Return the lowest and highest file position at which the batch containing or following `offset` can start.
+        """Return the range of file positions in which to search for the batch with `offset`.
 
-        The highest position is -1 if no later entry bounds it. If `nonblocking_bytes` is set, the index is loaded with
-        `load_nonblocking`.
+        The result is the lowest and highest position at which the batch can start. The highest is -1 if no later entry
+        bounds it. If `nonblocking_bytes` is set, the index is loaded with `load_nonblocking`.
         """
         relative = offset - self.base_offset
         tail = self._tail
@@ -467,7 +468,10 @@ def _read_blocking(file: File, size: int) -> Buffer:
 
 
 def _floor_int32(data: bytearray, count: int, at: int, bound: int) -> int:
-    """Return the index of the last 8-byte entry whose int32 at byte `at` is at most `bound`, or -1."""
+    """Binary-search 8-byte index entries for the last one whose field is at most `bound`.
+
+    The field is the int32 at byte `at` of each entry. Return the entry's index, or -1 if there is none.
+    """
     low, high = 0, count
     while low < high:
         middle = (low + high) >> 1

@@ -254,7 +254,10 @@ class Segment:
         return None
 
     def end_below(self, offset: int) -> int:
-        """Return the end offset of the last batch that is entirely below `offset`, or the base offset if none is."""
+        """Return the offset that follows the segment's last batch that lies entirely below `offset`.
+
+        If there is no such batch, return the segment's base offset.
+        """
         start, _ = self.start_position(offset - 1)  # Start at a batch that ends below `offset`.
         end = self.base_offset
         for _, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=16384):

@@ -148,7 +148,10 @@ class TransactionIndex:
 
 
 def overlapping(copies: Iterable[bytes], start: int, end: int) -> list[AbortedTransaction]:
-    """Return the transactions that overlap [start, end), given copies of consecutive segments' indexes."""
+    """Return the aborted transactions that overlap the offsets from `start` up to `end` (exclusive).
+
+    `copies` holds the encoded entries of the transaction indexes of consecutive segments.
+    """
     return [
         AbortedTransaction(producer_id, first_offset, last_offset, last_stable_offset)
         for copy in copies
