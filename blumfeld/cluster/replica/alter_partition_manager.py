@@ -39,7 +39,7 @@ _PartitionRequest = AlterPartitionRequest.Topic.Partition
 
 
 class AlterPartitionQueue:
-    """The ISR proposals that are waiting to be sent or are in flight."""
+    """The queue of proposed ISR changes, which are batched into AlterPartition requests."""
 
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
@@ -79,7 +79,7 @@ class AlterPartitionQueue:
         return [p.partition for p in in_flight.values() if self._handle_error(p, error)]
 
     def handle_response(self, response: AlterPartitionResponse, now: float) -> list[Partition]:
-        """Apply the controller's response, and return the partitions whose state changed."""
+        """Apply an AlterPartition response, and return the partitions whose ISR state changed."""
         if response.error_code != ErrorCode.NONE:
             return self.handle_failure(ErrorCode(response.error_code))
         in_flight, self._in_flight = self._in_flight, {}
@@ -104,7 +104,10 @@ class AlterPartitionQueue:
         return is_rolled_back
 
     def _handle_error(self, proposal: IsrProposal, error: ErrorCode) -> bool:
-        """Apply an error to one proposal, queueing it again if retriable. Return whether it was rolled back."""
+        """Handle an error for one ISR proposal, and return whether the proposal was rolled back.
+
+        After a retriable error, the proposal is queued again.
+        """
         outcome = proposal.partition.leader_state.handle_error(proposal, error)
         if outcome is ProposalOutcome.RETRY:
             self._unsent[proposal.partition] = proposal

@@ -40,7 +40,10 @@ def report_on_follower(partition: Partition, cause: str) -> None:
 
 
 def check_on_leader(partition: Partition, replica_id: int, offset: int) -> None:
-    """Check the batches that a stuck follower keeps fetching, and log the file if one of them is corrupt."""
+    """Check the leader's log for corruption at the offset that a follower keeps fetching.
+
+    If a corrupt batch is found, log an error that names its file.
+    """
     with suppress(OSError):  # the next read reports a disk error
         damage = find_damage_after(partition.log, offset, _CHECKED_BYTES)
         if damage is not None:

@@ -82,7 +82,10 @@ class DataPlane:
         self._time_slicer = TimeSlicer(env.clock.monotonic)
 
     def on_registered(self, broker_epoch: int) -> None:
-        """Make fetches and controller requests carry the broker epoch of this broker's new registration."""
+        """Store this broker's new broker epoch and restart the replica fetchers with it.
+
+        Later requests to the controller use the new epoch too.
+        """
         self.membership.broker_epoch = broker_epoch
         self._channel.broker_epoch = broker_epoch
         self._fetchers.on_registered()
@@ -106,14 +109,20 @@ class DataPlane:
         self._schedule_isr_check()
 
     async def wait_for_lost_replica_reports(self) -> None:
-        """Wait until the controller knows which replicas have lost records, so that unfencing cannot elect them."""
+        """Wait until the controller has acknowledged every replica that this broker reported as lost.
+
+        Otherwise the controller could elect such a replica when it unfences the broker.
+        """
         await self._directories.wait_for_lost_replica_reports()
 
     def _schedule_isr_check(self) -> None:
         self._isr_timer = asyncio.get_running_loop().call_later(self.replicas.isr_check_interval_s, self._check_isrs)
 
     async def stop(self) -> None:
-        """Stop fetching and stop sending controller requests. The logs stay open, because the log manager owns them."""
+        """Stop the broker's replica fetchers and other background replication work.
+
+        The logs stay open, because the log manager owns them.
+        """
         if self._isr_timer is not None:
             self._isr_timer.cancel()
             self._isr_timer = None

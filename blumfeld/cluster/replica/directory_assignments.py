@@ -37,7 +37,9 @@ _Replica = tuple[bytes, int]
 
 
 class DirectoryAssignments:
-    """The directory assignments that the controller has not acknowledged yet (Kafka's `AssignmentsManager`).
+    """Reports the log directory of each replica to the controller, retrying until it is acknowledged.
+
+    This corresponds to Kafka's `AssignmentsManager`.
 
     Args:
         channel: The channel to the active controller.
@@ -105,7 +107,10 @@ class DirectoryAssignments:
         )
 
     def _handle_response(self, sent: dict[_Replica, bytes], response: AssignReplicasToDirsResponse) -> None:
-        """Remove the acknowledged assignments. A partition error is final: the replica was moved or deleted."""
+        """Remove the assignments that the controller has responded to from the pending ones.
+
+        A partition-level error is not retried, because it means that the replica was moved or deleted.
+        """
         for directory in response.directories:
             for topic in directory.topics:
                 for result in topic.partitions:

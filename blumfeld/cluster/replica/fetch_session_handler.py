@@ -93,7 +93,10 @@ class FetchSessionHandler:
             self._forgotten[partition] = None
 
     def resend(self, partition: Partition) -> None:
-        """Include a partition in the next request even if its position is unchanged, after a response was discarded."""
+        """Include a partition in the next fetch request, even if its fetch position has not changed.
+
+        This is needed after the partition's data in a response was discarded.
+        """
         sent_position = self._sent.get(partition)
         if (
             sent_position is not None
@@ -113,7 +116,10 @@ class FetchSessionHandler:
         self._changed = dict.fromkeys(self._sent)
 
     def on_response(self, session_id: int) -> None:
-        """Store the session ID from a successful response. An ID of 0 means that every request must be a full fetch."""
+        """Store the fetch session ID from a successful response.
+
+        An ID of 0 means that the leader created no session, so the next request is a full fetch.
+        """
         self._is_sessionless = session_id == NO_SESSION
         if self._is_sessionless:
             self._id = NO_SESSION
@@ -124,7 +130,11 @@ class FetchSessionHandler:
     def build(
         self, *, replica_id: int, broker_epoch: int, max_wait_ms: int, min_bytes: int, max_bytes: int
     ) -> FetchRequest:
-        """Build the next request: a full fetch at the start of a session, and otherwise only the changed partitions."""
+        """Build the follower's next Fetch request.
+
+        The first request of a session is a full fetch. Later ones list only the partitions that were added, changed or
+        removed.
+        """
         self.request_number += 1
         epoch = self._epoch
         topics: dict[bytes, list[_PartitionRequest]] = {}

@@ -55,7 +55,10 @@ SESSION_ERRORS: Final = frozenset(
 
 
 class FetchOptions:
-    """The replica.fetch.* settings. `idle_wait_ms` is the longest fetch wait time while all partitions are idle."""
+    """The replica.fetch.* settings of a follower.
+
+    `idle_wait_ms` is the longest fetch wait time, which is reached while all partitions are idle.
+    """
 
     __slots__ = ("backoff_s", "idle_wait_ms", "max_bytes", "max_wait_ms", "min_bytes", "response_max_bytes", "throttle")
 
@@ -246,7 +249,10 @@ class FollowerFetchState:
     def _current_results(
         self, request_number: int, response: FetchResponse
     ) -> Iterator[tuple[_PartitionFetchState, SentPosition | None, FetchResponse.Topic.Partition]]:
-        """Yield the state, last sent position and response data of each partition whose result is not stale."""
+        """Yield the partition results of a Fetch response that are not stale.
+
+        Each item holds the partition's fetch state, its last sent position and its response data.
+        """
         for topic in response.responses:
             for data in topic.partitions:
                 state = self._by_key.get((topic.topic_id, data.partition_index))
@@ -313,7 +319,10 @@ class FollowerFetchState:
     def _apply_throttle(
         self, throttle: ReplicationThrottle, partition: Partition, data: FetchResponse.Topic.Partition, now: float
     ) -> None:
-        """Charge fetched bytes to the throttle, and delay the partition if it is behind the leader's high watermark."""
+        """Charge the fetched bytes of a throttled partition to the follower replication throttle.
+
+        If the rate is exceeded and the replica is behind the leader's high watermark, its next fetch is delayed.
+        """
         if not throttle.covers(partition):
             return
         throttle.record(len(data.records or b""), now)
@@ -321,7 +330,10 @@ class FollowerFetchState:
             self._wait_for_throttle(self._states[partition], now)
 
     def _wait_for_throttle(self, state: _PartitionFetchState, now: float) -> bool:
-        """Delay a throttled partition, for at most a second at a time because the throttle can be raised or removed."""
+        """Delay a partition's next fetch if its replication throttle is exceeded, and return whether it is.
+
+        The delay is at most one second at a time, because the throttle can be raised or removed.
+        """
         throttle = self._options.throttle
         wait_s = throttle.wait_s(now) if throttle is not None and throttle.covers(state.partition) else 0.0
         state.is_throttled = wait_s > 0
@@ -330,14 +342,17 @@ class FollowerFetchState:
         return state.is_throttled
 
     def on_flushed(self, partition: Partition) -> None:
-        """Resume fetching a partition once it is fully flushed. A late flush from an earlier epoch is ignored."""
+        """Resume fetching a partition that was waiting for a flush, if its whole log is now flushed."""
         state, log = self._states.get(partition), partition.log
         if state is not None and state.ready_at == float("inf") and log.recovery_point >= log.log_end_offset:
             state.ready_at = None
             self._session.add(partition)
 
     def _truncate_diverged(self, partition: Partition, epoch: int, end_offset: int, now: float) -> bool:
-        """Truncate a diverging log, given the leader's `end_offset` of `epoch`. Return whether it was truncated."""
+        """Truncate a follower's log to the offset at which it diverges from the leader's log.
+
+        `end_offset` is the offset at which `epoch` ends on the leader. Return whether the log was truncated.
+        """
         local_epoch_end = partition.log.end_offset_for_epoch(epoch)
         truncation_offset = min(end_offset, partition.log_end_offset)
         if local_epoch_end[0] >= 0:
@@ -359,7 +374,10 @@ class FollowerFetchState:
         return self._resume_after_truncation(partition, partition.truncate_to(truncation_offset), now)
 
     def _resume_after_truncation(self, partition: Partition, truncated: bool, now: float) -> bool:
-        """Resume fetching after a truncation, ignoring the responses to all earlier requests."""
+        """Resume fetching a partition after a truncation attempt, with a backoff if the attempt failed.
+
+        Responses to earlier requests are ignored from now on. Return `truncated`.
+        """
         self._states[partition].stale_request_number = self._session.request_number
         if truncated:
             self._session.add(partition)
@@ -395,7 +413,11 @@ class FollowerFetchState:
         return list(self._out_of_range)
 
     def handle_leader_offsets(self, partition: Partition, leader_start: int, leader_end: int, now: float) -> bool:
-        """Truncate an out-of-range log to fit the leader's start and end offsets. Return whether the log changed."""
+        """Recover from OFFSET_OUT_OF_RANGE, given the leader's log start and end offsets.
+
+        The local log is truncated if it is ahead of the leader's, and discarded if it ends before the leader's starts.
+        If the offset is in range after all, the fetch is retried after a backoff. Return whether the log changed.
+        """
         if not self._pop_out_of_range(partition):
             return False
         end = partition.log_end_offset

@@ -67,7 +67,10 @@ class Membership:
         return NO_BROKER_EPOCH if broker is None else broker.epoch
 
     def may_join_isr(self, broker_id: int, broker_epoch: int | None) -> bool:
-        """Return whether a broker is active and registered with the epoch that it sent in its fetch."""
+        """Return whether a follower's broker is eligible to join the ISR.
+
+        The broker must be unfenced, not shutting down, and registered with the broker epoch that it sent in its fetch.
+        """
         broker = self.cluster.brokers.get(broker_id)
         if broker is None or not broker.active or broker_epoch is None:
             return False
@@ -116,7 +119,7 @@ class Follower:
     def record_fetch(
         self, offset: int, log_start_offset: int, leader_end_offset: int, broker_epoch: int, now: float
     ) -> None:
-        """Record a fetch from `offset` that arrived while the leader's log ended at `leader_end_offset`."""
+        """Update the follower's log offsets and last caught-up time from one of its fetch requests."""
         if offset >= leader_end_offset:
             self.last_caught_up = max(self.last_caught_up, now)
         elif offset >= self.last_fetch_leader_end:
@@ -130,7 +133,7 @@ class Follower:
         self.broker_epoch = broker_epoch
 
     def is_caught_up(self, leader_end_offset: int, now: float, max_lag_s: float) -> bool:
-        """Return whether the follower is at the leader's log end offset, or was caught up within `max_lag_s`."""
+        """Return whether the follower has the leader's whole log, or had it within the last `max_lag_s`."""
         return self.log_end_offset == leader_end_offset or now - self.last_caught_up <= max_lag_s
 
     def __repr__(self) -> str:

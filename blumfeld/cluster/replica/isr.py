@@ -49,7 +49,10 @@ def _interned_set(members: tuple[int, ...]) -> frozenset[int]:
 
 
 class IsrProposal(NamedTuple):
-    """An ISR change to send to the controller. Proposals are compared by identity in `Isr.is_current`."""
+    """An ISR change that a partition leader proposes to the controller.
+
+    Proposals are compared by identity in `Isr.is_current`.
+    """
 
     partition: Partition
     leader_epoch: int

@@ -41,7 +41,7 @@ _NO_REGISTRATION: Final = PartitionRegistration((), (), NO_LEADER, -1, -1, ())
 
 
 class LeaderState:
-    """The followers and the ISR of one partition.
+    """The leader's replication state for one partition: follower progress and the ISR.
 
     Args:
         partition: The partition that this state belongs to.
@@ -146,7 +146,11 @@ class LeaderState:
         return lowest > log.high_watermark and log.update_high_watermark(lowest)
 
     def commit_state(self, offset: int) -> ErrorCode | None:
-        """Return the result of an acks=all append that ends before `offset`, or None if it is not committed yet."""
+        """Return the error code for an acks=all append, or None if its records are not committed yet.
+
+        `offset` is the offset after the append's last record. The code is NONE on success, and
+        NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR has become too small.
+        """
         if self.partition.log.high_watermark < offset:
             return None
         if self._is_below_min_isr(len(self.isr.maximal)):
@@ -165,9 +169,10 @@ class LeaderState:
     # Follower progress
 
     def mark_caught_up(self, end_offset: int) -> None:
-        """Update the last caught-up time of the followers that have replicated up to `end_offset`.
+        """Update the last caught-up time of the followers that had the whole log before an append.
 
-        The time is set to that of the last fetch from the follower's broker. This is called on each append.
+        `end_offset` is the log end offset before the append. The time is set to that of the last fetch from the
+        follower's broker.
         """
         last_fetch = self.membership.last_fetch
         for follower in self.followers.values():
@@ -192,9 +197,10 @@ class LeaderState:
     # ISR expansion and shrinking
 
     def maybe_expand_isr(self, now: float) -> None:
-        """Propose followers that could not join the ISR at their last fetch, for example because they were fenced.
+        """Propose adding a follower to the ISR if one has caught up and is now eligible.
 
-        Incremental fetches omit idle partitions, so no later fetch would trigger the expansion.
+        The follower may have been ineligible at its last fetch, for example because it was fenced. Incremental fetches
+        omit idle partitions, so no later fetch would trigger the expansion.
         """
         isr, last_fetch = self.isr, self.membership.last_fetch
         for broker_id, follower in self.followers.items():
@@ -207,7 +213,7 @@ class LeaderState:
 
     @property
     def is_fully_in_sync(self) -> bool:
-        """Whether all replicas are in the ISR and no change is pending. Broker changes then need no local action."""
+        """Whether all replicas are in the ISR and no ISR change is pending."""
         return self.isr.proposal is None and self.isr.committed.issuperset(self.followers)
 
     def on_brokers_changed(self, brokers: Iterable[int], now: float) -> None:
@@ -259,7 +265,10 @@ class LeaderState:
         self.isr.propose(IsrProposal(partition, partition.leader_epoch, partition.partition_epoch, isr, RECOVERED))
 
     def _epoch_of(self, member: int) -> int:
-        """Return a member's broker epoch, or -1 (which the controller does not check) if it has not fetched yet."""
+        """Return the broker epoch of a proposed ISR member, or -1 if it is not known yet.
+
+        The controller does not validate an epoch of -1.
+        """
         if member == self.membership.node_id:
             return self.membership.broker_epoch
         follower = self.followers.get(member)

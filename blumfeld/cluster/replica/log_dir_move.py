@@ -55,7 +55,7 @@ class Stage(Enum):
 
 
 class Throttle:
-    """A limit on the combined copy rate of all moves. This base class does not throttle."""
+    """The base class for throttling copies between log directories. It applies no limit itself."""
 
     def wait_s(self, now: float) -> float:
         """Return the number of seconds to wait before copying more data."""

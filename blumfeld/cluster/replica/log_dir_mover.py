@@ -52,7 +52,7 @@ class CopyThrottle(Throttle):
 
 
 class _RunningMove:
-    """A running move and the event that wakes its task. It watches the partition for appends."""
+    """A log directory move that is in progress, with the event that wakes its task on new appends."""
 
     __slots__ = ("move", "next_destination", "wakeup")
 
@@ -105,7 +105,10 @@ class LogDirMover:
         return len(self._running)
 
     def start_move(self, partition: Partition, directory: DataDirectory) -> None:
-        """Move a replica to `directory`, or cancel its move if it is already there. Raises OSError on disk errors."""
+        """Start moving a replica to another log directory, replacing any move to a different one.
+
+        If the replica is already in `directory`, any move in progress is cancelled. Raises OSError on disk errors.
+        """
         running = self._running.get(partition)
         if running is not None:
             if running.move.future.log_dir is directory:
@@ -120,7 +123,7 @@ class LogDirMover:
             self._start_move(partition, self._replicas.logs.create_future(partition.log, directory))
 
     def resume(self, partition: Partition) -> None:
-        """Resume a partition's move that a broker shutdown interrupted, if there is one."""
+        """Resume a partition's log directory move if a broker shutdown interrupted it."""
         log = partition.log
         future = self._replicas.logs.futures.get(log.topic, log.partition)
         if future is not None and partition not in self._running:

@@ -196,7 +196,10 @@ class Partition:
         return new_epoch
 
     def become_follower(self, registration: PartitionRegistration) -> bool:
-        """Apply metadata that makes this replica a follower. Return whether fetching must be restarted."""
+        """Apply metadata that makes this replica a follower.
+
+        Return whether the role or the leader epoch has changed, in which case fetching must be restarted.
+        """
         if registration.partition_epoch < self.partition_epoch:
             return False
         new_epoch = registration.leader_epoch > self.leader_epoch or self.role is not Role.FOLLOWER
@@ -208,7 +211,10 @@ class Partition:
         return new_epoch
 
     def retire(self) -> None:
-        """Take the replica offline, so that code that still holds a reference sees that it is not the leader."""
+        """Mark the replica as offline and clear its leader state.
+
+        Code that still holds a reference to the partition then sees that it is no longer the leader.
+        """
         self.role = Role.OFFLINE
         self.leader_id = NO_LEADER
         self.leader_state.resign(())
@@ -284,10 +290,11 @@ class Partition:
     def start_verification(
         self, producer_id: int, epoch: int, sequence: int, now_ms: int, *, bumped: bool
     ) -> Verification | ErrorCode | None:
-        """Start verifying a transactional producer with its coordinator before an append (KIP-890).
+        """Start verifying that this partition is part of a producer's transaction (KIP-890).
 
-        Return None if no verification is needed because the transaction has already written to this partition. `bumped`
-        is true if the producer's epoch increases with each transaction.
+        Return the verification to pass to the append, an error code if this replica is not the leader or the producer
+        is fenced, or None if the transaction has already written to this partition. `bumped` is true if the producer's
+        epoch increases with each transaction.
         """
         if self.role is not Role.LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -297,7 +304,11 @@ class Partition:
         return producers.start_verification(producer_id, epoch, sequence, now_ms, bumped=bumped)
 
     def commit_state(self, offset: int) -> ErrorCode | None:
-        """Return the result of an acks=all append that ends before `offset`, or None if it is not committed yet."""
+        """Return the error code for an acks=all append, or None if its records are not committed yet.
+
+        `offset` is the offset after the append's last record. The code is NONE on success, and NOT_LEADER_OR_FOLLOWER
+        if this replica has lost the leadership.
+        """
         if self.role is not Role.LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         return self.leader_state.commit_state(offset)
@@ -350,9 +361,10 @@ class Partition:
         at_least_one: bool,
         in_file: bool = True,
     ) -> PartitionReadResult:
-        """Read records below the high watermark, or below the last stable offset if `committed_only` is true.
+        """Read records for a consumer, up to the high watermark.
 
-        If `in_file` is true, a large result may be returned as a file slice instead of being read into memory.
+        If `committed_only` is true, the read ends at the last stable offset instead. If `in_file` is true, a large
+        result may be returned as a file slice instead of being read into memory.
         """
         error = self.check_epoch(current_leader_epoch, must_lead=must_lead)
         if error is not ErrorCode.NONE:
@@ -426,7 +438,10 @@ class Partition:
     def _read(
         self, offset: int, max_bytes: int, upper: int | None, at_least_one: bool, *, in_file: bool = True
     ) -> PartitionReadResult:
-        """Read from the log. The result's offsets are taken before the read, so a concurrent append is not missed."""
+        """Read records from the log, and return them together with the log's offsets.
+
+        The offsets are captured before the read, so that a concurrent append is not missed.
+        """
         log = self.log
         read_result = empty_result(log)
         if offset == log.log_end_offset:
@@ -441,7 +456,10 @@ class Partition:
         return read_result
 
     def _check_divergence(self, offset: int, last_fetched_epoch: int) -> PartitionReadResult | None:
-        """Return a divergence or error result if the fetcher's log differs from this one, else None (KIP-595)."""
+        """Check whether a fetcher's log has diverged from this replica's log (KIP-595).
+
+        Return None if it has not. Otherwise return a result with the diverging epoch or OFFSET_OUT_OF_RANGE.
+        """
         log = self.log
         if last_fetched_epoch == log.latest_epoch and log.log_start_offset <= offset <= log.log_end_offset:
             return None  # The common case needs no epoch cache lookup.
@@ -469,7 +487,10 @@ class Partition:
     def append_as_follower(
         self, records: Records, *, leader_high_watermark: int, leader_log_start: int
     ) -> AppendResult:
-        """Append the leader's records, which may be empty, and adopt its high watermark and log start offset."""
+        """Append records fetched from the leader, and update the high watermark and log start offset.
+
+        `records` may be empty. The high watermark is capped at the local log end offset.
+        """
         assert self.role is Role.FOLLOWER
         log = self.log
         self.confirmed_epoch = self.leader_epoch

@@ -42,7 +42,10 @@ class PartitionWatcher(Protocol):
 
 
 class NotifiedState:
-    """A partition's state at the last notification, and its purgatory keys, which are created on first use."""
+    """The state of a partition when its waiters were last notified, used to detect changes.
+
+    It also holds the partition's purgatory keys, which are created on first use.
+    """
 
     __slots__ = (
         "appended",

@@ -84,9 +84,9 @@ class Purgatory:
     def wait(
         self, keys: Iterable[Hashable], timeout_ms: float, try_complete: TryComplete[Result]
     ) -> asyncio.Future[Result]:
-        """Register a waiter and return a future for the first result of its callback.
+        """Add a delayed request to the purgatory, and return a future for its result.
 
-        The callback is not called now, because the caller has just tried. Cancelling the future removes the waiter.
+        The callback is not called now, because the caller has just tried. Cancelling the future removes the request.
 
         Args:
             keys: The keys to watch. `check(key)` calls the callback with that key.
@@ -140,7 +140,10 @@ class Purgatory:
         self._rearm()
 
     def expire_matching(self, matches: Callable[[TryComplete[Any]], bool], within_s: float = 1e9) -> None:
-        """Expire now every waiter whose callback satisfies `matches` and that is due within `within_s` seconds."""
+        """Expire the matching delayed requests now, without waiting for their deadlines.
+
+        A request matches if `matches` accepts its callback and its deadline is at most `within_s` seconds away.
+        """
         until = self._clock.monotonic() + within_s
         for deadline, _, waiter in list(self._deadlines):
             if waiter.try_complete is _completed or deadline > until or not matches(waiter.try_complete):
@@ -212,4 +215,4 @@ class Purgatory:
 
 
 def _completed(key: Hashable) -> None:
-    """Do nothing. This function replaces the callback of a delayed request to mark the request as completed."""
+    """Do nothing. This placeholder is set as the callback of a delayed request that has completed."""

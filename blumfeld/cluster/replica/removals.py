@@ -1,4 +1,4 @@
-"""The removals of local replicas that the metadata log has recorded.
+"""Tracks which of this broker's replicas the metadata log has removed, so that their logs can be deleted.
 
 A log is deleted only when a replayed record says that its topic was deleted or its replica reassigned. A topic that is
 merely absent from an image proves nothing: the metadata may have been damaged or replaced. A snapshot hides the records
@@ -77,7 +77,10 @@ class RecordedRemovals:
         return last_epoch is not None and stored.latest_epoch <= last_epoch
 
     def was_abandoned(self, stored: StoredLog) -> bool:
-        """Return whether an unclean election recreated the partition while this log's directory was missing."""
+        """Return whether this log is obsolete because an unclean election recreated the replica elsewhere.
+
+        That happens while the log's directory is missing.
+        """
         if stored.topic_id is None:
             return False
         epoch = self._recreated.get((stored.topic_id, stored.partition, stored.directory_id))

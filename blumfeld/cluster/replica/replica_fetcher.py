@@ -114,7 +114,7 @@ class ReplicaFetcher:
             self._fetch_at(self._env.clock.monotonic() + self._overtake_after_s)
 
     def send_changes_soon(self) -> None:
-        """Schedule an early fetch for the recently added partitions, because no more additions are expected."""
+        """Bring the next fetch forward, so that recently added partitions are fetched without delay."""
         soon = self._env.clock.monotonic() + OVERTAKE_AFTER_S
         is_late = self._timer is not None and self._due > soon and not self._fetch_state.expects_immediate_response
         if is_late and self._fetch_state.may_overtake:
@@ -130,7 +130,10 @@ class ReplicaFetcher:
         self.resume()
 
     def resume(self) -> None:
-        """Skip any backoff and fetch now, reconnecting if the leader's address has changed."""
+        """Resume fetching from the leader without waiting for the reconnect backoff.
+
+        The connections are closed first if the leader's address has changed.
+        """
         address = self._locate(self._leader_id)
         if any((client.host, client.port) != address for client in self._clients):
             self._disconnect()
@@ -241,7 +244,10 @@ class ReplicaFetcher:
             del self._in_flight[client]
 
     def _process_fetch_steps(self, client: NodeClient, request_number: int, done: asyncio.Task[Any]) -> Iterator[None]:
-        """Process a completed fetch, yielding between partitions so that a large response does not block the loop."""
+        """Apply a finished Fetch request's response, or back off if it failed, then fetch again.
+
+        This generator yields between partitions, so that a large response does not block the event loop.
+        """
         now = self._env.clock.monotonic()
         try:
             yield from self._apply_response(client, request_number, done.result(), now)
@@ -434,7 +440,10 @@ class ReplicaFetcherManager:
                 fetcher.resume()
 
     def drop_idle(self) -> None:
-        """Close the fetchers without partitions, and make the others fetch soon. Called after each metadata delta."""
+        """Stop the fetchers that have no partitions left. Called after each metadata delta.
+
+        Fetchers with newly added partitions are also made to fetch them soon.
+        """
         for fetcher in self._fetchers.values():
             fetcher.send_changes_soon()
         for leader in [leader for leader, fetcher in self._fetchers.items() if not len(fetcher)]:
@@ -443,7 +452,7 @@ class ReplicaFetcherManager:
             task.add_done_callback(self._stopping.pop)
 
     def on_registered(self) -> None:
-        """Restart all fetch sessions, because this broker has a new broker epoch."""
+        """Reconnect all fetchers and restart their sessions, for example after a new registration."""
         for fetcher in self._fetchers.values():
             fetcher.restart()
 
@@ -461,7 +470,10 @@ class ReplicaFetcherManager:
 
 
 def _idle_wait_ms(config: Config) -> int:
-    """Return the fetch wait time for idle partitions. The default stays well below replica.lag.time.max.ms."""
+    """Return the longest fetch wait time to use while all partitions are idle.
+
+    It is replica.fetch.wait.max.ms if the user set that, and otherwise a default well below replica.lag.time.max.ms.
+    """
     if config.is_given("replica.fetch.wait.max.ms"):
         return config.int("replica.fetch.wait.max.ms")
     return min(IDLE_WAIT_MS, config.int("replica.lag.time.max.ms") // 5)

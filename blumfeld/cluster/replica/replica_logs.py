@@ -34,7 +34,7 @@ UNCLEAN_ELECTION: Final = "blumfeld elect-leaders --unclean --topic {topic} --pa
 
 
 def recovery_advice(topic: str, index: int, registration: PartitionRegistration) -> str:
-    """Return text that tells the operator how to recover an unusable replica. Error messages include this text."""
+    """Return advice for the operator on how to recover a replica that cannot be opened."""
     command = UNCLEAN_ELECTION.format(topic=topic, index=index)
     accept = f"restore the files and restart this broker, or accept the loss with an unclean election: `{command}`"
     if len(registration.replicas) == 1:
@@ -93,7 +93,7 @@ class ReplicaLogs:
         return logs.create(topic, index, topic_id, overrides, directory_id=directory, holds_data=holds_data)
 
     def is_loss_accepted(self, registration: PartitionRegistration) -> bool:
-        """Return whether an unclean election has made this replica the leader, regardless of its log's contents."""
+        """Return whether this replica was elected uncleanly, which accepts any loss of its records."""
         return (
             registration.leader == self._node_id
             and registration.leader_recovery_state == RECOVERING
@@ -124,9 +124,9 @@ class ReplicaLogs:
             logs.accept_loss(topic, index)
 
     def _holds_data(self, registration: PartitionRegistration) -> bool:
-        """Return whether this replica may have needed records in an offline or missing log directory.
+        """Return whether this replica's existing log may hold records that the partition still needs.
 
-        If so, the replica must not be recreated with an empty log.
+        If so, and the log's directory is offline or missing, the replica must not be recreated with an empty log.
         """
         directory = registration.directory(self._node_id)
         if directory == UNASSIGNED_DIRECTORY and registration.partition_epoch == 0:
@@ -162,12 +162,18 @@ class ReplicaLogs:
                     logs.set_aside(stored, "the log has no topic ID")
 
     def remove(self, topic: str, index: int) -> None:
-        """Remove the logs of a replica that the metadata no longer assigns to this broker."""
+        """Remove the logs of a replica that the metadata no longer assigns to this broker.
+
+        A log is deleted if the metadata log recorded its removal, and kept as a stray log otherwise.
+        """
         for stored in self._logs.stored_logs((topic, index)):
             self._remove(stored, "the cluster metadata no longer has this replica, but no record of its removal")
 
     def remove_unassigned(self, topics: TopicsImage) -> int:
-        """Remove the logs found at startup that belong to no replica of this broker, and return their number."""
+        """Remove the logs found at startup that belong to no replica of this broker, and return their number.
+
+        A log is deleted if the metadata log recorded its removal, and kept as a stray log otherwise.
+        """
         count = 0
         for stored in self._logs.stored_logs():
             registration = topics.partition_by_name(stored.topic, stored.partition)

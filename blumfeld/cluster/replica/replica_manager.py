@@ -61,7 +61,10 @@ class LeadershipListener(Protocol):
         ...
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
-        """Handle this broker losing leadership. `leader_epoch` is the new epoch, or None if the topic was deleted."""
+        """Handle this broker losing the leadership of a partition.
+
+        `leader_epoch` is the new leader epoch, or None if the topic was deleted.
+        """
         ...
 
 
@@ -231,7 +234,7 @@ class ReplicaManager:
         self._listeners.append(listener)
 
     def wrap_fetchers(self, wrap: Callable[[FetcherControl], FetcherControl]) -> None:
-        """Replace the replica fetchers with the result of `wrap(fetchers)`. The wrapper can intercept calls to them."""
+        """Wrap the replica fetcher manager, so that the wrapper can intercept calls to it."""
         self._fetchers = wrap(self._fetchers)
 
     # Log directories
@@ -284,7 +287,10 @@ class ReplicaManager:
             pass
 
     def shrink_isrs_steps(self) -> Iterator[None]:
-        """Run `shrink_isrs` as a generator that yields regularly, so that the caller can run other work."""
+        """Propose removing lagging followers from the ISRs of the partitions that this broker leads.
+
+        This generator yields regularly, so that the caller can run other work.
+        """
         for number, partition in enumerate(list(self.all())):
             is_led = partition.is_leader and partition.log.log_dir.error is None and not partition.log.deleted
             if is_led and partition.leader_state.shrink(self._clock.monotonic()):
@@ -305,7 +311,10 @@ class ReplicaManager:
             pass
 
     def apply_steps(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[None]:
-        """Run `apply` as a generator that yields between partitions. Exhaust it before applying the next delta."""
+        """Apply a committed metadata delta to the local replicas, yielding between partitions.
+
+        Exhaust the generator before applying the next delta.
+        """
         self.image = image
         self.membership.cluster = image.cluster
         if delta.topics is not None:
@@ -316,12 +325,18 @@ class ReplicaManager:
             yield from self._apply_delta(delta)
 
     def start(self) -> None:
-        """Start acting on the metadata, once it has caught up with this broker's registration."""
+        """Open the local replicas and make each a leader or follower, according to the current metadata.
+
+        Call this once the metadata has caught up with this broker's registration.
+        """
         for _ in self.start_steps():
             pass
 
     def start_steps(self) -> Generator[None, None, None]:
-        """Run `start` as a generator that yields between partitions. Exhaust it before applying a delta."""
+        """Open the local replicas and make each a leader or follower, yielding between partitions.
+
+        Exhaust the generator before applying a metadata delta.
+        """
         assert not self._started
         self._started = True
         yield from self._apply_delta(difference(EMPTY_IMAGE, self.image))

@@ -23,7 +23,10 @@ Response: TypeAlias = VoteResponse | BeginQuorumEpochResponse | EndQuorumEpochRe
 
 
 def metadata_partition(topics: list[Any], name: str = "topic_name", index: str = "partition_index") -> Any | None:
-    """Return the metadata partition's entry in a message, or None unless that is the only entry."""
+    """Return the metadata partition's entry in a Raft request or response.
+
+    Return None if the message lists any other partition, or none at all.
+    """
     if len(topics) != 1 or getattr(topics[0], name) != TOPIC:
         return None
     partitions = topics[0].partitions
@@ -153,7 +156,10 @@ def write_end(request: core.EndQuorumEpochRequest, cluster_id: str) -> EndQuorum
 
 
 def write_response(kind: type[Any], response: core.Response, *, with_endpoints: bool) -> Response:
-    """Convert a core response to a Vote, BeginQuorumEpoch or EndQuorumEpoch response. Version 0 has no endpoints."""
+    """Build a Vote, BeginQuorumEpoch or EndQuorumEpoch response from the Raft state machine's result.
+
+    `with_endpoints` must be false for version 0, which has no leader endpoints.
+    """
     fields: dict[str, Any] = {
         "partition_index": 0,
         "error_code": response.error,
@@ -169,7 +175,10 @@ def write_response(kind: type[Any], response: core.Response, *, with_endpoints: 
 
 
 def read_response(response: Response, listener: str) -> Any:
-    """Convert a wire response to a core response. A top-level error or a wrong partition gives epoch -1."""
+    """Convert a Vote, BeginQuorumEpoch or EndQuorumEpoch response for the Raft state machine.
+
+    The result has epoch -1 if the response has a top-level error or names the wrong partition.
+    """
     kind = _CORE_RESPONSES[type(response)]
     partition = metadata_partition(response.topics)
     if response.error_code or partition is None:

@@ -32,9 +32,9 @@ _MAX_INT32 = 0x7FFF_FFFF
 
 
 def fetched_partition(topics: list[Any], index: str) -> Any | None:
-    """Return the metadata partition's entry in a Fetch request or response, or None unless that is the only entry.
+    """Return the metadata partition's entry in a Fetch request or response.
 
-    The topic may be identified by id or by name.
+    Return None if the message lists any other partition, or none at all. The topic may be identified by id or by name.
     """
     if len(topics) != 1 or (topics[0].topic_id != TOPIC_ID and topics[0].topic != TOPIC):
         return None
@@ -103,7 +103,10 @@ def write_fetch_response(response: core.FetchResponse, version: int) -> FetchRes
 
 
 def read_fetch_response(response: FetchResponse, listener: str) -> core.FetchResponse:
-    """Convert a wire Fetch response to a core response, keeping the batches before the first corrupt one."""
+    """Convert a Kafka Fetch response to a response for the Raft state machine.
+
+    If a batch is corrupt, only the batches before it are kept.
+    """
     partition = fetched_partition(response.responses, "partition_index")
     if response.error_code or partition is None:
         return core.FetchResponse(ErrorCode(response.error_code or ErrorCode.INVALID_REQUEST), -1, None)
