@@ -3,7 +3,7 @@
 `group_coordinator` is the entry point, and `share_group_service` is the entry point for share groups. They drive one
 I/O-free state machine per partition:
 
-- `machine`: dispatches requests, timeouts and replayed records.
+- `group_metadata_manager`: dispatches requests, timeouts and replayed records.
 - `classic`, `member`, `state`: the state of a classic group.
 - `join`, `sync`, `rebalance`: the classic rebalance protocol.
 - `offset_store`, `offsets`: committed offsets and the offset APIs.

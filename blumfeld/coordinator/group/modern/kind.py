@@ -2,7 +2,7 @@
 
 A manager handles its own requests and takes part in replay, timers and metadata changes. Code that applies to every
 group type (offsets, listing, deletion, expiry) uses `ModernGroup`. To add a group type, implement `GroupTypeManager`
-and register it in `machine.KINDS`.
+and register it in `group_metadata_manager.KINDS`.
 """
 
 from __future__ import annotations
