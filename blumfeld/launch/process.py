@@ -52,7 +52,7 @@ def with_package_path(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def warm_up() -> None:
-    """Start the fork server in the background, so that the first broker starts faster."""
+    """Start the fork server so that the first broker starts faster. Do nothing if forking is unsupported."""
     if sys.platform != "win32" and CAN_FORK:
         from blumfeld.launch.forkserver import get_fork_server
 
@@ -215,7 +215,7 @@ class BrokerProcess:
             self._child.kill()
 
     def stop(self, timeout_s: float = 30.0) -> int:
-        """Shut the child down cleanly, kill it after `timeout_s`, and return its exit code."""
+        """Request a clean shutdown, kill the child if it exceeds `timeout_s`, and return its exit code."""
         self.request_stop()
         return self.wait(timeout_s)
 
@@ -225,7 +225,7 @@ class BrokerProcess:
         self.wait(KILL_TIMEOUT_S)
 
     def wait(self, timeout_s: float) -> int:
-        """Wait for the child to exit, kill it after `timeout_s`, and return its exit code."""
+        """Wait for the child to exit and return its exit code. Kill it if `timeout_s` expires first."""
         if self._child is None:
             return 0
         try:
@@ -247,7 +247,10 @@ class BrokerProcess:
 
 
 def _wait_in_real_time(child: subprocess.Popen[bytes] | ForkedProcess, timeout_s: float) -> int:
-    """Wait like `Popen.wait`, whose timeout never expires while freezegun has frozen time."""
+    """Wait for a child process and return its exit code, measuring the timeout in real time.
+
+    The timeout of `Popen.wait` alone would never expire while freezegun has frozen time.
+    """
     if isinstance(child, subprocess.Popen):
         deadline = real_time.monotonic() + timeout_s
         while child.poll() is None and real_time.monotonic() < deadline:

@@ -106,7 +106,10 @@ def _undeclared(placeholder: Placeholder) -> str:
 
 
 def _check_resolved(name: str, text: str, resolved: str, origin: str) -> None:
-    """Validate a value right after its placeholders are resolved, because a later error could reveal the secret."""
+    """Raise ConfigError if a property's value is invalid after its placeholders are resolved.
+
+    The error shows only the unresolved text. A later validation error could reveal the secret.
+    """
     option = find_option(name)
     if option is None:
         return
@@ -131,7 +134,7 @@ def _check_resolved(name: str, text: str, resolved: str, origin: str) -> None:
 
 
 class _Declarations:
-    """The `config.providers` properties of a configuration."""
+    """A parser that builds a lookup function for each provider declared in `config.providers`."""
 
     def __init__(self, strongest: Mapping[str, Layer], environment: Mapping[str, str]) -> None:
         self._layers = {name: layer for name, layer in strongest.items() if name.startswith(PROVIDERS)}

@@ -35,7 +35,9 @@ The parent process has already applied them, or they are meant for other program
 
 
 class RegistryProcess(ServerProcess):
-    """A registry for one cluster. The constructor binds the port and raises StartError on failure.
+    """The child process that runs the schema registry for a cluster.
+
+    The constructor binds the port and raises StartError on failure.
 
     Args:
         port: The port. None selects 8081, or a free port if that is taken.
@@ -89,7 +91,10 @@ class RegistryProcess(ServerProcess):
         )
 
     def is_ready(self) -> bool:
-        """Return whether the registry has read its topic and serves requests. Raises StartError if it never will."""
+        """Return whether the registry is serving requests.
+
+        Raises StartError if its process has exited or the start has timed out.
+        """
         if os.path.exists(self._url_file):
             self._is_restartable = True
             return True

@@ -14,7 +14,10 @@ CERT_FILE: Final = "SCHEMA_REGISTRY_CERT_FILE"
 
 
 def with_registry(environment: Mapping[str, str], url: str, user_info: str) -> dict[str, str]:
-    """Return an environment whose client variables select the given registry, or none if `url` is empty."""
+    """Return a copy of `environment` that points clients at the schema registry `url`.
+
+    If `url` is empty, the registry variables are removed instead.
+    """
     replaced = (URL, OWN_URL, USER_INFO, *(() if url.startswith("https:") else (CA_FILE, CERT_FILE)))
     kept = {name: value for name, value in environment.items() if name not in replaced}
     return kept | {name: value for name, value in ((URL, url), (OWN_URL, url), (USER_INFO, user_info)) if value}

@@ -61,7 +61,7 @@ _QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
 
 
 class StartOptions(NamedTuple):
-    """The command-line options of a start. None means that the option was not given."""
+    """The command-line options that describe a broker or cluster to start. None means not given."""
 
     brokers: int | None = None
     port: int | None = None
@@ -97,7 +97,7 @@ class Resolved(NamedTuple):
 
 
 class _Sources(NamedTuple):
-    """All configuration sources of a start, before options such as `--port` are expanded into properties."""
+    """The raw configuration sources: command-line options, environment, files and saved settings."""
 
     request: StartOptions
     environment: Mapping[str, str]
@@ -223,7 +223,10 @@ def _resolve_cluster(
     *,
     dry: bool,
 ) -> Resolved:
-    """Resolve the nodes of a plan. `existing` is the plan that `home` already has."""
+    """Resolve the plan of a multi-broker cluster or a `--data` directory, and one node's configuration.
+
+    `existing` is the plan that is already saved in `home`, if there is one.
+    """
     request = sources.request
     before = NO_SETTINGS if existing is None else kept_settings.of_cluster(existing)
     if home is not None and existing is not None:
@@ -245,7 +248,7 @@ def _resolve_cluster(
 
 
 def _resolve_single_with_saved(sources: _Sources, given: Config, *, dry: bool) -> Resolved:
-    """Resolve a node that is not part of a plan, applying the settings saved in its log directories."""
+    """Resolve a standalone node's configuration, applying the settings saved in its log directories."""
     request = sources.request
     directories = [request.data] if request.data is not None else list(given.log_dirs) if given.keeps_data else []
     if not directories:
@@ -272,7 +275,7 @@ def _unset_warnings(request: StartOptions, values: tuple[str, ...]) -> list[str]
 
 
 def _override_warnings(given: Config) -> list[str]:
-    """Return a warning for each value from a variable or the properties file that a saved setting overrides."""
+    """Return a warning for each environment or properties file value that a saved setting overrides."""
     kept = next((layer.properties for layer in given.layers if layer.origin == _KEPT), {})
     return [
         f"{name} from {layer.origin} is overridden by a kept setting: remove that with --unset {name}"
@@ -299,10 +302,11 @@ def _without_inherited_control(config: Config, request: StartOptions, settings: 
 def resolve_planned(
     plan: Plan, node_id: int, request: StartOptions, environment: Mapping[str, str], *, is_new_start: bool = False
 ) -> Resolved:
-    """Resolve one node of an existing plan, with its own saved settings and those of `request`.
+    """Resolve the configuration of one node of an existing cluster plan.
 
-    `is_new_start` is true for a user's `--node`, and false for a child process of the command that saved the plan.
-    Raises the same errors as `resolve`.
+    The node's saved settings and the options in `request` are applied. `is_new_start` is true if the user started the
+    node with `--node`, and false for a child process of the command that saved the plan. Raises the same errors as
+    `resolve`.
     """
     if request.brokers not in (None, len(plan.nodes)):
         raise PlanError(f"The cluster has {len(plan.nodes)} broker(s), not {request.brokers}: omit --brokers")
@@ -364,7 +368,7 @@ def _is_described(given: Config) -> bool:
 
 
 def _resolve_single(sources: _Sources, given: Config, directories: list[str] | None = None, *, dry: bool) -> Resolved:
-    """Resolve a single node from its properties. `directories`, if given, overrides `log.dirs`."""
+    """Resolve a standalone node's plan and configuration. `directories`, if given, overrides `log.dirs`."""
     request = sources.request
     described = _is_described(given)
     is_bare = described and (request.brokers, request.port, request.data) == (None, None, None)
@@ -504,9 +508,10 @@ def _check_secured_listeners(config: Config) -> None:
 
 
 def _legacy_log_dirs(plan: Plan, given: Config) -> list[str]:
-    """Return the log directories that version 0.1.0 used for a plan's only broker, if they are not the planned one.
+    """Return the log directories in which version 0.1.0 stored a single broker's data, or an empty list.
 
     In that version, `log.dirs` took precedence over `--data`, and a comma in the path split it into two directories.
+    The list is empty if the planned directory is the one to use.
     """
     own = plan.nodes[0].directory
     if own is None or len(plan.nodes) > 1 or is_log_directory(own) or not is_cluster_directory(os.path.dirname(own)):
@@ -516,7 +521,7 @@ def _legacy_log_dirs(plan: Plan, given: Config) -> list[str]:
 
 
 def _with_port(plan: Plan, config: Config) -> Plan:
-    """Return the plan with its only broker's actual port, so that the next start uses the same port."""
+    """Return a single-broker plan updated with the configured port, so that the next start reuses it."""
     listeners = parse_listeners(config).broker
     port = listeners[0].port if listeners else 0
     return replace(plan, nodes=(replace(plan.nodes[0], port=port or plan.nodes[0].port),))

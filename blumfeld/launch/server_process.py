@@ -45,7 +45,7 @@ def parse_address(option: str, address: str) -> tuple[str, int | None]:
 
 
 class ServerProcess:
-    """The process of `blumfeld console` or `blumfeld registry`.
+    """The base class for a supervised `blumfeld console` or `blumfeld registry` child process.
 
     Args:
         name: The subcommand.

@@ -1,4 +1,4 @@
-"""Shutdown requests to a Blumfeld process: SIGTERM, Ctrl-C, or the end of standard input."""
+"""Handlers that request a shutdown on SIGTERM, Ctrl-C or the end of standard input."""
 
 from __future__ import annotations
 

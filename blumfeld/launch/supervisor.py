@@ -152,7 +152,7 @@ class Supervisor:
                 return
 
     def _replace_directory_id(self, node_id: int) -> None:
-        """Give a restarting in-memory node a new directory ID, because it has lost its log and its votes.
+        """Give an in-memory node a new directory ID before its restart, because it lost its log and votes.
 
         If the remaining nodes are too few to elect a leader, the node keeps its ID, so that it can vote for the most
         up-to-date replica.

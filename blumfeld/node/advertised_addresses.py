@@ -92,7 +92,7 @@ async def _accepts(names: Resolver, bound: str, host: str) -> bool:
 
 
 async def check_controller_reachable(config: Config, listeners: Listeners, node_id: int, names: Resolver) -> None:
-    """Raise StartError if this controller advertises a loopback address although another one is on a different host."""
+    """Raise StartError if this controller advertises a loopback address but has peers on other hosts."""
     others = [voter.host for voter in parse_voters(config) if voter.id != node_id]
     others += [host for host, _ in parse_bootstrap(config)]
     for end in listeners.controller_advertised:
@@ -154,7 +154,7 @@ async def _is_local(names: Resolver, host: str) -> bool:
 
 
 async def _is_remote(names: Resolver, host: str) -> bool:
-    """Return whether `host` resolves, and only to addresses of other machines."""
+    """Return whether `host` resolves to at least one address, none of which belongs to this machine."""
     addresses = await _addresses(names, host)
     return bool(addresses) and not any(is_loopback(address) or names.is_local_address(address) for address in addresses)
 

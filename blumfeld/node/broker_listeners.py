@@ -26,7 +26,7 @@ _log = logging.getLogger("blumfeld")
 
 
 class BrokerListeners:
-    """The listeners for clients and other brokers.
+    """The manager of a broker's open listeners, which opens and closes them as the config changes.
 
     Args:
         static: The broker's configuration without dynamic configs.

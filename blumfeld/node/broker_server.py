@@ -206,7 +206,7 @@ class BrokerRole:
 
     @property
     def wait_reason(self) -> str | None:
-        """A description of why the broker is still waiting to be registered, or None if it is not waiting."""
+        """A description of what the broker's registration is waiting for, or None if it is not waiting."""
         if self._lifecycle.broker_epoch >= 0 or not self._serving:
             return None
         controller, reason = (
@@ -304,7 +304,7 @@ class BrokerRole:
         return self._serving
 
     def _is_other_broker_stopping(self, changed: Iterable[int], image: MetadataImage) -> bool:
-        """Return whether another changed broker is in controlled shutdown.
+        """Return whether any broker in `changed`, other than this one, is in controlled shutdown.
 
         Such a broker waits until all brokers have applied its leadership changes.
         """
@@ -312,8 +312,9 @@ class BrokerRole:
         return any(i in brokers and brokers[i].in_controlled_shutdown for i in changed if i != own_id)
 
     async def start(self, undo: ShutdownActions) -> None:
-        """Register the broker and start serving. Shutdown actions are appended to `undo` before each step that can
-        fail.
+        """Register the broker with the controller and start serving clients.
+
+        The actions that shut down the started components are appended to `undo`.
         """
         await self.admission.resolve_overrides(self.broker.config, self.broker.env.network)
         undo.append(self._open.stop)
@@ -379,9 +380,7 @@ class BrokerRole:
         return dispatcher
 
     async def wait_until_loaded(self) -> None:
-        """Wait until the coordinators have loaded their partitions, so that clients can join groups once the node is
-        ready.
-        """
+        """Wait until the group, transaction and share coordinators have loaded their partitions."""
         while self._is_loading():  # noqa: ASYNC110  polls for a few milliseconds, once per start
             await asyncio.sleep(LOADED_POLL_S)
 
@@ -396,8 +395,9 @@ class BrokerRole:
         self._lifecycle.heartbeat_now()
 
     async def _controlled_shutdown(self) -> None:
-        """Perform a controlled shutdown. Stop waiting if no other broker can take over or the controller does not
-        respond.
+        """Ask the controller to move this broker's partition leaderships away, and wait for that.
+
+        The wait ends early if no other broker can take over or the controller does not respond.
         """
         shutdown = asyncio.ensure_future(self._lifecycle.controlled_shutdown(CONTROLLED_SHUTDOWN_S))
         while (

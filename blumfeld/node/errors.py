@@ -69,7 +69,7 @@ def explain_os_error(error: OSError) -> str:
 
 
 def explain_bind_error(host: str, port: int, error: OSError) -> str:
-    """Return the message for a failed bind. If the port is in use, name the process that uses it."""
+    """Return the error message for a failed bind. It names the process that holds the port, if known."""
     if error.errno == errno.EADDRINUSE:
         owner = _port_owner(port)
         owner_text = f" by {owner}" if owner else ""

@@ -103,7 +103,10 @@ def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None
 
 
 def initial_controllers(plan: Plan, config: Config) -> VoterSet:
-    """Return the voters in `blumfeld.initial.controllers`, which applies to a single controller. Raises StartError."""
+    """Parse the initial voters in `blumfeld.initial.controllers`. Raises StartError.
+
+    The result is empty unless the node is a controller that has no static voters and is the only node of its plan.
+    """
     text = config.optional_str("blumfeld.initial.controllers")
     if not text or len(plan.nodes) > 1 or "controller" not in config.list("process.roles") or parse_voters(config):
         return NO_VOTERS

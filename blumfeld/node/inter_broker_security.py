@@ -38,7 +38,10 @@ MAX_TRACKED_ERRORS: Final = 100
 
 
 def access_to_brokers(config: Config, listeners: Listeners, env: Env, *, is_alone: bool) -> ClientSecurityProvider:
-    """Return the security settings for connecting to other brokers. Raises ConfigError unless the node has no peers."""
+    """Return the TLS and SASL settings for connecting to other brokers.
+
+    If the node has peers, the settings are validated now, and invalid ones raise ConfigError.
+    """
     own = next((end for end in listeners.broker if end.name == listeners.inter_broker), None)
     if own is None or own.security_protocol == "PLAINTEXT":
         return PLAINTEXT_SECURITY
@@ -51,7 +54,10 @@ def access_to_brokers(config: Config, listeners: Listeners, env: Env, *, is_alon
 
 
 def access_to_controllers(config: Config, listeners: Listeners, env: Env, *, is_alone: bool) -> ClientSecurityProvider:
-    """Return the security settings for connecting to controllers. Raises ConfigError unless the node has no peers."""
+    """Return the TLS and SASL settings for connecting to controllers.
+
+    If the node has peers, the settings are validated now, and invalid ones raise ConfigError.
+    """
     name, protocol = controllers_listener(config)
     if protocol == "PLAINTEXT":
         return PLAINTEXT_SECURITY
@@ -69,7 +75,7 @@ def access_to_controllers(config: Config, listeners: Listeners, env: Env, *, is_
 
 
 def _check_is_enabled(config: Config, listener: str) -> None:
-    """Raise ConfigError if the inter-broker mechanism is not enabled here. Peers are assumed to be configured alike."""
+    """Raise ConfigError if the inter-broker SASL mechanism is not enabled on the inter-broker listener."""
     mechanism, enabled = config.str(BROKERS), config.for_listener(listener).list(_ENABLED)
     if mechanism not in enabled:
         allowed = f"one of the {_ENABLED} of the inter-broker listener {listener}: {', '.join(enabled)}"
@@ -77,8 +83,9 @@ def _check_is_enabled(config: Config, listener: str) -> None:
 
 
 class NodeAccess:
-    """The reloadable security settings for connecting to one listener of other nodes. Implements
-    `ClientSecurityProvider`.
+    """A `ClientSecurityProvider` with the TLS and SASL settings for connecting to other nodes.
+
+    The settings are reloaded when the configuration or the certificate files change.
     """
 
     def __init__(self, config: Config, listener: str, protocol: str, mechanism_property: str, env: Env) -> None:

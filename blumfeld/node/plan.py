@@ -39,7 +39,10 @@ CLUSTER_ID_RULE = "printable ASCII characters without spaces or backslashes"
 
 
 def is_cluster_id(text: str) -> bool:
-    """Return whether `text` can be stored unescaped in `meta.properties`. Kafka also accepts IDs that are not UUIDs."""
+    """Return whether `text` is a valid cluster ID: printable ASCII without spaces or backslashes.
+
+    As in Apache Kafka, the ID does not have to be a UUID.
+    """
     return text.isascii() and text.isprintable() and not set(text) & {" ", "\\"}
 
 
@@ -259,7 +262,10 @@ class Plan:
         return NoSyncDisk()
 
     def _relative_security_path(self, path: str) -> str:
-        """Return the security directory, as a relative path if it is inside the data directory, which can be moved."""
+        """Return the security directory's path for the plan file, relative if it is inside the data directory.
+
+        A relative path allows the data directory to be moved.
+        """
         assert self.guard is not None
         home = os.path.dirname(os.path.abspath(path))
         return os.path.relpath(self.guard, home) if self.guard.startswith(home + os.sep) else self.guard
@@ -314,7 +320,7 @@ class Plan:
 
 
 def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set[int]], int]) -> NodePlan:
-    """Plan one more node for an existing cluster, on the next port if that is free."""
+    """Return the plan for a node that joins an existing cluster, with the next port if that is free."""
     taken = {port for node in nodes for port in (node.port, node.controller_port)}
     node_id, host, port = max(node.id for node in nodes) + 1, nodes[0].host, nodes[0].port + len(nodes)
     if port in taken or port > HIGHEST_PORT or not is_free(host, port):

@@ -121,7 +121,7 @@ class Node:
 
     @property
     def port(self) -> int:
-        """The bound port of the first listener."""
+        """The bound port of the first broker listener, or controller listener on a controller-only node."""
         return self._controller_listeners[0].port if self.broker is None else self.broker.port
 
     @property
@@ -148,15 +148,13 @@ class Node:
         return "controller" in self._config.list("process.roles")
 
     def can_upgrade(self, feature: str) -> bool:
-        """Return whether `feature` can be upgraded. Only the active controller returns True."""
+        """Return whether this node is the active controller and `feature` is below its highest level."""
         is_lower = self._loader.image.features.level(feature) < SUPPORTED_FEATURES[feature].high
         return is_lower and bool(self._loader.image.features.levels) and self._channel.leader_id == self.node_id
 
     @property
     def overriding_min_isr(self) -> str | None:
-        """The cluster-wide `min.insync.replicas` if it overrides a different static value of this broker, otherwise
-        None.
-        """
+        """The cluster-wide `min.insync.replicas` if it differs from this broker's static value, or else None."""
         cluster_value = self._loader.image.configs.cluster_defaults.get(MIN_IN_SYNC)
         is_other = (
             cluster_value is not None
@@ -375,7 +373,7 @@ class Node:
         )
 
     def _register_controller(self, controller: QuorumController) -> ShutdownActions:
-        """Keep this controller registered in the metadata, and return the shutdown actions."""
+        """Set up this controller's registration in the cluster metadata, and return the shutdown actions."""
         if self._registration is None:
             return []
         registrar = ControllerRegistrar(self._channel, self._registration, is_active=lambda: controller.is_active)
@@ -434,8 +432,9 @@ class Node:
             self._logs.poll(self._env.clock.time_ms())
 
     def _describe_wait(self) -> str | None:
-        """Describe the quorum leader or registration that this node is waiting for, or return None if it is not
-        waiting.
+        """Return a description of what this node is waiting for, or None if it is not waiting.
+
+        A node can wait for a leader of the metadata quorum or for its broker registration.
         """
         raft = self._raft
         if raft.has_leader_contact:
@@ -470,7 +469,7 @@ class Node:
             raise failed
 
     def _lock_metadata_root(self, path: str) -> None:
-        """Keep other nodes and `blumfeld recover` out of a separate `metadata.log.dir` until this node has stopped."""
+        """Lock a separate `metadata.log.dir` until this node stops. Raises StartError if it is in use."""
         make_durable_directories(self._env.disk, path)
         try:
             lock = self._env.disk.lock(f"{path}/{LOCK}")

@@ -16,7 +16,7 @@ LOG_DELAYS_S: Final = (1.0, 5.0, 20.0, 60.0)
 
 
 class WaitLogger:
-    """A logger of one node's waits.
+    """A helper that logs what a node is waiting for, at increasing intervals.
 
     Args:
         describe_wait: Returns a description of the current wait, or None if the node is not waiting.

@@ -49,7 +49,9 @@ def plan_copy(
     port: int = 0,
     cluster_id: str | None = None,
 ) -> Repair:
-    """Plan the separation of a copy from its original. Raises StartError.
+    """Plan a repair that gives a copied data directory its own cluster ID and quorum.
+
+    If the copy has a cluster plan, it also gets new ports. Raises StartError.
 
     Args:
         home: The directory of `plan`, or None for a node whose ports are set by its properties.

@@ -60,7 +60,11 @@ class Draft:
         return self.base._replace(topics=TopicsImage(self.topic_ids, by_id), configs=configs)
 
     def create_topic(self, name: str, topic_id: bytes) -> None:
-        """Add a topic without partitions. Its former configs are unknown, so retention is turned off."""
+        """Add a topic without partitions to the draft, with settings that keep all of its records.
+
+        The topic's former configs are unknown, so retention is disabled. The offsets and transaction state topics are
+        compacted instead.
+        """
         self.topic_ids[name], self.partitions[name] = topic_id, {}
         self.configs[ConfigResource.topic(name)] = {"cleanup.policy": "compact"} if name in _COMPACTED else {}
         self.keep_records(name)
@@ -71,8 +75,9 @@ class Draft:
             self.configs.setdefault(ConfigResource.topic(name), {}).setdefault(RETENTION, "-1")
 
     def assign(self, name: str, index: int, holders: Sequence[StoppedNode]) -> None:
-        """Assign a partition to the nodes that have its log. Create the partition and any lower ones if they are
-        missing.
+        """Assign a partition to the nodes that have its log, and make those nodes its ISR.
+
+        The partition and any lower-numbered ones are created if they are missing.
         """
         partitions, ids = self.partitions[name], tuple(node.id for node in holders)
         count_property = INTERNAL_TOPICS.get(name) if not partitions else None
@@ -89,14 +94,14 @@ class Draft:
         )
 
     def restore(self, node: StoppedNode, stray: PartitionLog, name: str) -> None:
-        """Plan to restore a stray log as one of the node's partitions of the topic `name`."""
+        """Plan to rename a node's stray log so that it becomes a partition log of the topic `name`."""
         path = f"{stray.log_dir}/{name}-{stray.partition}"
         restored = stray._replace(path=path, topic=name, topic_id=self.topic_ids[name])
         self.moves.append(Move(node, stray, restored, node.logs.get(restored.key)))
         node.logs[restored.key] = restored
 
     def move_logs(self, node: StoppedNode) -> None:
-        """Perform the planned directory moves of one node."""
+        """Rename the stray log directories of one node to the partition logs that `restore` planned."""
         moves = [move for move in self.moves if move.node is node]
         for log_dir in node.log_dirs if moves else ():
             partition_logs.remove_from_checkpoints(node.env.disk, log_dir, {move.restored.key for move in moves})

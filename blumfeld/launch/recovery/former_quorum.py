@@ -25,7 +25,10 @@ TIMEOUT_MS = 3_000
 
 
 async def require_quorum_down(nodes: Sequence[StoppedNode]) -> None:
-    """Raise StartError if a controller that the metadata or the configuration names may belong to this cluster."""
+    """Raise StartError if a controller of this cluster may still be running.
+
+    Every controller address in the stored metadata and the configuration is probed.
+    """
     node = next(node for node in nodes if node.log_dirs)
     env, config = node.env, node.config
     links = AddressPool(

@@ -31,7 +31,7 @@ It must exceed the number of changes that only the lost voters had recorded.
 def choose_leaders(
     draft: Draft, nodes: Mapping[int, StoppedNode], lost: Collection[int]
 ) -> tuple[set[tuple[str, int]], list[tuple[str, int]]]:
-    """Update all partitions of `draft`.
+    """Choose the ISR of every partition in `draft`, clear its leader and increase its epochs.
 
     Args:
         nodes: the brokers whose logs can be read, by id.

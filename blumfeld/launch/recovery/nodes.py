@@ -29,7 +29,10 @@ if TYPE_CHECKING:
 
 
 class StoppedNode:
-    """One node's directories. `log_dirs` has only those that are formatted; it is empty for a wiped node."""
+    """A stopped node whose directories a repair locks, reads and modifies.
+
+    `log_dirs` lists only the formatted log directories, so it is empty for a wiped node.
+    """
 
     def __init__(self, env: Env, node_id: int, config: Config) -> None:
         self.env = env
@@ -45,9 +48,9 @@ class StoppedNode:
         self._locks: list[Lock] = []
 
     def lock(self, *, create: bool = True) -> None:
-        """Lock the log directories and `metadata.log.dir`. Raises StartError if a process uses one.
+        """Lock the node's log directories and `metadata.log.dir`. Raises StartError if one is in use.
 
-        Without `create`, a directory that has no lock file is skipped: no process uses it.
+        If `create` is false, a directory without a lock file is skipped, because no process is using it.
         """
         for path in self._directories:
             if not create and not self.env.disk.exists(f"{path}/{checkpoint.LOCK}"):
@@ -142,7 +145,10 @@ class StoppedNode:
 
 @contextmanager
 def stopped_nodes(env: Env, configs: Mapping[int, Config], *, is_dry_run: bool = False) -> Iterator[list[StoppedNode]]:
-    """Lock the nodes, given by id. Raises StartError if one is running or none has a formatted directory."""
+    """Yield a `StoppedNode` for each configuration, and keep its directories locked within the context.
+
+    Raises StartError if a node is running, no node has data, or the nodes belong to different clusters.
+    """
     nodes = [StoppedNode(env, node_id, config) for node_id, config in configs.items()]
     if not any(node.log_dirs for node in nodes):
         paths = ", ".join(path for config in configs.values() for path in config.log_dirs)

@@ -30,7 +30,10 @@ _CHECKPOINTS = (
 
 
 class PartitionLog(NamedTuple):
-    """A partition directory. `last_epoch` is the leader epoch of its last batch, or -1 if it has none."""
+    """A summary of one partition log on disk: its path, topic ID, size and end offset.
+
+    `last_epoch` is the leader epoch of the last batch, or -1 if the log has no batches.
+    """
 
     path: str
     topic: str
@@ -128,7 +131,10 @@ def move_back(disk: Disk, source: str, restored: PartitionLog) -> None:
 
 
 def reset_leader_epochs(disk: Disk, path: str) -> None:
-    """Set the leader epoch of every batch to 0. The field is outside the CRC, so the records do not change."""
+    """Set the leader epoch of every batch in a log to 0, and delete its leader epoch checkpoint.
+
+    The CRC does not cover the leader epoch, so the batches stay valid.
+    """
     for _, segment in segment_files(disk, path):
         file = disk.open(segment)
         try:

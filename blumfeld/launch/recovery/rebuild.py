@@ -37,7 +37,10 @@ class Survey(NamedTuple):
 def survey(
     repair: Repair, all_nodes: Sequence[StoppedNode], survivor_id: int | None = None, source: str | None = None
 ) -> Survey:
-    """Read the newest metadata, or that of `survivor_id`, or that in the directory `source`. Raises StartError."""
+    """Read the stopped nodes' metadata, choose the copy to repair from, and add findings to `repair`.
+
+    The newest copy is chosen, unless `survivor_id` names a node or `source` names a directory. Raises StartError.
+    """
     nodes = [node for node in all_nodes if node.log_dirs]
     copies = {node.id: read_metadata(node) for node in nodes}
     for node in all_nodes:
@@ -74,7 +77,10 @@ def _describe(stored: StoredMetadata) -> str:
 
 
 def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, source: str | None = None) -> Repair:
-    """Plan to make one node the only voter. The caller checks that the former quorum is down. Raises StartError."""
+    """Plan a repair that rebuilds the quorum with one surviving node as its only voter.
+
+    The caller must check that the former quorum is down. Raises StartError.
+    """
     repair = Repair()
     found = survey(repair, nodes, survivor_id, source)
     survivor = found.survivor
@@ -101,7 +107,7 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
 
 
 def require_controller(node: StoppedNode) -> None:
-    """Raise StartError unless the node can be a voter."""
+    """Raise StartError if the node does not have the controller role."""
     if not node.is_controller:
         raise StartError(
             f"node {node.id} is not a controller. To use its metadata, copy {node.metadata_directory} to a formatted"

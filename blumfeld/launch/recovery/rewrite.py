@@ -28,7 +28,7 @@ _LISTED = 5
 
 
 def add_backups(repair: Repair, nodes: Sequence[StoppedNode], reason: str, also: Sequence[str] = ()) -> None:
-    """Add the steps that back up each node's metadata, together with the files in `also`."""
+    """Add steps to `repair` that back up each node's metadata and the extra files in `also`."""
 
     def step(node: StoppedNode) -> None:
         repair.backups.append(back_up(node, reason, also))
@@ -47,9 +47,10 @@ def add_rewrite(
     position: OffsetAndEpoch,
     lost: Collection[int],
 ) -> None:
-    """Add the steps that install `draft` on the voters and clear the metadata of the other nodes.
+    """Add steps to `repair` that write the `draft` metadata to the voters and recover the brokers' logs.
 
-    `lost` has the brokers that are not expected to return with their logs.
+    The metadata of the other nodes is cleared. `lost` lists the brokers that are not expected to return with their
+    logs.
     """
     brokers = {node.id: node for node in nodes if node.is_broker}
     chosen, offline = choose_leaders(draft, brokers, lost)
@@ -85,7 +86,7 @@ def add_rewrite(
 
 
 def _all_fenced(cluster: ClusterImage, nodes: Collection[StoppedNode], offset: int) -> ClusterImage:
-    """Fence every broker, so that none is advertised or elected before it registers again."""
+    """Return the cluster image with every broker fenced, so that none is used before it registers again."""
     brokers = {id_: old._replace(fenced=True, in_controlled_shutdown=False) for id_, old in cluster.brokers.items()}
     for node in nodes:
         known = brokers.get(node.id) or BrokerRegistration(node.id, offset - 1, node.env.entropy.uuid(), {}, {})

@@ -46,16 +46,14 @@ It must exceed the number of records that only the lost voters had.
 
 
 class StoredMetadata(NamedTuple):
-    """The readable metadata in one directory."""
+    """The metadata that could be salvaged from one metadata directory or backup."""
 
     directory: str
     found: Salvaged
 
     @property
     def rank(self) -> tuple[int, int, bool]:
-        """The sort key that orders the nodes' copies of the metadata. Newer ones rank higher, and undamaged ones win
-        ties.
-        """
+        """The sort key for choosing the best copy of the metadata: the newest, and then an undamaged one."""
         return (*marks.in_log_order(self.found.end), not self.found.losses)
 
 

@@ -31,7 +31,10 @@ if TYPE_CHECKING:
 
 
 def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (), new_name: str | None = None) -> Repair:
-    """Plan to restore the strays of `topics` (default: all), optionally under a new name. Raises StartError."""
+    """Plan a repair that restores the stray logs of `topics`, or of all topics if none is given.
+
+    If `new_name` is given, the logs are restored under that topic name. Raises StartError.
+    """
     repair = Repair()
     groups = _by_topic([node for node in all_nodes if node.log_dirs], topics)
     if not groups:

@@ -260,7 +260,7 @@ class AclSelection(NamedTuple):
 @click.command(add_help_option=False)
 @acl_options
 def _rule_parser(**_: Any) -> None:
-    """Declare the options that one ACL rule string can contain. The command is used only as a parser."""
+    """A placeholder click command whose options are used to parse `--acl` rules."""
 
 
 def parse_rules(text: str) -> list[AclBinding]:

@@ -31,7 +31,7 @@ class Issued(NamedTuple):
 
 
 class Authority:
-    """A certificate authority with a newly generated key and the common name `name`."""
+    """A certificate authority that issues certificates for local clusters. A new one generates its own key."""
 
     def __init__(self, name: str = NAME) -> None:
         self._key = ec.generate_private_key(ec.SECP256R1())

@@ -81,10 +81,10 @@ def sign(key: str, name: str, *, lifetime_s: float = LIFETIME_S, scopes: Sequenc
 
 
 class Issuer:
-    """The token issuer of one cluster. It serves requests while used as a context manager, and can be reused.
+    """A local OAuth token issuer for one cluster. It serves HTTP while used as a context manager.
 
-    `client` is the client ID in the client configuration files. Raises StartError if PyJWT is not installed, and
-    OSError if no port can be bound.
+    `client` is the client ID in the client configuration files. The constructor raises StartError if PyJWT is not
+    installed, and OSError if no port can be bound.
     """
 
     def __init__(self, security: ClusterSecurity, client: str = "alice") -> None:

@@ -47,10 +47,10 @@ def read_users(given: Iterable[str], get_password: Callable[[str], str]) -> dict
 
 
 def _lines_of(path: str) -> list[tuple[str, str]]:
-    """Return (location, line) for each user line of a file. The location is for error messages. Comments start with
-    `#`.
+    """Return the (location, line) pairs of a users file, skipping blank lines and `#` comments.
 
-    Raises StartError if the file names no user, since the broker would then start without authentication.
+    The location is for error messages. Raises StartError if the file has no users, because the broker would then start
+    without authentication.
     """
     lines = [
         (f" (@FILE: {path}, line {number})", line.lstrip())

@@ -60,7 +60,10 @@ class SeedTopic:
 
 @dataclass(slots=True)
 class SeedSchema:
-    """One version of a subject. A reference is its name, its subject, and a version or "latest"."""
+    """A schema that a seed file registers as one version of a subject.
+
+    Each entry of `references` is a (name, subject, version) tuple, in which the version can be "latest".
+    """
 
     subject: str
     text: str
@@ -148,7 +151,10 @@ def _without_duplicates(pairs: Iterable[tuple[str, Any]], location: str) -> dict
 
 
 def _dotted(given: Mapping[str, Any], location: str, prefix: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield the values of nested mappings under dotted names: TOML reads `retention.ms = 1` as nested tables."""
+    """Flatten nested mappings into (dotted name, value) pairs.
+
+    This is needed because TOML reads `retention.ms = 1` as nested tables.
+    """
     for key, value in given.items():
         if isinstance(value, Mapping) and value and prefix.count(".") < MAX_NAME_PARTS:
             yield from _dotted(_mapping(value, location), location, f"{prefix}{key}.")
@@ -206,7 +212,10 @@ def _seed(given: Any, location: str, directory: str = "") -> Seed:
 
 
 def _dotted_topics(pairs: Iterable[tuple[Any, Any]], depth: int = 0) -> Iterator[tuple[Any, Any]]:
-    """Yield topics by their dotted names: TOML reads `[topics.orders.eu]` as a table inside the topic `orders`."""
+    """Yield (topic name, settings) pairs, joining nested TOML tables into dotted topic names.
+
+    TOML reads `[topics.orders.eu]` as a table inside the topic `orders`.
+    """
     for name, settings in pairs:
         nested = {}
         if isinstance(settings, Mapping) and depth < MAX_NAME_PARTS:
@@ -220,7 +229,7 @@ def _dotted_topics(pairs: Iterable[tuple[Any, Any]], depth: int = 0) -> Iterator
 
 
 def _is_topic(table: Any, depth: int = 0) -> bool:
-    """Return whether a nested table in a seed file defines more topics, rather than being a misspelled `config` key."""
+    """Return whether a nested TOML table contains only topic settings or further topic tables."""
     if not isinstance(table, Mapping) or depth > MAX_NAME_PARTS:
         return False
     return all(key in _TOPIC_KEYS or _is_topic(value, depth + 1) for key, value in table.items())
