@@ -62,7 +62,10 @@ class OrderedResponse(Generic[_Response]):
 
 @dataclass(slots=True)
 class NodeContext:
-    """The state shared by all roles of a node. `image` is replaced whenever committed metadata is applied."""
+    """The components that both brokers and controllers have, such as the configuration and the metadata.
+
+    `image` is replaced whenever committed metadata is applied.
+    """
 
     env: Env
     config: Config

@@ -41,7 +41,7 @@ class ControllerNode:
 
 
 def controller_dispatcher(node: ControllerNode, authorizer: Authorizer | None) -> Dispatcher:
-    """Return the dispatcher of a controller listener. With an authorizer, it checks ACLs."""
+    """Create the request dispatcher of a controller listener, with ACL checks if there is an authorizer."""
     dispatcher = Dispatcher(node, controller_table(authorizer), node.context.env.threads)
     if authorizer is not None:
         from blumfeld.broker.middleware.authorization.controller import ControllerAuthorization

@@ -26,7 +26,7 @@ _ADD_PARTITIONS_VERSION = 3
 def add_offsets_to_txn(
     broker: Broker, context: Context, request: AddOffsetsToTxnRequest
 ) -> Reply[AddOffsetsToTxnResponse]:
-    """Add the group's offsets partition to the transaction and respond when that is done."""
+    """Add the group's `__consumer_offsets` partition to the producer's transaction."""
     reply = broker.transactions.add_partitions(
         request.transactional_id,
         request.producer_id,

@@ -40,7 +40,7 @@ Transaction = AddPartitionsToTxnRequest.Transaction
 def add_partitions_to_txn(
     broker: Broker, context: Context, request: AddPartitionsToTxnRequest
 ) -> Reply[AddPartitionsToTxnResponse]:
-    """Add or verify the partitions, and respond when every transaction in the request has a result."""
+    """Add partitions to one or more transactions, or only verify that they have been added."""
     version = context.api_version
     if version >= FIRST_BATCHED:
         replies = [_add(broker, transaction, version) for transaction in request.transactions]

@@ -12,6 +12,6 @@ if TYPE_CHECKING:
 
 
 async def add_raft_voter(broker: Broker, context: Context, request: AddRaftVoterRequest) -> AddRaftVoterResponse:
-    """Forward the request to the controller."""
+    """Forward an AddRaftVoter request to the active controller and return its response."""
     response: AddRaftVoterResponse = await forward(broker, context, request)
     return response

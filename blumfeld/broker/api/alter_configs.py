@@ -23,7 +23,10 @@ if TYPE_CHECKING:
 
 
 async def alter_configs(broker: Broker, context: Context, request: AlterConfigsRequest) -> AlterConfigsResponse:
-    """Validate the changes, forward the valid ones, and return the results in request order."""
+    """Validate the config changes of an AlterConfigs request and forward the valid ones to the controller.
+
+    The response lists the results in request order. It is sent once this broker's metadata has the new values.
+    """
     changes = ConfigChanges(request.resources, lambda resource, requested: _validate(broker, resource, requested))
     await changes.validate_async(
         lambda resource, requested: _validate_listener_changes(broker, context, resource, requested)

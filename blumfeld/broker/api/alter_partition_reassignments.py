@@ -17,6 +17,6 @@ if TYPE_CHECKING:
 async def alter_partition_reassignments(
     broker: Broker, context: Context, request: AlterPartitionReassignmentsRequest
 ) -> AlterPartitionReassignmentsResponse:
-    """Forward the request to the controller."""
+    """Forward an AlterPartitionReassignments request to the active controller and return its response."""
     response: AlterPartitionReassignmentsResponse = await forward(broker, context, request, request.timeout_ms)
     return response

@@ -28,7 +28,10 @@ A longer string would not fit in the name of the future replica's directory.
 def alter_replica_log_dirs(
     broker: Broker, context: Context, request: AlterReplicaLogDirsRequest
 ) -> Reply[AlterReplicaLogDirsResponse]:
-    """Start the requested moves. If a replica is listed for several directories, the last one is used."""
+    """Start moving the requested replicas to other log directories of this broker.
+
+    If a replica is listed for several directories, the last one is used.
+    """
     return broker.pace.result_of(_move_all(broker, request))
 
 

@@ -17,6 +17,6 @@ if TYPE_CHECKING:
 async def create_delegation_token(
     broker: Broker, context: Context, request: CreateDelegationTokenRequest
 ) -> CreateDelegationTokenResponse:
-    """Forward the request to the controller."""
+    """Forward a CreateDelegationToken request to the active controller and return its response."""
     response: CreateDelegationTokenResponse = await forward(broker, context, request)
     return response

@@ -46,7 +46,10 @@ async def create_topics(
 
 
 def _split_request(request: CreateTopicsRequest, default_partitions: int) -> Iterator[CreateTopicsRequest]:
-    """Split a large request into smaller ones. A request that names a topic twice is not split."""
+    """Split a CreateTopics request with many partitions into several smaller requests.
+
+    A request that names a topic twice is not split.
+    """
     topics, first, partitions = request.topics, 0, 0
     if len({topic.name for topic in topics}) == len(topics):
         for position, topic in enumerate(topics):

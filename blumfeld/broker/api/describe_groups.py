@@ -21,7 +21,7 @@ ALL_OPERATIONS = sum(1 << code for code in (_READ, _DELETE, _DESCRIBE, _DESCRIBE
 def describe_groups(
     broker: Broker, context: Context, request: DescribeGroupsRequest
 ) -> Reply[Response | EncodedResponse]:
-    """Describe each requested group, including any rebalance in progress."""
+    """Return the state and members of each requested classic group."""
     version = context.api_version
     return broker.response_cache.encode_if_deferred(
         broker.pace.result_of(_describe_all(broker, context, request)), version

@@ -72,7 +72,7 @@ def _describe(
 
 
 def _lag(broker: Broker, log: Log, *, is_future: bool) -> int:
-    """Return the lag of a log in offsets.
+    """Return the number of offsets by which a replica's log lags behind.
 
     A current log is compared with the high watermark. A future log is compared with the current log's end offset.
     """

@@ -18,7 +18,7 @@ _PartitionResponse = DescribeProducersResponse.Topic.Partition
 def describe_producers(
     broker: Broker, context: Context, request: DescribeProducersRequest
 ) -> DescribeProducersResponse:
-    """Return the producer state of the local replicas. Followers respond too, so their state can be inspected."""
+    """Return the active producers of each requested partition. Follower replicas can be queried too."""
     topics = []
     for topic in request.topics:
         rejection = _validate(broker, topic.name)

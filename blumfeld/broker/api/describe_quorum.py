@@ -12,6 +12,6 @@ if TYPE_CHECKING:
 
 
 async def describe_quorum(broker: Broker, context: Context, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
-    """Forward the request to the controller."""
+    """Forward a DescribeQuorum request to the active controller and return its response."""
     response: DescribeQuorumResponse = await forward(broker, context, request)
     return response

@@ -37,7 +37,7 @@ LAG_VERSION: Final = 1
 async def describe_share_group_offsets(
     broker: Broker, context: Context, request: DescribeShareGroupOffsetsRequest
 ) -> DescribeShareGroupOffsetsResponse | EncodedResponse:
-    """Describe the requested groups in order."""
+    """Return the start offsets of the requested share groups and, from version 1, their lag."""
     groups = [await _describe(broker, group, with_lag=context.api_version >= LAG_VERSION) for group in request.groups]
     response = DescribeShareGroupOffsetsResponse(groups=groups)
     if sum(len(topic.partitions) for group in groups for topic in group.topics) > budgets.SHARE_DESCRIBE_PARTITIONS:

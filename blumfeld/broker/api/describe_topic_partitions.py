@@ -31,7 +31,7 @@ _Cursor = DescribeTopicPartitionsResponse.Cursor
 
 
 class _CacheKey(NamedTuple):
-    """The inputs, other than the metadata image, that determine a response. Used as the response cache key."""
+    """The cache key of a DescribeTopicPartitions response: all its inputs except the metadata image."""
 
     listener: str
     names: tuple[str, ...]
@@ -45,7 +45,7 @@ class _CacheKey(NamedTuple):
 def describe_topic_partitions(
     broker: Broker, context: Context, request: DescribeTopicPartitionsRequest
 ) -> Reply[DescribeTopicPartitionsResponse | EncodedResponse]:
-    """Describe partitions from the cursor up to the page limit."""
+    """Return one page of topic and partition metadata, starting at the request's cursor."""
     image, cursor = broker.image, request.cursor
     cache_key = _CacheKey(
         context.listener,

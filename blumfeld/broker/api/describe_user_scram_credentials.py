@@ -20,7 +20,7 @@ _Result = DescribeUserScramCredentialsResponse.Result
 def describe_user_scram_credentials(
     node: NodeContext, context: Context, request: DescribeUserScramCredentialsRequest
 ) -> DescribeUserScramCredentialsResponse:
-    """Describe the requested users, or all users if none are named."""
+    """Return the SCRAM mechanisms and iteration counts of the named users, or of all if none is named."""
     known: dict[str, list[_Result.CredentialInfo]] = {}
     for (name, mechanism), credential in sorted(node.image.security.scram.items()):
         info = _Result.CredentialInfo(mechanism=mechanism, iterations=credential.iterations)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 async def elect_leaders(broker: Broker, context: Context, request: ElectLeadersRequest) -> ElectLeadersResponse:
-    """Forward the request to the controller."""
+    """Forward an ElectLeaders request to the active controller and return its response."""
     response: ElectLeadersResponse = await forward(broker, context, request, request.timeout_ms)
     adapt_to_version(response, context.api_version)
     return response

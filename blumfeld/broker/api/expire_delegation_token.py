@@ -17,6 +17,6 @@ if TYPE_CHECKING:
 async def expire_delegation_token(
     broker: Broker, context: Context, request: ExpireDelegationTokenRequest
 ) -> ExpireDelegationTokenResponse:
-    """Forward the request to the controller."""
+    """Forward an ExpireDelegationToken request to the active controller and return its response."""
     response: ExpireDelegationTokenResponse = await forward(broker, context, request)
     return response

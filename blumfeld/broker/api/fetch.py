@@ -69,7 +69,10 @@ LEADER_HINT_ERRORS: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCo
 def fetch(
     broker: Broker, context: Context, request: FetchRequest
 ) -> FetchResponse | Awaitable[FetchResponse | EncodedResponse]:
-    """Respond immediately if there is enough data, an error or no wait time. Otherwise wait for data."""
+    """Read records for a Fetch request and return the response, or an awaitable of it.
+
+    The fetch waits up to `max_wait_ms` for `min_bytes` of data, unless there is an error to report.
+    """
     operation = FetchOperation(broker, context, request)
     if operation.plan.error is not ErrorCode.NONE:
         return FetchResponse(error_code=operation.plan.error, responses=[])
@@ -244,7 +247,7 @@ class FetchOperation:
     # Reading.
 
     def read_again(self) -> None:
-        """Read all partitions again without yielding."""
+        """Read all partitions of this fetch again, without yielding to the event loop."""
         for _ in _read_steps(self, None):
             pass
 
@@ -316,7 +319,7 @@ class FetchOperation:
 
     @property
     def _has_more_committed(self) -> bool:
-        """True if the fetch must complete now, because the follower needs a new high watermark or log start offset.
+        """True if a follower is waiting for a high watermark or log start offset that has changed.
 
         This applies only to a fetch session that has `wants_high_watermarks` set.
         """
@@ -324,10 +327,10 @@ class FetchOperation:
         return session is not None and session.wants_high_watermarks and any(map(_has_unsent_offsets, self.readings))
 
     def _is_enough(self) -> bool:
-        """Return whether `min_bytes` are available, counted as Apache Kafka does.
+        """Return whether the partitions have enough data to satisfy the fetch's `min_bytes`.
 
-        Available data counts up to each partition's limit, even though only whole batches are sent. A client that reads
-        from an older segment has a backlog and never waits.
+        As in Apache Kafka, available data counts up to each partition's limit, even though only whole batches are sent.
+        A client that reads from an older segment has a backlog and never waits.
         """
         available = 0
         for entry, reading in self.readings.items():
@@ -387,7 +390,11 @@ class FetchOperation:
         return access.may_read(name)
 
     def _is_throttled(self, throttle: ReplicationThrottle, entry: FetchEntry, partition: Partition) -> bool:
-        """Return whether the replication quota currently withholds records from this out-of-sync follower."""
+        """Return whether the replication quota prevents sending this partition's records to the follower.
+
+        In-sync followers are never throttled. A throttled partition is remembered, so that it does not count towards
+        `min_bytes`.
+        """
         if (
             self._replica_id in partition.leader_state.isr.committed
             or not throttle.covers(partition)
@@ -634,7 +641,7 @@ def _expected_bytes(log: Log, offset: int) -> int:
 
 
 def _has_unsent_offsets(entry: FetchEntry) -> bool:
-    """Return whether the follower has yet to be sent the latest high watermark or log start offset."""
+    """Return whether a partition has a high watermark or log start offset that the follower has not seen."""
     partition = entry.partition
     return partition is not None and (
         partition.high_watermark > entry.sent_high_watermark

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 
 
 def heartbeat(broker: Broker, context: Context, request: HeartbeatRequest) -> EncodedResponse:
-    """Process a heartbeat and respond immediately. Apache Kafka first waits for the partition's pending writes."""
+    """Process a classic group member's heartbeat and respond immediately.
+
+    Unlike Apache Kafka, the broker does not wait for the coordinator's pending writes.
+    """
     return _encoded_response(broker.groups.heartbeat(request), context.header.request_api_version)
 
 

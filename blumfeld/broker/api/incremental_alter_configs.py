@@ -36,7 +36,10 @@ _ON_LISTS: Final = (Operation.APPEND, Operation.SUBTRACT)
 async def incremental_alter_configs(
     broker: Broker, context: Context, request: IncrementalAlterConfigsRequest
 ) -> IncrementalAlterConfigsResponse:
-    """Validate the changes, apply logger levels locally, forward the rest, and return results in request order."""
+    """Validate the changes of an IncrementalAlterConfigs request and apply or forward the valid ones.
+
+    Log levels are changed on this broker. All other changes go to the controller. The results are in request order.
+    """
     validate_only = request.validate_only
     changes = ConfigChanges(
         request.resources,
@@ -74,7 +77,10 @@ def _changed_names(present: Mapping[str, str], requested: IncrementalAlterConfig
 def _handle_locally(
     broker: Broker, resource: ConfigResource, requested: IncrementalAlterConfigsRequest.Resource, *, validate_only: bool
 ) -> ApiError | None:
-    """Handle a resource locally if possible. Return its result, or None if it must go to the controller."""
+    """Validate the config changes of one resource, and apply them if they are log level changes.
+
+    Return the resource's result, or None if the changes must be forwarded to the controller.
+    """
     nulls = [c.name for c in requested.configs if c.value is None and c.config_operation != Operation.DELETE]
     error = validate_resource(broker, resource, [config.name for config in requested.configs], nulls)
     if error is None and resource.type == ConfigResourceType.BROKER_LOGGER:
@@ -93,7 +99,7 @@ def _handle_locally(
 def _merged(
     broker: Broker, resource: ConfigResource, requested: IncrementalAlterConfigsRequest.Resource
 ) -> dict[str, str] | ApiError:
-    """Return the resource's configs with the changes applied."""
+    """Return a resource's configs with the requested changes applied, or an error if they are invalid."""
     present = broker.image.configs.of(resource)
     changes = incremental_changes(resource, present, requested.configs, _default)
     if isinstance(changes, ApiError):

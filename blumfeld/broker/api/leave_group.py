@@ -15,7 +15,10 @@ FIRST_VERSION_WITH_SEVERAL_MEMBERS = 3
 
 
 def leave_group(broker: Broker, context: Context, request: LeaveGroupRequest) -> Reply[LeaveGroupResponse]:
-    """Remove the members. Before version 3, the single member's error becomes the top-level error."""
+    """Remove one or more members from a classic group.
+
+    Before version 3, a request has a single member, and that member's error becomes the top-level error.
+    """
     if context.api_version >= FIRST_VERSION_WITH_SEVERAL_MEMBERS:
         return broker.groups.leave_group(request)
     request.members = [LeaveGroupRequest.Member(member_id=request.member_id)]

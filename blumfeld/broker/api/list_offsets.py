@@ -52,7 +52,10 @@ OFFSET_NOT_AVAILABLE_VERSION: Final = 5
 
 
 def list_offsets(broker: Broker, context: Context, request: ListOffsetsRequest) -> Reply[ListOffsetsResponse]:
-    """Look up the offset of each partition, responding immediately unless a lookup needs a worker thread."""
+    """Look up the offset for each requested partition and timestamp.
+
+    A lookup that needs disk I/O or decompression runs in a worker thread.
+    """
     work = _ListOffsets(broker, context, request)
     response = broker.pace.result_of(work.look_up())
     return response if isinstance(response, ListOffsetsResponse) and not work.cold else work.look_up_cold(response)
@@ -196,7 +199,11 @@ class _ListOffsets:
 
 
 def _readable_end(partition: Partition, request: ListOffsetsRequest) -> int:
-    """Return the latest offset for this client: the log end offset, high watermark or last stable offset."""
+    """Return the offset up to which this client may read a partition.
+
+    This is the log end offset for a replica, the last stable offset for a `read_committed` consumer, and the high
+    watermark for other consumers.
+    """
     if request.replica_id != CONSUMER:
         return partition.log_end_offset
     return partition.last_stable_offset if request.isolation_level == READ_COMMITTED else partition.high_watermark

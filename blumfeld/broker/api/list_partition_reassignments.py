@@ -17,6 +17,6 @@ if TYPE_CHECKING:
 async def list_partition_reassignments(
     broker: Broker, context: Context, request: ListPartitionReassignmentsRequest
 ) -> ListPartitionReassignmentsResponse:
-    """Forward the request to the controller."""
+    """Forward a ListPartitionReassignments request to the active controller and return its response."""
     response: ListPartitionReassignmentsResponse = await forward(broker, context, request, request.timeout_ms)
     return response

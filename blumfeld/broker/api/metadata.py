@@ -86,7 +86,7 @@ def _leaders(image: MetadataImage, topics: Iterable[MetadataRequest.Topic]) -> I
 
 
 async def _respond_after_failover(broker: Broker, context: Context, request: MetadataRequest) -> _Response:
-    """Respond, but first wait briefly for a new leader if the current one appears to have failed.
+    """Build the Metadata response, after waiting briefly for any failed leaders to be replaced.
 
     A client requests metadata as soon as its connection to a leader breaks. If the response names the same leader, the
     client backs off for a second or more. The response is therefore delayed if this broker's connection to that leader
@@ -100,7 +100,7 @@ async def _respond_after_failover(broker: Broker, context: Context, request: Met
 
 
 async def _wait_for_new_leaders(broker: Broker, request: MetadataRequest, unreachable: frozenset[int]) -> None:
-    """Wait until no requested partition has an unreachable leader.
+    """Wait a limited time until no requested partition has an unreachable leader.
 
     Moving thousands of leaderships takes several steps, so the wait is extended while topics or the controller epoch
     keep changing.
@@ -156,7 +156,7 @@ def _requested_ids(request: MetadataRequest) -> list[bytes]:
 
 
 class _CacheKey(NamedTuple):
-    """The inputs, other than the metadata image, that determine a response. Used as the response cache key."""
+    """The cache key of a Metadata response: all its inputs except the metadata image."""
 
     version: int
     listener: str

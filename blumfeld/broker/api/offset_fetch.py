@@ -30,7 +30,7 @@ _PartitionResponse = OffsetFetchResponse.Group.Topic.Partition
 
 
 def offset_fetch(broker: Broker, context: Context, request: OffsetFetchRequest) -> Reply[OffsetFetchResponse]:
-    """Fetch each group's offsets from the coordinator and convert them to the response format of the version."""
+    """Return the committed offsets of each requested group."""
     version = context.api_version
     if version < FIRST_VERSION_WITH_SEVERAL_GROUPS:
         request.groups = [_only_group(request)]

@@ -21,7 +21,10 @@ _PartitionResponse = OffsetForLeaderEpochResponse.Topic.Partition
 def offset_for_leader_epoch(
     broker: Broker, context: Context, request: OffsetForLeaderEpochRequest
 ) -> Reply[OffsetForLeaderEpochResponse]:
-    """Return each epoch's end offset if this broker is the leader and the client's current leader epoch matches."""
+    """Return the end offset of the requested leader epoch for each partition.
+
+    A partition gets an error if this broker is not its leader or the client's current leader epoch does not match.
+    """
     return broker.pace.result_of(_look_up(broker, request))
 
 

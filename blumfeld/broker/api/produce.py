@@ -95,7 +95,11 @@ class _ProduceOperation:
         self.hints = False
 
     def try_commit(self, key: Hashable) -> ProduceResponse | None:
-        """Return the response once every append is committed, failed or timed out. Called by the purgatory."""
+        """Return the Produce response if no append is still waiting for replication, and None otherwise.
+
+        The purgatory calls this method. When the request expires, the appends that are still waiting get
+        REQUEST_TIMED_OUT.
+        """
         waiting = []
         for partition, end, partition_response in self.uncommitted:
             state = partition.commit_state(end)
@@ -112,7 +116,10 @@ class _ProduceOperation:
 def produce(
     broker: Broker, context: Context, request: ProduceRequest
 ) -> ProduceResponse | Awaitable[ProduceResponse | None] | None:
-    """Append the batches. Respond immediately (acks=1), after replication (acks=all) or not at all (acks=0)."""
+    """Append the record batches of a Produce request to their partitions.
+
+    The response is sent after the local append (acks=1), after replication (acks=all), or not at all (acks=0).
+    """
     topics = request.topic_data
     if len(topics) == 1 and len(topics[0].partition_data) == 1 and is_small(topics[0].partition_data[0].records):
         return _produce(broker, context, request, _NOT_VALIDATED)
@@ -231,7 +238,7 @@ def _track_append(
     acks: int,
     operation: _ProduceOperation,
 ) -> None:
-    """Record the flush and replication that must complete before this append is acknowledged."""
+    """Add an append to the Produce operation, with any flush or replication that the response must await."""
     if not result.duplicate:
         operation.appended.append(partition)
     end = result.last_offset + 1
@@ -311,7 +318,10 @@ def _add_error_details(partition_response: _PartitionResponse, result: AppendRes
 
 
 def _raise_on_error(response: ProduceResponse) -> None:
-    """Close the connection if an acks=0 request failed, which makes the client refresh its metadata."""
+    """Raise ProtocolError if any partition of an acks=0 Produce request has failed.
+
+    The error closes the connection, which makes the client refresh its metadata.
+    """
     for topic in response.responses:
         for partition_response in topic.partition_responses:
             if partition_response.error_code != _NONE:

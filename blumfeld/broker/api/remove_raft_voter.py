@@ -14,6 +14,6 @@ if TYPE_CHECKING:
 async def remove_raft_voter(
     broker: Broker, context: Context, request: RemoveRaftVoterRequest
 ) -> RemoveRaftVoterResponse:
-    """Forward the request to the controller."""
+    """Forward a RemoveRaftVoter request to the active controller and return its response."""
     response: RemoveRaftVoterResponse = await forward(broker, context, request)
     return response

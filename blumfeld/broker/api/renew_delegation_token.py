@@ -14,6 +14,6 @@ if TYPE_CHECKING:
 async def renew_delegation_token(
     broker: Broker, context: Context, request: RenewDelegationTokenRequest
 ) -> RenewDelegationTokenResponse:
-    """Forward the request to the controller."""
+    """Forward a RenewDelegationToken request to the active controller and return its response."""
     response: RenewDelegationTokenResponse = await forward(broker, context, request)
     return response

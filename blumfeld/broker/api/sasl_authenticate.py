@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def sasl_authenticate(_: object, context: Context, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:
-    """Reject the request with ILLEGAL_SASL_STATE."""
+    """Reject a SaslAuthenticate request that arrives outside a SASL exchange, with ILLEGAL_SASL_STATE."""
     return SaslAuthenticateResponse(
         error_code=ErrorCode.ILLEGAL_SASL_STATE,
         error_message="SaslAuthenticate request received after successful authentication",

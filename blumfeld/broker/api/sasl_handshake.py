@@ -19,7 +19,10 @@ _log = logging.getLogger("blumfeld.broker")
 
 
 def sasl_handshake(_: object, context: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
-    """Reject the request, and log a warning if the client appears to use the wrong security protocol."""
+    """Reject a SaslHandshake request on a connection that does not expect one, with ILLEGAL_SASL_STATE.
+
+    A warning is logged if the client appears to use the wrong security protocol.
+    """
     if context.principal == ANONYMOUS and request.mechanism != PROBE_MECHANISM:
         _log.warning(
             "Client %s (client ID %r) requested SASL mechanism %r on listener %s, which does not use SASL. "

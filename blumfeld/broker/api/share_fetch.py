@@ -280,7 +280,11 @@ class ShareFetchOperation:
         return None
 
     def _read(self, share_partition: SharePartition, max_bytes: int) -> PartitionReadResult:
-        """Read from the share-partition's next offset. The result is empty while its state or records are loading."""
+        """Read records from the log, starting at the share-partition's next offset to deliver.
+
+        The result is empty while the state or the records are loading, or if the limit on in-flight records has been
+        reached.
+        """
         deliveries, partition = share_partition.deliveries, share_partition.partition
         if deliveries is None or share_partition.is_reading:
             return empty_result(partition.log)
@@ -327,7 +331,7 @@ class ShareFetchOperation:
         return {} if fetched is None and key is EXPIRED else fetched
 
     def _is_taken(self, key: Hashable) -> bool:
-        """Return whether other members have already acquired the newly available records.
+        """Return whether the partition that triggered `key` has no records left for this fetch to acquire.
 
         This is common, because many share fetches can be waiting for the same record.
         """

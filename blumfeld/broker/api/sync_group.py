@@ -15,7 +15,10 @@ FIRST_VERSION_WITH_PROTOCOL = 5
 
 
 def sync_group(broker: Broker, context: Context, request: SyncGroupRequest) -> Reply[SyncGroupResponse]:
-    """Respond once the leader has sent the assignment. Version 5 requires the protocol type and name."""
+    """Return a classic group member's assignment once the group leader has sent it.
+
+    From version 5, a request without the protocol type and name is rejected.
+    """
     if context.api_version >= FIRST_VERSION_WITH_PROTOCOL and None in (request.protocol_type, request.protocol_name):
         return sync_error(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     return broker.groups.sync_group(request)

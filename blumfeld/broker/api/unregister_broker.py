@@ -14,6 +14,6 @@ if TYPE_CHECKING:
 async def unregister_broker(
     broker: Broker, context: Context, request: UnregisterBrokerRequest
 ) -> UnregisterBrokerResponse:
-    """Forward the request to the controller."""
+    """Forward an UnregisterBroker request to the active controller and return its response."""
     response: UnregisterBrokerResponse = await forward(broker, context, request)
     return response

@@ -12,6 +12,6 @@ if TYPE_CHECKING:
 
 
 async def update_features(broker: Broker, context: Context, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse:
-    """Forward the request to the controller."""
+    """Forward an UpdateFeatures request to the active controller and return its response."""
     response: UpdateFeaturesResponse = await forward(broker, context, request, request.timeout_ms)
     return response
