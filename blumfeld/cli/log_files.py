@@ -137,7 +137,7 @@ def _begins_with_batch(head: bytes) -> bool:
 
 
 def _describe_non_log(head: bytes) -> str | None:
-    """Return an error description if the file's first bytes indicate compressed data or text, or else None."""
+    """Return an error description if the file starts like compressed data or text, or else None."""
     for magic_bytes, compression in _COMPRESSION_MAGIC.items():
         if head.startswith(magic_bytes):
             return f"is compressed with {compression}: decompress it first"

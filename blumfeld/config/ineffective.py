@@ -57,7 +57,7 @@ def ineffective_settings(config: Config) -> Iterator[str]:
 
 
 def _is_provided(config: Config, option: Option, text: str) -> bool:
-    """Return whether an ignored setting asks for behavior that the broker already has, such as its default."""
+    """Return whether an ignored setting only asks for behavior that the broker already has."""
     if text.endswith(".OAuthBearerLoginCallbackHandler"):
         return any(name.endswith("token.endpoint.url") for layer in config.layers for name in layer.properties)
     return text.strip().lower() in ("", (format_value(option, option.default) or "").lower())

@@ -31,7 +31,7 @@ class Issued(NamedTuple):
 
 
 class Authority:
-    """A certificate authority that issues certificates for local clusters. A new one generates its own key."""
+    """A self-signed certificate authority that issues certificates for local clusters."""
 
     def __init__(self, name: str = NAME) -> None:
         self._key = ec.generate_private_key(ec.SECP256R1())
