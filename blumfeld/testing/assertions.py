@@ -24,7 +24,7 @@ MAX_SHOWN_RECORDS: Final = 10
 
 
 class _Search:
-    """The matching records of a topic, as of the last read."""
+    """A repeatable search of a topic for the records that an assertion expects."""
 
     def __init__(self, kafka: Kafka, topic: str, matcher: Matcher, read_committed: bool) -> None:
         self._kafka = kafka
@@ -48,7 +48,10 @@ class _Search:
         return len(self.found)
 
     def check_blocked(self) -> None:
-        """Raise AssertionError if more records match but are invisible behind an earlier open transaction."""
+        """Raise AssertionError if an open transaction hides additional matching records.
+
+        The check applies only to assertions with `read_committed`.
+        """
         __tracebackhide__ = True
         if not self._read_committed or self.missing_topic is not None:
             return
@@ -60,7 +63,10 @@ class _Search:
             )
 
     def failure(self, times: int | None) -> AssertionError:
-        """Build the AssertionError for a topic that lacks the expected number (`times`) of matching records."""
+        """Build the AssertionError for a missing topic or a wrong number of matching records.
+
+        `times` is the expected number, or None for at least one.
+        """
         if self.missing_topic is not None:
             return AssertionError(str(self.missing_topic))
         found, records = len(self.found), self._records
@@ -110,7 +116,10 @@ def assert_produced(
 
 
 def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s: float, read_committed: bool) -> None:
-    """Raise AssertionError if a record matches within `timeout_s`, or if the topic then does not exist."""
+    """Assert that no matching record appears in a topic within `timeout_s` seconds.
+
+    The assertion also fails if the topic does not exist at the end of that time.
+    """
     __tracebackhide__ = True
     search = _Search(kafka, topic, matcher, read_committed)
     if poll(search.count, timeout_s) or search.missing_topic is not None:
@@ -151,7 +160,10 @@ def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, p
 
 
 def assert_consumed(kafka: Kafka, group: str, topic: str, timeout_s: float) -> None:
-    """Raise AssertionError unless a group has committed past the last record of every partition of a topic."""
+    """Assert that a group has committed all records of a topic, waiting up to `timeout_s` seconds.
+
+    The assertion also fails if the topic is empty or has only aborted records.
+    """
     __tracebackhide__ = True
     ends = kafka.offsets(topic)
     status = waiting.Observation(False, "")

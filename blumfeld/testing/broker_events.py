@@ -24,14 +24,14 @@ _observers: list[Observer] = []
 
 
 def ready(broker: BrokerHandle) -> None:
-    """Announce that a broker serves clients."""
+    """Notify the observers that a broker is ready to serve clients."""
     _ready.add(broker)
     for observer in _observers:
         observer.broker_ready(broker)
 
 
 def stopping(broker: BrokerHandle) -> None:
-    """Announce that a broker is about to be stopped or killed."""
+    """Notify the observers that a broker is about to be stopped or killed."""
     _ready.discard(broker)
     for observer in _observers:
         observer.broker_stopping(broker)

@@ -24,19 +24,22 @@ MAX_LISTED_FAULTS: Final = 50
 
 
 def is_seed(text: str) -> bool:
-    """Return whether a command-line argument has the form of a seed."""
+    """Return whether a command-line argument is a valid chaos seed: a number or the word `random`."""
     return text == RANDOM or (text.isascii() and text.isdecimal() and len(text) <= MAX_SEED_DIGITS)
 
 
 def parse_seed(text: str) -> int:
-    """Return the given seed, or a new one for `random`. Raises ValueError."""
+    """Parse a chaos seed, or generate one if the text is `random`. Raises ValueError if it is invalid."""
     if not is_seed(text):
         raise ValueError(f"the seed must be a non-negative integer, got {text!r}")
     return int.from_bytes(os.urandom(4), "big") % 1_000_000 if text == RANDOM else int(text)
 
 
 class ChaosRun:
-    """Chaos mode with one seed, on a set of brokers that can change. Each broker is identified by any hashable key."""
+    """A chaos mode session that runs with one seed on several brokers and collects their faults.
+
+    Brokers can be added and removed during the session. Any hashable key can identify a broker.
+    """
 
     def __init__(self, seed: int) -> None:
         self._seed = seed
@@ -85,7 +88,7 @@ class ChaosRun:
 
 
 def _ask(control: Control, endpoint: str) -> Any:
-    """Return an endpoint's response, or None if the broker is paused or has crashed."""
+    """Call a control endpoint and return its response, or None if the broker is paused or the call fails."""
     from blumfeld.testing.control_client import ControlError
 
     with suppress(ControlError):
@@ -94,7 +97,10 @@ def _ask(control: Control, endpoint: str) -> Any:
 
 
 def format_report(report: Mapping[str, Any], seed: int) -> str:
-    """Describe the faults in a report from `ChaosRun`. `seed` is the one that the user can pass to repeat the run."""
+    """Format a report from `ChaosRun` as text that lists the injected faults.
+
+    `seed` is the seed that the user can pass to repeat the run.
+    """
     listed = report["faults"][-MAX_LISTED_FAULTS:]
     heading = f"Chaos seed {seed} injected {report['count']} fault(s)"
     lines = [heading + (f"; the last {len(listed)}:" if len(listed) < report["count"] else ":" if listed else ".")]

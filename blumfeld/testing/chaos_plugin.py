@@ -34,9 +34,10 @@ _REPORT: Final = pytest.StashKey[dict[str, Any]]()
 
 
 def separate_paths(args: list[str]) -> bool:
-    """Give a bare `--kafka-chaos` its default value, so that it does not take a following test path as the seed.
+    """Rewrite a bare `--kafka-chaos` in `args` to `--kafka-chaos=random`.
 
-    Returns whether the option is present, in which case the arguments must be parsed again.
+    Otherwise pytest would parse a test path after the option as the seed. Return whether the option is present, in
+    which case the arguments must be parsed again.
     """
     for index, (argument, following) in enumerate(zip(args, [*args[1:], ""], strict=False)):
         if argument in _OPTION_NAMES and (not is_seed(following) or os.path.exists(following)):
@@ -45,7 +46,11 @@ def separate_paths(args: list[str]) -> bool:
 
 
 def configure(config: pytest.Config, *, is_external: bool) -> None:
-    """Register the marks, and the hooks if chaos mode is requested by the option or by `blumfeld run --chaos`."""
+    """Register the pytest marks that opt out of chaos mode, and enable chaos mode if it is requested.
+
+    It is requested with `--kafka-chaos` or `blumfeld run --chaos`. Raises `pytest.UsageError` if the seed is invalid or
+    the option is combined with an external cluster.
+    """
     for mark in _OPT_OUT_MARKS:
         config.addinivalue_line("markers", f"{mark}: Run this test without the faults of --kafka-chaos.")
     given = config.option.blumfeld_chaos
@@ -69,7 +74,7 @@ def configure(config: pytest.Config, *, is_external: bool) -> None:
 
 
 def _command_line_id(item: pytest.Item) -> str:
-    """Return the argument that selects a test from the directory in which pytest was started."""
+    """Return a test's pytest node ID, with its path relative to the directory where pytest started."""
     start = item.config.invocation_params.dir
     path = item.path.relative_to(start) if item.path.is_relative_to(start) else item.path
     return "".join((path.as_posix(), *item.nodeid.partition("::")[1:]))

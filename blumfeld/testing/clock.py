@@ -19,9 +19,10 @@ READ_TIMEOUT_S = 2.0
 
 
 def adjusted_time_ms(cluster: Cluster) -> int | None:
-    """Return the brokers' time if their clock is frozen or advanced, or None if it is the real time or is unknown.
+    """Return the brokers' time in Unix milliseconds if their clock is frozen or advanced.
 
-    The brokers are asked every time, because the clock can also be changed through the control port.
+    Return None if the clock shows real time or no broker responds. The time is not cached, because the clock can also
+    be changed through the control port.
     """
     for broker in cluster.brokers.values():
         if broker.is_running and not broker.is_paused:
@@ -84,7 +85,10 @@ class Clock:
         return datetime.fromtimestamp(self._call_all("clock")["time_ms"] / 1000, UTC)
 
     def _call_all(self, endpoint: str, **keywords: Any) -> dict[str, Any]:
-        """Call an endpoint on all running brokers and return the first response. Paused brokers apply it later."""
+        """Call a control endpoint on all running brokers, and return the first response.
+
+        A paused broker handles the request when it resumes.
+        """
         first, *others = sorted(running_brokers(self._cluster), key=lambda broker: broker.is_paused)
         response = first.control.call(endpoint, **keywords)
         for broker in others:

@@ -365,7 +365,10 @@ class Cluster:
     def _set_up_security(
         self, data: str | None, user: str | Sequence[str] | None, sasl: str | None, *, tls: bool
     ) -> ClusterSecurity | None:
-        """Set up TLS and authentication from the arguments and the data directory. Return None if neither is used."""
+        """Set up TLS and authentication from the arguments and the data directory.
+
+        Return the cluster's security setup, or None if the cluster uses neither.
+        """
         seed = self._seed
         if seed is not None and seed.users and user is None:
             user = [":".join(credentials) for credentials in seed.users.items()]
@@ -407,7 +410,7 @@ class Cluster:
         )
 
     def _own_registry(self) -> SchemaRegistry | None:
-        """Return the schema registry that this cluster was created with.
+        """Return the cluster's schema registry if it was enabled in the constructor, or None otherwise.
 
         A registry that was started later is not returned, because `kafka` must not use it implicitly.
         """
@@ -454,7 +457,10 @@ class Cluster:
         return self._registry
 
     def _refresh_registry(self) -> None:
-        """Make the registry read its topic now. It would otherwise serve removed schemas by ID for up to a second."""
+        """Make the schema registry catch up with its topic now.
+
+        Otherwise it could serve deleted schemas by ID for up to a second.
+        """
         if self._registry is not None:
             self._registry.subjects()
 
@@ -671,7 +677,10 @@ class Cluster:
         self._refresh_registry()
 
     def snapshot(self, name: str = "snapshot") -> str:
-        """Save the topics, records, committed offsets, transactions, configs and ACLs in the brokers' memory.
+        """Save a snapshot of the cluster's state, which `restore` can return to later.
+
+        The snapshot is kept in the brokers' memory. It includes topics, records, committed offsets, transactions,
+        configs and ACLs.
 
         Args:
             name: The snapshot's name. An existing snapshot with this name is replaced.

@@ -54,7 +54,7 @@ class ManagedBroker(Protocol):
 
 
 class ClusterEndpoints:
-    """The endpoints for one cluster."""
+    """The handlers of the cluster's control port, which manage brokers and forward requests to them."""
 
     def __init__(self, brokers: Sequence[ManagedBroker], restart_problem: str | None) -> None:
         self._restart_problem = restart_problem
@@ -89,7 +89,7 @@ class ClusterEndpoints:
         }
 
     def close(self) -> None:
-        """Reject further starts, including those of requests that are already running."""
+        """Prevent any broker from being started from now on, even by a request that is in progress."""
         with self._start_lock:
             self._is_closed = True
 
@@ -202,7 +202,10 @@ class ClusterEndpoints:
     # --- Forwarding ---
 
     def _collect(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> list[dict[str, Any]]:
-        """Concatenate the brokers' lists, and add the broker's ID to each entry."""
+        """Call an endpoint on one or all brokers, and concatenate the lists that they return.
+
+        Each entry gets a `broker` key with the ID of the broker that returned it.
+        """
         responses = ((broker.id, _control(broker).send(name, **arguments)) for broker in self._ready(node_id))
         return [{"broker": broker_id, **entry} for broker_id, entries in responses for entry in entries or ()]
 
@@ -231,7 +234,10 @@ class ClusterEndpoints:
         return self._call_all(name, node_id, arguments)
 
     def _add_fault(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
-        """Add a fault under the same ID on every broker. If one of them rejects the fault, none keeps it."""
+        """Add a request fault with the same ID to the selected broker, or to all brokers that are ready.
+
+        If any broker rejects the fault, it is removed from the others.
+        """
         arguments["id"] = arguments.get("id") or os.urandom(4).hex()
         added: list[tuple[Control, Any]] = []
         try:
@@ -273,7 +279,10 @@ class ClusterEndpoints:
 
 
 def _read_ready(broker: ManagedBroker) -> Ready | None:
-    """Return a running broker's ready file. It is read every time, because a restart changes the control port."""
+    """Return the contents of a broker's ready file, or None if the broker is stopped or not yet ready.
+
+    The result is not cached, because a restart changes the control port.
+    """
     with suppress(StartFailed):
         return broker.process.poll_ready() if broker.process.is_running else None
     return None

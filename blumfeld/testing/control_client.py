@@ -51,7 +51,9 @@ class Control:
         return self._request(verb, arguments, wait_for_response=True)
 
     def send(self, verb: str, /, **arguments: Any) -> Any:
-        """Call an endpoint like `call`, but do not wait for a paused node, which handles the request on resuming.
+        """Call a control port endpoint, without waiting for the response if the node is paused.
+
+        A paused node handles the request when it resumes.
 
         Returns:
             The decoded JSON response, or None if the node is paused.

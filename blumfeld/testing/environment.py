@@ -69,7 +69,10 @@ def _first_config_error(plan: Plan, environment: Mapping[str, str]) -> ConfigErr
 
 @functools.cache
 def _warn(text: str) -> None:
-    """Issue a warning once per process. If warnings are errors, log it instead, because the test is not at fault."""
+    """Issue a warning, at most once per process for each text.
+
+    If warnings are configured as errors, log the text instead, because the test is not at fault.
+    """
     try:
         warnings.warn(text, stacklevel=_CALLER_STACK_LEVEL)
     except UserWarning:

@@ -113,5 +113,5 @@ def _requests(cluster: Cluster) -> Iterable[str]:
 
 
 def _is_routine(request: Request) -> bool:
-    """Return whether a request is one that an idle client repeats, and that did not fail."""
+    """Return whether a request is a fetch, heartbeat or telemetry request that had no errors."""
     return not request.errors and (request.api in _POLLING_APIS or request.api.endswith("HEARTBEAT"))

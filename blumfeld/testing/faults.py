@@ -74,7 +74,10 @@ class Fault(UndoHandle):
 
 
 def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options: Mapping[str, Any]) -> Fault:
-    """Add a fault to one or all running brokers. If any broker raises `ControlError`, none keeps the fault."""
+    """Add a request fault to one broker, or to all running brokers if `broker` is None.
+
+    If any broker rejects the fault, it is removed from the others and `ControlError` is raised.
+    """
     settings: dict[str, Any] = {"api": join_api_names(api)}
     for name, value in options.items():
         if isinstance(value, timedelta) or name in ("delay", "throttle"):
@@ -96,9 +99,9 @@ def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options:
 
 
 def take_unfired() -> list[Fault]:
-    """Return the injected faults that affected no request and that no earlier call has checked.
+    """Return the injected faults that never affected a request.
 
-    A fault whose `with` block is still open is left for a later call.
+    Each fault is checked only once. A fault whose `with` block is still open is left for a later call.
     """
     finished = [fault for fault in _unchecked if not is_in_block(fault)]
     for fault in finished:

@@ -56,7 +56,11 @@ class _SharedCluster:
             self.cluster.snapshot(SNAPSHOT)
 
     def reset(self) -> None:
-        """Restore the initial state. A broker that was restarted has lost its snapshot, so the cluster is replaced."""
+        """Restore the shared cluster to its initial state from a snapshot.
+
+        If that fails, for example because a restarted broker lost the snapshot, a temporary cluster is recreated. With
+        a user-supplied data directory, the test fails instead.
+        """
         from blumfeld.testing.cluster_state import restore
         from blumfeld.testing.control_client import ControlError
 
@@ -92,7 +96,10 @@ class Isolation:
         return cluster is self._session_broker
 
     def register(self, key: str, cluster: Cluster, request: pytest.FixtureRequest) -> None:
-        """Take a cluster's current state as its initial state, until the fixture of `request` is torn down."""
+        """Register a cluster as shared between tests, and record its current state as the baseline.
+
+        The cluster is unregistered when the fixture of `request` is torn down.
+        """
         needs_snapshot = any(marks.isolation(item) == marks.RESET for item in request.session.items)
         self._clusters[key] = _SharedCluster(cluster, needs_snapshot=needs_snapshot)
         request.addfinalizer(lambda: self._clusters.pop(key, None))
@@ -119,7 +126,7 @@ class Isolation:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
-        """Register the session's broker, also if a conftest overrides its fixture."""
+        """Register the `kafka_broker` fixture's cluster as shared, even if a conftest overrides the fixture."""
         outcome = yield
         is_alias = getattr(fixturedef.func, "__module__", None) == kafka_names.__name__
         if outcome.excinfo is None and fixturedef.argname in ("kafka_broker", "blumfeld_broker") and not is_alias:

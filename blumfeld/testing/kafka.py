@@ -174,7 +174,10 @@ class Kafka:
     if not TYPE_CHECKING:  # so that type checkers still report unknown attributes
 
         def __getattr__(self, name: str) -> Any:
-            """Raise AttributeError, pointing to `kafka.cluster` for `Cluster` attributes like `fault` and `clock`."""
+            """Raise AttributeError for an unknown attribute.
+
+            If `Cluster` has the attribute, such as `fault` or `clock`, the message suggests `kafka.cluster`.
+            """
             cluster = vars(self).get("_controlled")
             is_cluster_attribute = not name.startswith("_") and hasattr(type(cluster), name)
             hint = f"; use kafka.cluster.{name}" if is_cluster_attribute else ""
@@ -218,7 +221,9 @@ class Kafka:
         return name
 
     def seed(self, given: SeedSource | Seed) -> list[str]:
-        """Create a seed's schemas and its topics with their records, skipping the subjects and topics that exist.
+        """Create the schemas, topics and records that a seed file or mapping describes.
+
+        Subjects and topics that already exist are skipped.
 
         Args:
             given: The path of a seed file, or a mapping with the same structure.
@@ -255,7 +260,10 @@ class Kafka:
         self._produced_to.discard(name)
 
     def topics(self) -> list[str]:
-        """Return the sorted names of all topics except internal ones and that of a `Cluster`'s own schema registry."""
+        """Return the sorted names of all topics except internal ones.
+
+        The `_schemas` topic is also omitted if the `Cluster` runs its own schema registry.
+        """
         found = self._run(self._cluster.metadata())
         hidden = SCHEMAS_TOPIC if self._controlled and self._controlled._registry else None
         return sorted(t.name for t in found.topics if not t.is_internal and t.name is not None and t.name != hidden)
@@ -770,8 +778,9 @@ class Kafka:
     # --- Shared helpers ---
 
     async def _with_topic(self, topic: str, request: Coroutine[Any, Any, T]) -> T:
-        """Await a request once its topic exists. Raises `RequestFailed` with similar names if the topic does not
-        appear.
+        """Wait briefly for a topic to exist, then await `request` and return its result.
+
+        If the topic does not appear, raise `RequestFailed` with suggestions of similar topic names.
         """
         deadline = self._env.clock.monotonic() + UNKNOWN_TOPIC_S
         try:

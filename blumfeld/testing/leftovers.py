@@ -28,7 +28,10 @@ MAX_LINES: Final = 20
 
 
 def end_offsets(cluster: Cluster) -> EndOffsets:
-    """Return the end offsets of a cluster's topics."""
+    """Return the end offsets of a cluster's non-internal topics, by topic and partition.
+
+    At most `MAX_TOPICS` topics are included. The result is empty if the cluster does not respond.
+    """
     found: dict[str, Mapping[int, int]] = {}
 
     async def collect(client: ClusterClient) -> None:

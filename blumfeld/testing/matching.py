@@ -49,14 +49,17 @@ class Matcher:
         return " and ".join(self._descriptions) or "any value"
 
     def format_record(self, record: Consumed) -> str:
-        """Format a record as this matcher sees it, which is decoded if it has a schema."""
+        """Format a record as one line, decoding its key and value if they have a registry schema."""
         decoded = (
             {part: self._registry._try_decode(record, part) for part in ("key", "value")} if self._registry else {}
         )
         return format_record(replace(record, **{part: found.value for part, found in decoded.items() if found}))
 
     def _record_predicate(self, part: str, expected: object) -> Callable[[Consumed], object]:
-        """Return the predicate for a record's key or value. Expected bytes are always compared without decoding."""
+        """Return a predicate that tests a record's key or value against `expected`.
+
+        Data with a registry schema is decoded first, unless `expected` is bytes or None.
+        """
         registry = self._registry
         if registry is None or isinstance(expected, bytes | bytearray | memoryview | EllipsisType | None):
             matches = self._predicate(part, expected)
@@ -113,7 +116,7 @@ def _is_json_of(data: bytes | None, document: object) -> bool:
 
 
 def _is_same_json(one: object, other: object) -> bool:
-    """Compare parsed JSON. Unlike `==`, this distinguishes true from 1 and false from 0."""
+    """Return whether two parsed JSON values are equal. Unlike `==`, this treats `true` and 1 as different."""
     if isinstance(one, dict) and isinstance(other, dict):
         return one.keys() == other.keys() and all(_is_same_json(one[name], other[name]) for name in one)
     if isinstance(one, list) and isinstance(other, list):

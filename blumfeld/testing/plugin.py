@@ -75,7 +75,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 
 
 def _import_as_compiled(pluginmanager: pytest.PytestPluginManager) -> None:
-    """Exempt this package from pytest's assertion rewriting, so that its precompiled modules are used.
+    """Exclude the `blumfeld` package from pytest's assertion rewriting, so that its bytecode is reused.
 
     The package has no assertions meant for tests. Rewriting it would delay the first test in a new project or on a
     read-only file system.

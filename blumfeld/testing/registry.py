@@ -137,7 +137,7 @@ class SchemaRegistry:
         return self._client.version(subject, version).text
 
     def set_compatibility(self, level: str, subject: str | None = None) -> None:
-        """Set the compatibility level, such as `FULL` or `NONE`, of a subject or else of the whole registry."""
+        """Set a compatibility level, such as `FULL` or `NONE`, for a subject or for the whole registry."""
         self._client.request("PUT", "config", *filter(None, [subject]), body={"compatibility": level})
 
     def delete_subject(self, subject: str) -> None:
@@ -150,7 +150,9 @@ class SchemaRegistry:
         self._client.request("DELETE", "subjects", subject, permanent=True)
 
     def encode(self, subject: str | int, value: Any, *, version: int | str = "latest", message: str = "") -> bytes:
-        """Serialize a value in Confluent's wire format, for a schema that `Kafka.produce` would not choose.
+        """Serialize a value in Confluent's wire format with an explicitly chosen schema.
+
+        `Kafka.produce` always uses the latest schema of the topic's subject. Use this method for any other schema.
 
         Args:
             subject: A subject, or a schema ID.
@@ -172,7 +174,7 @@ class SchemaRegistry:
 
     @contextmanager
     def _deleting_new_subjects(self) -> Iterator[None]:
-        """Delete the subjects that `register` creates during the `with` block, when the block ends.
+        """Track the subjects that `register` creates in a `with` block, and delete them when it ends.
 
         The newest are deleted first, because they may reference older ones.
         """
@@ -239,9 +241,10 @@ class SchemaRegistry:
             return None
 
     def _as_stored(self, record: Consumed, part: str, expected: object) -> Decoded | None:
-        """Return the JSON form that a value has after a round trip through a record's schema, or None on a mismatch.
+        """Encode and decode an expected value with a record's schema, so that the two can be compared.
 
         The round trip applies defaults, the precision of floats and timestamps, and Protobuf's omission of zero values.
+        Return None if the record has no known schema or the value does not match it.
         """
         frame = read_frame(getattr(record, part), part, record.headers)
         loaded = None if frame is None else self._serde.load(frame.schema_id)

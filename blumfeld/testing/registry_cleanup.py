@@ -25,7 +25,10 @@ def save(kafka: Kafka) -> list[Consumed] | None:
 
 
 def restore(kafka: Kafka, saved: Sequence[Consumed] | None) -> None:
-    """Give the registry's topic the records that `save` returned, or delete it if there was none."""
+    """Restore the schema registry's topic to the records that `save` returned.
+
+    If `saved` is None, the topic is deleted.
+    """
     current = save(kafka)
     if current == saved:
         return

@@ -1,7 +1,7 @@
-"""Print a notice if, under `blumfeld run -- pytest`, the fixtures do not use $KAFKA_BOOTSTRAP_SERVERS.
+"""Print a notice when pytest runs under `blumfeld run` but the fixtures start their own brokers.
 
-The fixtures never use that variable, because it may point at production. The notice is not a warning, so that suites
-with `-W error` keep passing.
+The fixtures never use $KAFKA_BOOTSTRAP_SERVERS, because it may point at production. The notice is not a warning, so
+that suites with `-W error` keep passing.
 """
 
 from __future__ import annotations

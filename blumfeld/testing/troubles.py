@@ -24,7 +24,10 @@ ControlCall = tuple["BrokerHandle", str, dict[str, Any]]
 
 
 def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:
-    """Inject one fault through several control calls. If a call raises `ControlError`, undo the earlier ones."""
+    """Inject a cluster fault with one or more control port calls, and return a handle that removes it.
+
+    If a call fails, the earlier calls are undone.
+    """
     injected: list[tuple[BrokerHandle, str]] = []
 
     def end() -> None:
@@ -84,7 +87,10 @@ def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> UndoHandl
 
 
 def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -> UndoHandle:
-    """Restrict a partition's ISR. Followers stop first, so that they cannot rejoin after the leader drops them."""
+    """Restrict a partition's ISR to the given brokers, and return a handle that lifts the restriction.
+
+    The excluded followers stop fetching first, so that they cannot rejoin after the leader removes them.
+    """
     leader = cluster.kafka.leaders(topic)[partition]
     replicas = sorted(cluster.kafka.replicas(topic, partition), key=lambda broker: (broker == leader, broker in isr))
     keywords = {"topic": topic, "partition": partition, "isr": list(isr)}
@@ -93,7 +99,7 @@ def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -
 
 
 def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> UndoHandle:
-    """Move a partition's leader by reordering its replicas and running a preferred leader election."""
+    """Move a partition's leadership to the broker `to`, and return a handle that moves it back."""
     kafka = cluster.kafka
     before = kafka.leaders(topic)[partition]
     kafka.move_leader(topic, partition, to=to)

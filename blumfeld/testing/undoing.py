@@ -47,12 +47,15 @@ class UndoHandle:
 
 
 def is_in_block(handle: UndoHandle) -> bool:
-    """Return whether a change is owned by a `with` block that has not ended."""
+    """Return whether an undo handle is in use by a `with` block and has not been undone yet."""
     return handle._undo is not None and handle not in _pending
 
 
 def undo_all() -> None:
-    """Undo all changes that no `with` block owns, newest first. An error is raised only after all have been tried."""
+    """Undo all pending changes, newest first, except those that a `with` block manages.
+
+    If undoing a change fails, the remaining changes are still undone before the error is raised.
+    """
     with ExitStack() as stack:
         for handle in _pending:
             stack.callback(handle.undo)

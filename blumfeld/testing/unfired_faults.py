@@ -36,7 +36,7 @@ class UnfiredFaults:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
-        """After a test has passed, report its faults that never fired. With `-W error`, a warning fails the test."""
+        """Report the injected faults that never fired during a test that passed."""
         __tracebackhide__ = True
         self._check(item)
 

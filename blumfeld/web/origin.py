@@ -1,4 +1,4 @@
-"""Protections against the pages of other sites: response headers, and checks for CSRF and DNS rebinding."""
+"""Protect the web servers against cross-site attacks, with security headers and CSRF and DNS rebinding checks."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _SAFE_METHODS: Final = ("GET", "HEAD")
 
 
 def is_cross_site(method: str, headers: Mapping[str, str]) -> bool:
-    """Return whether a script, frame or form of another origin sent a request. Following a link does not count.
+    """Return whether a request was sent by a script, frame or form from another origin.
 
-    The header names must be lowercase.
+    Following a link from another site does not count. The header names must be lowercase.
     """
     origin = headers.get("origin")
     if origin is not None and origin.partition("://")[2] != headers.get("host", ""):
@@ -43,7 +43,7 @@ def host_name(host: str) -> str:
 
 
 def is_rebinding_safe(name: str) -> bool:
-    """Return whether a host name is `localhost` or an IP address, which another site's DNS cannot control."""
+    """Return whether a host name is safe from DNS rebinding, because it is `localhost` or an IP address."""
     try:
         ip_address(name)
     except ValueError:

@@ -25,7 +25,10 @@ SHUTDOWN_TIMEOUT_S: Final = 1
 
 
 class _Connection(H11Protocol):
-    """An HTTP connection that closes if a request does not arrive in time. Uvicorn's timeout covers only keep-alive."""
+    """An HTTP connection that is closed if the client does not send a request in time.
+
+    Uvicorn's own timeout applies only to idle keep-alive connections.
+    """
 
     _timeout: asyncio.TimerHandle | None = None
 

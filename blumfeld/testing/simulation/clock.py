@@ -12,7 +12,10 @@ EPOCH_MS = 1_700_000_000_000
 
 
 class SimulatedClock:
-    """A host's implementation of `env.clock.Clock`. `offset_s` is how far its wall clock is ahead of true time."""
+    """The wall clock and the monotonic clock of a simulated host.
+
+    `offset_s` is the number of seconds by which the wall clock is ahead of the simulation's true time.
+    """
 
     __slots__ = ("_universe", "offset_s")
 

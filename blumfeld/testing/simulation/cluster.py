@@ -91,7 +91,7 @@ class SimulatedNode:
         return self._starting
 
     async def _run(self, node: Node, up: asyncio.Event) -> None:
-        """Start the node, serve until it is stopped, and shut it down, as `launch/main.py` does."""
+        """Run a simulated node's life cycle: start it, serve until a stop is requested, and shut it down."""
         try:
             self._is_up = await start_node(node, self._stopping)
         except start_failures() as error:
@@ -111,7 +111,7 @@ class SimulatedNode:
         self._stopping.set()
 
     def _exit(self, node: Node) -> None:
-        """Record leaked tasks and files after the node exits by itself, and end its process."""
+        """End a node's simulated process after it has shut down, and record leaked tasks and open files."""
         if self.node is node:
             tasks = asyncio.all_tasks(self.host.ensure_process()) - {self._starting.task}
             self.leaks += [f"task {task.get_coro()!r}" for task in tasks]

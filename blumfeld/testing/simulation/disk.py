@@ -17,7 +17,7 @@ SYNC_S = 0.002
 
 
 class SimulatedDisk(FaultyDisk):
-    """A host's implementation of `env.disk.Disk`."""
+    """The in-memory disk of a simulated host, whose operations take simulated time and can fail."""
 
     def __init__(self, host: Host, seed: int) -> None:
         super().__init__(seed, clock=host.clock)

@@ -62,7 +62,10 @@ class ConnectAttempt:
             self._universe.after(link.latency_s(), arrive, *arguments)
 
     def _arrive(self) -> None:
-        """Handle the SYN at the target host: refuse it, or create both ends of the connection."""
+        """Handle the arrival of a TCP SYN at the target host.
+
+        Refuse the connection if nothing listens on the port. Otherwise create the transports for both ends.
+        """
         if not self._outbound.is_open or self._future.done() or self._is_established:
             return
         server = self._target.listening.get(self._port)

@@ -99,7 +99,10 @@ class Host:
             self.disk.kill()
 
     def cut_power(self) -> None:
-        """Power the host off until its next process starts. Unflushed writes may be lost; peers are not notified."""
+        """Simulate a power failure of the host, which stays off until its next process starts.
+
+        Unflushed writes may be lost, and peers are not notified.
+        """
         loop = self._end()
         if loop is not None:
             for transport in list(loop.transports):

@@ -27,7 +27,10 @@ _PARTITION = re.compile(r"TopicPartition\(topic='([^']+)', partition=(\d+)\)")
 
 @contextmanager
 def capture_logs(universe: Universe, level: int) -> Iterator[None]:
-    """Capture log messages in the event log: Blumfeld's from `level` up, and others at their loggers' own levels."""
+    """Copy log messages to the simulation's event log during a `with` block.
+
+    Blumfeld's messages are included at `level` and above. Most other loggers keep their configured levels.
+    """
     handler = _EventLogHandler(universe)
     levels = {ROOT_LOGGER: level, GROUP_LOGGER: logging.INFO, CLIENT_GROUP_LOGGER: logging.INFO}
     before = {logging.getLogger(name): logging.getLogger(name).level for name in levels}

@@ -127,7 +127,10 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             self.host.after_turn()
 
     def _poll(self, random: Any) -> None:
-        """Queue the ready socket and timer callbacks in a seeded order, because real loops differ in this order."""
+        """Queue the ready socket and timer callbacks in a random order that the seed determines.
+
+        Real event loops differ in this order, so code must not depend on it.
+        """
         readable, self._readable = self._readable, []
         due, self._due = self._due, []
         if len(readable) > 1:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class SimulatedNames(Resolver):
-    """A host's implementation of `env.resolver.Resolver`."""
+    """A resolver that maps the names of simulated hosts to their addresses without using DNS."""
 
     __slots__ = ("_host",)
 

@@ -54,7 +54,7 @@ class Link:
         self._waiting.append(callback)
 
     def wake_waiters(self) -> None:
-        """Schedule the waiting callbacks if the link is open."""
+        """Schedule the callbacks that were waiting for this link to be restored, if it is now open."""
         if self.is_open:
             waiting, self._waiting = self._waiting, []
             for callback in waiting:

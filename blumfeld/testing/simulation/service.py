@@ -53,7 +53,10 @@ class Service:
             self._process = self.host.run(self._run())
 
     async def _run(self) -> None:
-        """Run the main coroutine of one process, and schedule the process's exit."""
+        """Run the service's main coroutine, and end its simulated process when the coroutine finishes.
+
+        After a failure, the service is restarted if `restart_after_s` is set. Otherwise `give_up` is called.
+        """
         universe, restarts = self.host.universe, self._restart_after_s is not None
         try:
             await self._main()
@@ -76,7 +79,10 @@ class Service:
                 self._restart()
 
     async def stop(self) -> None:
-        """Stop the service cleanly and wait for it to exit. Call its SIGTERM handler if it has one, or cancel it."""
+        """Stop the service cleanly and wait for it to exit.
+
+        The service's SIGTERM handler is called if it has one. Otherwise its main coroutine is cancelled.
+        """
         process = self._process
         if process is None or process.done():
             return

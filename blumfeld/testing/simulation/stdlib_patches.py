@@ -72,7 +72,7 @@ class StdlibPatches:
         builder.append = append_now
 
     def _replacements(self) -> list[tuple[Any, Any]]:
-        """Return the (real function, replacement) pairs."""
+        """Return pairs of a real `time` or `os` function and its simulated replacement."""
         universe, rng = self._universe, self._random
 
         def wall() -> float:

@@ -23,7 +23,7 @@ TAIL_DELAY_S = 0.03
 
 
 class SimulatedThreads:
-    """A process's implementation of `env.threads.Threads`."""
+    """A factory for the simulated thread pools of one process."""
 
     def __init__(self, loop: SimulatedLoop) -> None:
         self._loop = loop

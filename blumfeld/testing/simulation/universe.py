@@ -176,7 +176,11 @@ class Universe:
 
     @contextmanager
     def _running(self) -> Iterator[None]:
-        """Patch the standard library, capture logs, and disable the garbage collector, whose timing is not seeded."""
+        """Set up the interpreter for a deterministic simulation during a `with` block.
+
+        This patches the standard library's time and randomness, captures log messages, and disables the garbage
+        collector, whose timing does not depend on the seed.
+        """
         outer = asyncio._get_running_loop()
         was_gc_enabled = gc.isenabled()
         gc.disable()
@@ -189,7 +193,10 @@ class Universe:
             asyncio._set_running_loop(outer)
 
     def close(self) -> None:
-        """Power off all hosts and close their remaining coroutines, with no further effect on disks or the network."""
+        """End the simulation: power off all hosts and close their unfinished coroutines.
+
+        Cleanup code in those coroutines can no longer affect the simulated disks or network.
+        """
         for host in self.hosts.values():
             host.cut_power()
         self._is_closed = True
