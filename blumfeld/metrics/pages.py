@@ -1,4 +1,4 @@
-"""Build the `/metrics` response from the node's own metrics and, on one broker, the cluster-wide metrics."""
+"""Build the `/metrics` response from a node's metrics and, on one broker, the cluster's metrics."""
 
 from __future__ import annotations
 

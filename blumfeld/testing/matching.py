@@ -116,7 +116,7 @@ def _is_json_of(data: bytes | None, document: object) -> bool:
 
 
 def _is_same_json(one: object, other: object) -> bool:
-    """Return whether two parsed JSON values are equal. Unlike `==`, this treats `true` and 1 as different."""
+    """Return whether two parsed JSON values are equal. Unlike with `==`, `true` does not equal 1."""
     if isinstance(one, dict) and isinstance(other, dict):
         return one.keys() == other.keys() and all(_is_same_json(one[name], other[name]) for name in one)
     if isinstance(one, list) and isinstance(other, list):

@@ -1,4 +1,4 @@
-"""Protect the web servers against cross-site attacks, with security headers and CSRF and DNS rebinding checks."""
+"""Security headers and request checks that protect against CSRF and DNS rebinding attacks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The graph of nodes that represents a parsed JSON schema, normalized to the keywords of draft 2020-12."""
+"""The node graph that represents a parsed JSON schema, using the keywords of draft 2020-12."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The `ProtobufSchema` class, which parses a Protobuf schema and checks its compatibility with another."""
+"""The `ProtobufSchema` class, which parses Protobuf schemas and checks their compatibility."""
 
 from __future__ import annotations
 
