@@ -1,4 +1,4 @@
-"""AddOffsetsToTxn 0–4: add a group's `__consumer_offsets` partition to a transaction (KIP-98).
+"""AddOffsetsToTxn, versions 0–4: add a group's `__consumer_offsets` partition to a transaction (KIP-98).
 
 Only producers that use transaction version 1 or older send this request. With version 2, the group coordinator adds the
 partition during the offset commit (KIP-890).

@@ -1,4 +1,4 @@
-"""AddPartitionsToTxn 0–5: add partitions to a transaction (KIP-98).
+"""AddPartitionsToTxn, versions 0–5: add partitions to a transaction (KIP-98).
 
 Up to version 3, a producer sends this request before it writes to a partition. From version 4, brokers send it for
 batches of transactions, either to add partitions on a producer's behalf or only to verify that they were added

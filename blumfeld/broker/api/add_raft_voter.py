@@ -1,4 +1,4 @@
-"""AddRaftVoter 0–1: add a controller to the voters of the metadata quorum (KIP-853)."""
+"""AddRaftVoter, versions 0–1: add a controller to the voters of the metadata quorum (KIP-853)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""AlterClientQuotas 0–1: change the quotas of users, client IDs and IP addresses (KIP-546)."""
+"""AlterClientQuotas, versions 0–1: change the quotas of users, client IDs and IP addresses (KIP-546)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""AlterConfigs 0–2: replace all configs of a resource. IncrementalAlterConfigs supersedes this API.
+"""AlterConfigs, versions 0–2: replace all configs of a resource (superseded by IncrementalAlterConfigs).
 
 The broker validates its own configs and forwards the changes to the controller. It responds once its metadata has the
 new values, so a following DescribeConfigs sees them. Apache Kafka may briefly return the old values.

@@ -1,4 +1,4 @@
-"""AlterPartitionReassignments 0–1: start or cancel moving replicas to other brokers (KIP-455, KIP-860)."""
+"""AlterPartitionReassignments, versions 0–1: start or cancel partition reassignments (KIP-455, KIP-860)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""AlterShareGroupOffsets 0: reset the start offsets of an empty share group (KIP-932)."""
+"""AlterShareGroupOffsets, version 0: reset the start offsets of an empty share group (KIP-932)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ApiVersions 0–5: list the supported APIs and features (KIP-35, KIP-482, KIP-511, KIP-584).
+"""ApiVersions, versions 0–5: list the supported APIs and features (KIP-35, KIP-482, KIP-511, KIP-584).
 
 An unsupported version gets a version 0 response with UNSUPPORTED_VERSION and the version range of ApiVersions itself,
 so that the client can retry. Unlike Apache Kafka, the broker does not support or list the telemetry APIs.

@@ -1,4 +1,4 @@
-"""ConsumerGroupDescribe 0–1: describe consumer groups with their members and assignments (KIP-848, KIP-1099)."""
+"""ConsumerGroupDescribe, versions 0–1: describe consumer groups and their members (KIP-848, KIP-1099)."""
 
 from __future__ import annotations
 

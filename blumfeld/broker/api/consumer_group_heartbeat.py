@@ -1,4 +1,4 @@
-"""ConsumerGroupHeartbeat 0–1: join, stay in or leave a consumer group (KIP-848, KIP-1082).
+"""ConsumerGroupHeartbeat, versions 0–1: join, stay in or leave a consumer group (KIP-848, KIP-1082).
 
 As in Apache Kafka, the API is available only if the cluster's `group.version` is 1.
 """

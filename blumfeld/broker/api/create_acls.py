@@ -1,4 +1,4 @@
-"""CreateAcls 1–3: create ACLs (KIP-140; KIP-290 prefixes; KIP-373 user resources in version 3)."""
+"""CreateAcls, versions 1–3: create ACLs (KIP-140; KIP-290 prefixes; KIP-373 user resources in version 3)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""CreateDelegationToken 1–3: create a delegation token for a principal (KIP-48, KIP-373)."""
+"""CreateDelegationToken, versions 1–3: create a delegation token for a principal (KIP-48, KIP-373)."""
 
 from __future__ import annotations
 

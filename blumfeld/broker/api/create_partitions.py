@@ -1,4 +1,4 @@
-"""CreatePartitions 0–3: increase the partition counts of topics (KIP-195).
+"""CreatePartitions, versions 0–3: increase the partition counts of topics (KIP-195).
 
 Unlike Apache Kafka, the broker responds only once it knows the new partitions' leaders or the wait times out.
 """

@@ -1,4 +1,4 @@
-"""CreateTopics 2–7: create topics by partition count or replica assignment (KIP-464, KIP-516, KIP-525).
+"""CreateTopics, versions 2–7: create topics by partition count or replica assignment (KIP-464, KIP-516, KIP-525).
 
 Unlike Apache Kafka, the broker responds only once it knows the new partitions' leaders or the wait times out, so a
 client can use a topic immediately after creating it.

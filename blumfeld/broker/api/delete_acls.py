@@ -1,4 +1,4 @@
-"""DeleteAcls 1–3: delete the ACLs that match filters (KIP-140, KIP-290)."""
+"""DeleteAcls, versions 1–3: delete the ACLs that match filters (KIP-140, KIP-290)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DeleteGroups 0–3: delete empty groups and their offsets (KIP-229)."""
+"""DeleteGroups, versions 0–3: delete empty groups and their offsets (KIP-229)."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ UNKNOWN: Final = -1
 def delete_records(
     broker: Broker, context: Context, request: DeleteRecordsRequest
 ) -> DeleteRecordsResponse | Awaitable[DeleteRecordsResponse]:
-    """Advance the log start offsets of the requested partitions, and wait for the followers to do the same."""
+    """Advance the partitions' log start offsets, and wait for the followers to do the same."""
     waiting: list[tuple[Partition, int, _PartitionResponse]] = []
     response = broker.pace.result_of(_delete_all(broker, request, waiting))
     if isinstance(response, DeleteRecordsResponse):

@@ -1,4 +1,4 @@
-"""DeleteShareGroupOffsets 0: delete an empty share group's offsets for the given topics (KIP-932)."""
+"""DeleteShareGroupOffsets, version 0: delete an empty share group's offsets for the given topics (KIP-932)."""
 
 from __future__ import annotations
 

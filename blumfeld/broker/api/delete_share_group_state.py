@@ -1,4 +1,4 @@
-"""DeleteShareGroupState 0: delete the stored state of share-partitions (KIP-932)."""
+"""DeleteShareGroupState, version 0: delete the stored state of share-partitions (KIP-932)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DeleteTopics 1–6: delete topics by name or, from version 6, by ID (KIP-516).
+"""DeleteTopics, versions 1–6: delete topics by name or, from version 6, by ID (KIP-516).
 
 Unlike Apache Kafka, the broker responds only once the topics are gone from its metadata or the wait times out.
 """

@@ -1,4 +1,4 @@
-"""DescribeAcls 1–3: list the ACLs in this node's metadata that match a filter (KIP-140, KIP-290)."""
+"""DescribeAcls, versions 1–3: list the ACLs in this node's metadata that match a filter (KIP-140, KIP-290)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DescribeClientQuotas 0–1: list the quotas of the entities that match a filter (KIP-546)."""
+"""DescribeClientQuotas, versions 0–1: list the quotas of the entities that match a filter (KIP-546)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DescribeCluster 0–2: list the brokers or, on a controller listener, the controllers (KIP-700, KIP-919).
+"""DescribeCluster, versions 0–2: list the brokers or, on a controller listener, the controllers (KIP-700, KIP-919).
 
 Fenced brokers are included on request (KIP-1073).
 """

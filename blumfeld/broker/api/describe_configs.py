@@ -1,4 +1,4 @@
-"""DescribeConfigs 1–4: describe the configs of topics, brokers, groups and client metrics (KIP-226, KIP-569).
+"""DescribeConfigs, versions 1–4: describe topic, broker, group and client metrics configs (KIP-226, KIP-569).
 
 A broker describes only its own configs and loggers (KIP-412). Properties that exist only in Apache Kafka are not
 listed.

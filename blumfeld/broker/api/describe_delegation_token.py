@@ -1,4 +1,4 @@
-"""DescribeDelegationToken 1–3: list delegation tokens with their HMACs (KIP-48, KIP-373).
+"""DescribeDelegationToken, versions 1–3: list delegation tokens with their HMACs (KIP-48, KIP-373).
 
 As in Apache Kafka, any user who authenticated without a token can see all tokens if no authorizer is configured.
 """

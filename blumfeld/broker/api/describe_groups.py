@@ -1,4 +1,4 @@
-"""DescribeGroups 0–6: describe the state and members of classic groups (KIP-430, KIP-1043)."""
+"""DescribeGroups, versions 0–6: describe the state and members of classic groups (KIP-430, KIP-1043)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DescribeQuorum 0–2: describe the metadata quorum's leader, voters and observers (KIP-595, KIP-853)."""
+"""DescribeQuorum, versions 0–2: describe the metadata quorum's leader, voters and observers (KIP-595, KIP-853)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DescribeShareGroupOffsets 0–1: report share groups' start offsets (KIP-932) and lag (version 1, KIP-1226).
+"""DescribeShareGroupOffsets, versions 0–1: report share groups' start offsets and lag (KIP-932, KIP-1226).
 
 The lag is the number of records between the start offset and the partition's end offset, minus those whose delivery is
 complete. End offsets of remote partitions are fetched from their leaders.

@@ -1,4 +1,4 @@
-"""DescribeTopicPartitions 0: describe topics in name order, one page of partitions at a time (KIP-966).
+"""DescribeTopicPartitions, version 0: describe topics in name order, one page of partitions at a time (KIP-966).
 
 A request without topics describes all of them. The response's cursor marks where the next page starts.
 """

@@ -1,4 +1,4 @@
-"""DescribeTransactions 0: describe transactional IDs that this broker coordinates (KIP-664)."""
+"""DescribeTransactions, version 0: describe transactional IDs that this broker coordinates (KIP-664)."""
 
 from __future__ import annotations
 

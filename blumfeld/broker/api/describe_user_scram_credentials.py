@@ -1,4 +1,4 @@
-"""DescribeUserScramCredentials 0: list users' SCRAM mechanisms and iteration counts, without secrets (KIP-554)."""
+"""DescribeUserScramCredentials, version 0: list users' SCRAM mechanisms and iteration counts (KIP-554)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ElectLeaders 0–2: run preferred (KIP-183) or, from version 1, unclean leader elections (KIP-460)."""
+"""ElectLeaders, versions 0–2: run preferred (KIP-183) or, from version 1, unclean leader elections (KIP-460)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""EndTxn 0–5: commit or abort a transaction (KIP-98).
+"""EndTxn, versions 0–5: commit or abort a transaction (KIP-98).
 
 The response confirms that the outcome is decided; the markers are written to the partitions afterwards. From version 5,
 it also carries the producer ID and epoch for the next transaction (KIP-890).

@@ -1,4 +1,4 @@
-"""ExpireDelegationToken 1–2: expire a delegation token (KIP-48)."""
+"""ExpireDelegationToken, versions 1–2: expire a delegation token (KIP-48)."""
 
 from __future__ import annotations
 

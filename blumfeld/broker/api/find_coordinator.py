@@ -1,4 +1,4 @@
-"""FindCoordinator 0–6: find the coordinator of a group, transactional ID or share-partition (KIP-699, KIP-932).
+"""FindCoordinator, versions 0–6: find a group, transaction or share coordinator (KIP-699, KIP-932).
 
 If the coordinator's internal topic does not exist, the broker creates it and waits briefly before responding. It
 returns COORDINATOR_NOT_AVAILABLE only if the wait times out, whereas Apache Kafka returns that error immediately.

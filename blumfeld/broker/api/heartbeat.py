@@ -1,4 +1,4 @@
-"""Heartbeat 0–4: keep a member of a classic group alive (KIP-345 static members)."""
+"""Heartbeat, versions 0–4: keep a member of a classic group alive (KIP-345 static members)."""
 
 from __future__ import annotations
 

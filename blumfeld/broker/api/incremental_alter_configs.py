@@ -1,4 +1,4 @@
-"""IncrementalAlterConfigs 0–1: set, delete, append to or subtract from configs (KIP-339).
+"""IncrementalAlterConfigs, versions 0–1: set, delete, append to or subtract from configs (KIP-339).
 
 The broker validates its own configs and forwards the changes to the controller. It responds once its metadata has the
 new values, so a following DescribeConfigs sees them. Apache Kafka may briefly return the old values.

@@ -1,4 +1,4 @@
-"""InitializeShareGroupState 0: initialize or reset the state of share-partitions (KIP-932)."""
+"""InitializeShareGroupState, version 0: initialize or reset the state of share-partitions (KIP-932)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""JoinGroup 0–9: join a classic group (KIP-394 member IDs, KIP-345 static members, KIP-814 skipped assignments)."""
+"""JoinGroup, versions 0–9: join a classic group (KIP-345, KIP-394, KIP-814)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""LeaveGroup 0–5: remove one member or, from version 3, several members from a classic group (KIP-345)."""
+"""LeaveGroup, versions 0–5: remove one member or, from version 3, several members from a classic group (KIP-345)."""
 
 from __future__ import annotations
 

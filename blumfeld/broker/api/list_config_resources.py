@@ -1,4 +1,4 @@
-"""ListConfigResources 0–1: list configurable resources (KIP-1142); version 0 lists only client metrics."""
+"""ListConfigResources, versions 0–1: list the resources that can have configs (KIP-1142)."""
 
 from __future__ import annotations
 

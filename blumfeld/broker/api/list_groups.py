@@ -1,4 +1,4 @@
-"""ListGroups 0–5: list the groups that this broker coordinates, by state (KIP-518) or type (KIP-848)."""
+"""ListGroups, versions 0–5: list the groups that this broker coordinates, by state (KIP-518) or type (KIP-848)."""
 
 from __future__ import annotations
 

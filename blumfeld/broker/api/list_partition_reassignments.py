@@ -1,4 +1,4 @@
-"""ListPartitionReassignments 0: list the reassignments in progress (KIP-455)."""
+"""ListPartitionReassignments, version 0: list the reassignments in progress (KIP-455)."""
 
 from __future__ import annotations
 

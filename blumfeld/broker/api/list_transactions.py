@@ -1,4 +1,4 @@
-"""ListTransactions 0–2: list the transactional IDs that this broker coordinates (KIP-664).
+"""ListTransactions, versions 0–2: list the transactional IDs that this broker coordinates (KIP-664).
 
 Results can be filtered by state, producer ID, duration (version 1, KIP-994) and ID pattern (version 2, KIP-1152).
 """

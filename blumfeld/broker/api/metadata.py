@@ -1,4 +1,4 @@
-"""Metadata 0–13: describe the brokers, topics and partition leaders from this broker's metadata image.
+"""Metadata, versions 0–13: describe the brokers, topics and partition leaders from this broker's metadata image.
 
 Version 4 makes automatic topic creation optional (KIP-4), version 8 adds authorized operations (KIP-430; for the
 cluster only up to version 10), and versions 10 and 12 add topic IDs (KIP-516).

@@ -1,4 +1,4 @@
-"""OffsetCommit 2–10: store a group's committed offsets (KIP-848 topic IDs from version 10).
+"""OffsetCommit, versions 2–10: store a group's committed offsets (KIP-848 topic IDs from version 10).
 
 Unknown partitions fail individually while the others are committed. Each offset is stored with its topic ID, so it does
 not apply to a re-created topic with the same name.

@@ -1,4 +1,4 @@
-"""OffsetDelete 0: delete a group's committed offsets for topics that it no longer consumes (KIP-496)."""
+"""OffsetDelete, version 0: delete a group's committed offsets for topics that it no longer consumes (KIP-496)."""
 
 from __future__ import annotations
 

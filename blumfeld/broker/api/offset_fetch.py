@@ -1,4 +1,4 @@
-"""OffsetFetch 1–10: return committed offsets, for several groups from version 8 (KIP-709), by topic ID from 10.
+"""OffsetFetch, versions 1–10: return the committed offsets of groups (KIP-709).
 
 A null topic list requests all topics. Offsets of deleted topics remain until they expire, but version 10 cannot report
 them.

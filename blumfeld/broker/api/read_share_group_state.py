@@ -1,4 +1,4 @@
-"""ReadShareGroupState 0: return a share-partition's stored state to the partition leader (KIP-932)."""
+"""ReadShareGroupState, version 0: return a share-partition's stored state to the partition leader (KIP-932)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ReadShareGroupStateSummary 0–1: return start offsets (KIP-932) and completed delivery counts (KIP-1226)."""
+"""ReadShareGroupStateSummary, versions 0–1: return start offsets and delivery progress (KIP-932, KIP-1226)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""RemoveRaftVoter 0: remove a controller from the voters of the metadata quorum (KIP-853)."""
+"""RemoveRaftVoter, version 0: remove a controller from the voters of the metadata quorum (KIP-853)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""RenewDelegationToken 1–2: extend the expiry time of a delegation token (KIP-48)."""
+"""RenewDelegationToken, versions 1–2: extend the expiry time of a delegation token (KIP-48)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""SaslAuthenticate 0–2: reject requests that arrive outside a SASL exchange (KIP-152).
+"""SaslAuthenticate, versions 0–2: reject requests that arrive outside a SASL exchange (KIP-152).
 
 During an exchange, `broker/network/sasl_authenticator.py` handles this API.
 """

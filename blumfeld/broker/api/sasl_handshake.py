@@ -1,4 +1,4 @@
-"""SaslHandshake 0–1: reject handshakes on non-SASL listeners and on authenticated connections (KIP-43).
+"""SaslHandshake, versions 0–1: reject handshakes on non-SASL listeners and on authenticated connections (KIP-43).
 
 Authentication and re-authentication are handled by `broker/network/sasl_authenticator.py`.
 """

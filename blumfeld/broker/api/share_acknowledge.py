@@ -1,4 +1,4 @@
-"""ShareAcknowledge 1–2: acknowledge records acquired by a share group member (KIP-932).
+"""ShareAcknowledge, versions 1–2: acknowledge records acquired by a share group member (KIP-932).
 
 Version 2 adds the renewal of acquisition locks (KIP-1222).
 """

@@ -1,4 +1,4 @@
-"""ShareFetch 1–2: acquire records for a share group member and acknowledge earlier ones (KIP-932).
+"""ShareFetch, versions 1–2: acquire records for a share group member and acknowledge earlier ones (KIP-932).
 
 Version 2 adds a strict record limit (KIP-1206) and the renewal of acquisition locks (KIP-1222).
 

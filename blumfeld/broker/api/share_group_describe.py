@@ -1,4 +1,4 @@
-"""ShareGroupDescribe 1: describe the state and members of share groups (KIP-932)."""
+"""ShareGroupDescribe, version 1: describe the state and members of share groups (KIP-932)."""
 
 from __future__ import annotations
 

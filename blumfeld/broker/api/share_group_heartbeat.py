@@ -1,4 +1,4 @@
-"""ShareGroupHeartbeat 1: join, stay in or leave a share group (KIP-932)."""
+"""ShareGroupHeartbeat, version 1: join, stay in or leave a share group (KIP-932)."""
 
 from __future__ import annotations
 

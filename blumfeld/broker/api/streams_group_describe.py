@@ -1,4 +1,4 @@
-"""StreamsGroupDescribe 0: describe the state, topology, members and tasks of streams groups (KIP-1071)."""
+"""StreamsGroupDescribe, version 0: describe the state, topology, members and tasks of streams groups (KIP-1071)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""StreamsGroupHeartbeat 0: join, stay in or leave a streams group (KIP-1071).
+"""StreamsGroupHeartbeat, version 0: join, stay in or leave a streams group (KIP-1071).
 
 As in Apache Kafka, the API is available only if the cluster's `streams.version` is 1. Missing internal topics are
 created before the response that reports them as missing, so they exist by the next heartbeat. Apache Kafka creates them

@@ -1,4 +1,4 @@
-"""SyncGroup 0–5: distribute a classic group's assignment (KIP-345 static members, KIP-559 protocol fields)."""
+"""SyncGroup, versions 0–5: distribute a classic group's assignment to its members (KIP-345, KIP-559)."""
 
 from __future__ import annotations
 

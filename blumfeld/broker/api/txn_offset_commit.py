@@ -1,4 +1,4 @@
-"""TxnOffsetCommit 0–5: store offsets that take effect when a transaction commits (KIP-98).
+"""TxnOffsetCommit, versions 0–5: store offsets that take effect when a transaction commits (KIP-98).
 
 Version 2 adds leader epochs (KIP-320) and version 3 adds group membership for zombie fencing (KIP-447). From version 5,
 the commit itself adds the group to the transaction (KIP-890). Before a transaction's first commit, the transaction

@@ -1,4 +1,4 @@
-"""UnregisterBroker 0: remove a broker's registration from the cluster (KIP-631)."""
+"""UnregisterBroker, version 0: remove a broker's registration from the cluster (KIP-631)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""UpdateFeatures 0–2: change the finalized feature levels (KIP-584, KIP-778)."""
+"""UpdateFeatures, versions 0–2: change the finalized feature levels (KIP-584, KIP-778)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""WriteShareGroupState 0–1: persist share-partition state (KIP-932) and completed delivery counts (KIP-1226)."""
+"""WriteShareGroupState, versions 0–1: persist the state of share-partitions (KIP-932, KIP-1226)."""
 
 from __future__ import annotations
 
